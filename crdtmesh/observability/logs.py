@@ -33,6 +33,8 @@ Its parent may be ignoring the pipe.
 """
 
 FIELD_CHARACTERS_MAX: Final = 200
+# The field `meaning` holds the text of a warning, which ends with the remedy.
+MEANING_CHARACTERS_MAX: Final = 600
 TRACEBACK_CHARACTERS_MAX: Final = 20_000
 SAID_AGAIN_S: Final = 60.0
 SAID_MAX: Final = 256
@@ -112,7 +114,7 @@ class _Writer(threading.Thread):
 class _TextFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         stamp = time.strftime("%H:%M:%S", time.localtime(record.created))
-        fields = " ".join(f"{key}={_short(value)}" for key, value in _fields(record).items())
+        fields = " ".join(f"{key}={_short(key, value)}" for key, value in _fields(record).items())
         message = visible(record.getMessage())
         line = f"{stamp}.{int(record.msecs):03d} {record.levelname:<7} {message} {fields}".rstrip()
         if not record.exc_text:
@@ -124,7 +126,7 @@ class _TextFormatter(logging.Formatter):
 class _JsonFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         line = {"time": record.created, "level": record.levelname.lower(), "event": record.getMessage()}
-        line.update((key, _json_field(value)) for key, value in _fields(record).items())
+        line.update((key, _json_field(key, value)) for key, value in _fields(record).items())
         if record.exc_text:
             line["exception"] = _end_of(record.exc_text)
         return json.dumps(line, default=str)
@@ -252,20 +254,21 @@ def _end_of(text: str) -> str:
     return text if len(text) <= TRACEBACK_CHARACTERS_MAX else f"…{text[-TRACEBACK_CHARACTERS_MAX:]}"
 
 
-def _short(value: Any) -> str:
+def _short(key: str, value: Any) -> str:
     """Formats a field so that it can't forge a log line: control characters are escaped, long values truncated."""
     text = value if isinstance(value, str) else str(value)
     if not text.isprintable() or " " in text or not text:
         text = repr(text)
-    return _truncated(text)
+    return _truncated(key, text)
 
 
-def _json_field(value: Any) -> Any:
+def _json_field(key: str, value: Any) -> Any:
     """Truncates a field for JSON. A text gets no quotes or escapes here, because the encoder adds them."""
     if isinstance(value, str):
-        return _truncated(value)
-    return _short(value) if isinstance(value, bytes) else value
+        return _truncated(key, value)
+    return _short(key, value) if isinstance(value, bytes) else value
 
 
-def _truncated(text: str) -> str:
-    return text if len(text) <= FIELD_CHARACTERS_MAX else text[:FIELD_CHARACTERS_MAX] + "…"
+def _truncated(key: str, text: str) -> str:
+    limit = MEANING_CHARACTERS_MAX if key == "meaning" else FIELD_CHARACTERS_MAX
+    return text if len(text) <= limit else text[:limit] + "…"

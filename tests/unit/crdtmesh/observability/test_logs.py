@@ -9,10 +9,10 @@ from grpc._cython import cygrpc
 from crdtmesh.observability import logs
 
 
-def _written(*, as_json: bool, member: str, state: str = "") -> str:
+def _written(*, as_json: bool, member: str, state: str = "", **fields: str) -> str:
     stream = io.StringIO()
     stop = logs.configure("info", as_json=as_json, stream=stream)
-    logs.event(logging.getLogger("test"), logging.INFO, "member.joined", member=member, state=state)
+    logs.event(logging.getLogger("test"), logging.INFO, "member.joined", member=member, state=state, **fields)
     stop()
     return stream.getvalue()
 
@@ -99,6 +99,11 @@ stop()
 
 def test_long_field_is_truncated() -> None:
     assert len(_written(as_json=False, member="x" * 10_000)) < 400
+
+
+def test_long_warning_keeps_its_remedy() -> None:
+    for as_json in (False, True):
+        assert "remedy" in _written(as_json=as_json, member="a", meaning="cause " * 60 + "remedy")
 
 
 def test_json_lines_carry_event_and_fields() -> None:
