@@ -80,6 +80,11 @@ class Exchange:
         self._quorum.ask_again()
         self._transfer.advance()
 
+    def trim_now(self) -> None:
+        """Trims the indexes without waiting for the next interval."""
+        self.trimmer.next_ns = self._kernel.now_ns
+        self._trim()
+
     def _trim(self) -> None:
         """Drops old events from the shards' dot-to-entry indexes, unless a checkpoint or transfer uses them."""
         is_writing, transfer = self._event_writer.checkpoints.is_running, self._transfer

@@ -241,8 +241,9 @@ class Replica:
         """Turns shared bases and the folding of counters on or off (`ended_runs`). All members must support them."""
         if is_supported != self._systems.is_compacting:
             self._systems.set_compacting(is_on=is_supported)
-            self._bases.schedule(0)
             self.succession.wake()
+            if is_supported and self._bases.begin():
+                self._exchange.trim_now()  # a repair from an old index would list the same runs again
 
     def refused(self, peer: str, *, now_ns: int) -> None:
         """Records that a full link dropped a payload, so that anti-entropy repairs the peer soon."""

@@ -53,6 +53,21 @@ class BaseExchange:
         # By system: when steps were last requested, unless the response is complete.
         self._requested_ns: Final[dict[str, int]] = {}
 
+    def begin(self) -> bool:
+        """Starts the checks. A node without links first adds all steps that are due. Returns whether it added any.
+
+        After an upgrade that may take seconds. It happens during the start, because otherwise the first messages to
+        peers would list all ended runs, and stall both sides for longer.
+        """
+        self.schedule(0)
+        if self._kernel.outbox.peers or self._kernel.read_only_reason is not None:
+            return False
+        has_added = False
+        for system in self._systems.all():
+            while (step := self._next_step(system)) is not None and self._add(system, [step]):
+                has_added = True
+        return has_added
+
     def peer_up(self, peer: str) -> None:
         """Exchanges checksums with a newly linked peer."""
         if self._systems.is_compacting:
