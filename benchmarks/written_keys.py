@@ -38,6 +38,7 @@ def measure(children: Children, keys: int) -> Iterator[Line]:
     run_loop(_catch_up(str(joiner.ready["grpc"]), keys))
     for role, node in (("wrote", writer), ("received and read", reader), ("joined and fetched", joiner)):
         resident_bytes = psutil.Process(node.pid).memory_info().rss
+        progress(f"scale: the node that {role} the keys has {resident_bytes // 10**6} MB")
         yield Line(
             bench="scale",
             case="written_memory_bytes",
