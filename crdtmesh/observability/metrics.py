@@ -114,16 +114,15 @@ LABELLED: Final[Mapping[str, _Family]] = {
     "replication.alarm.": _Family("crdtmesh_replication_alarms", "Alarms that need an operator.", "kind"),
     "client.rejected.": _Family("crdtmesh_client_rejected", "Requests that could not be used.", "reason"),
     "access.refused.": _Family("crdtmesh_access_refused", "Client requests that were denied.", "reason"),
+    "operation_ids.evicted.": _Family(
+        "crdtmesh_operation_ids_evicted", "Operation ids that newer ids displaced before their ten minutes.", "source"
+    ),
     "gossip.rejected.": _Family("crdtmesh_gossip_packets_rejected", "Packets that were dropped.", "reason"),
     "gossip.probe.": _Family("crdtmesh_gossip_probes", "Probes of members.", "outcome"),
     "gossip.member.": _Family("crdtmesh_gossip_member_changes", "Changes of the membership table.", "change"),
     "link.closed.": _Family("crdtmesh_link_closed", "Links that ended.", "reason"),
 }
-_EVICTED_IDS: Final = _Family(
-    "crdtmesh_operation_ids_evicted", "Operation ids that newer ids displaced before their ten minutes.", "source"
-)
 _LABELS: Final[Mapping[str, tuple[_Family, str]]] = {
-    **{f"operation_ids.evicted.{source}": (_EVICTED_IDS, source) for source in ("client", "task", "nested")},
     "gossip.packets_received": (_Family("crdtmesh_gossip_packets", "Packets.", "direction"), "received"),
     "gossip.packets_sent": (_Family("crdtmesh_gossip_packets", "Packets.", "direction"), "sent"),
 }
