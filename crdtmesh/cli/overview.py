@@ -18,7 +18,10 @@ GROUPS: Final = {
     },
     "Actors, jobs and topics": {
         "invoke": ("actors.invoke", "Call an action of an actor, and print its result as JSON."),
-        "actors": ("actors.actors", "List, spawn, stop, delete or rebuild actors; subscribe to a topic."),
+        "actors": (
+            "actors.actors",
+            "List, spawn, stop, delete or rebuild actors; check a release; subscribe to a topic.",
+        ),
         "submit": ("actors.submit", "Submit a job: a call whose result is stored."),
         "job": ("actors.job", "Show a job's progress or result; cancel or retry it."),
         "publish": ("actors.publish", "Publish a message to the subscribers of a topic."),

@@ -239,6 +239,10 @@ turn.failed
     A handler raised an exception; the traceback follows. The caller received the message.
   > Fix the handler.
 
+turn.retried_call
+    A retried handler made a nested write with another argument, which ran, or with the same one, which was skipped.
+  > If that is not intended, name the call with `operation_id=`, or declare `Retry(repeat_calls=True)`.
+
 turn.stray_operations
     A handler changed its state after its turn had ended. The change was undone.
   > Change `ctx.state` only within the turn.
