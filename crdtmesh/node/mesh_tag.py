@@ -7,11 +7,13 @@ id, which is new for each run. Optional flags follow:
 - `;r=1`: the node's disk has failed. With `;d=1`, it has only lost its database, and will resume.
 - `;b=1`, `;k=1`, `;w=1`, `;o=1`, `;t=1`: abilities that earlier versions lack.
 - `;u=1`: the node has not caught up, and does not count toward quorum.
+- `;e=TIME`: its certificate expires soon, and can't be renewed automatically.
 """
 
 from __future__ import annotations
 
 import hashlib
+import re
 from dataclasses import dataclass
 from typing import Final
 
@@ -21,6 +23,8 @@ TAG: Final = "mesh"
 # Serf limits a member's metadata to 512 bytes, and the operator's own tags need part of that.
 TAG_SIZE_BYTES_MAX: Final = 200
 VERSION: Final = "1"
+# Eleven digits stay within the years that a date can have.
+_TIME_S: Final = re.compile(r"[0-9]{1,11}")
 _ABILITIES: Final = {
     "b": Ability.BALLOTS,
     "k": Ability.CALLS,
@@ -43,6 +47,7 @@ class MeshTag:
         has_store_outage: it is read-only until its database answers again.
         abilities: the features that it supports and earlier versions lack.
         is_uncounted: it does not count toward quorum, because it has not caught up.
+        expiry_s: when its certificate expires, in seconds since 1970, if an operator has to act; otherwise 0.
     """
 
     cluster: str
@@ -53,6 +58,7 @@ class MeshTag:
     has_store_outage: bool = False
     abilities: frozenset[Ability] = ABILITIES
     is_uncounted: bool = False
+    expiry_s: int = 0
 
     @property
     def is_supported(self) -> bool:
@@ -66,6 +72,7 @@ class MeshTag:
         text += ";d=1" if self.has_store_outage else ""
         text += "".join(f";{letter}=1" for letter, ability in _ABILITIES.items() if ability in self.abilities)
         text += ";u=1" if self.is_uncounted else ""
+        text += f";e={self.expiry_s}" if self.expiry_s else ""
         assert len(text) <= TAG_SIZE_BYTES_MAX
         return text
 
@@ -102,4 +109,5 @@ def decode(text: str) -> MeshTag | None:
         has_store_outage=fields.get("d") == "1",
         abilities=frozenset(ability for letter, ability in _ABILITIES.items() if fields.get(letter) == "1"),
         is_uncounted=fields.get("u") == "1",
+        expiry_s=int(fields["e"]) if _TIME_S.fullmatch(fields.get("e", "")) else 0,
     )

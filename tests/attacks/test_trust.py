@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import datetime as dt
+import errno
 import os
 import shutil
 import time
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -25,7 +28,9 @@ from crdtmesh.identity.revocations import RevocationList
 from crdtmesh.identity.tickets import Ticket, sign_ticket
 from crdtmesh.identity.trust_messages import MESSAGE_SIZE_BYTES_MAX, TrustMessage
 from crdtmesh.links.greeting import PlainGreeter
+from crdtmesh.node.members import membership
 from crdtmesh.node.members.lockout import TrustGreeter
+from crdtmesh.node.mesh_tag import MeshTag
 from crdtmesh.node.security import renewer
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.security.trust import Peer, Trust
@@ -126,6 +131,27 @@ def test_setting_turns_renewal_off(shop: Shop) -> None:
 
     assert b"" == ask_renewal(shop.till, office).certificate
     assert "certificate_renewal is false" in office.security.warnings()[0]
+
+
+async def test_other_nodes_warn_until_a_certificate_is_renewed(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(membership, "OWN_CHECK_S", 0.01)
+    till, stock = shop.start("till", certificate_renewal=False), shop.enrol("stock", age_days=0)
+    tag = MeshTag(cluster="c", start_id=bytes(16), link_port=1, grpc_port=2)
+    join: tuple[str, ...] = ()
+    async with contextlib.AsyncExitStack() as closing, asyncio.timeout(30):
+        for security in (till.security, stock.security):
+            config = NodeConfig(name=security.name.name, gossip_port=0, discovery="none", join=join)
+            members = membership.Membership(config, tag, security, on_change=lambda: None)
+            closing.push_async_callback(members.aclose)
+            await members.start()
+            join = (members.address,)
+        while not stock.security.warnings():  # noqa: ASYNC110 - warnings have no event
+            await asyncio.sleep(0.01)
+        assert "can't be renewed automatically: 'till' on" in stock.security.warnings()[0]
+
+        till.security.install(ask_renewal(till, shop.office).certificate)
+        while stock.security.warnings():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
 
 
 @pytest.mark.parametrize("days", [-30, 30])
@@ -229,6 +255,28 @@ def test_new_key_goes_only_to_a_trusted_node_that_has_stored_the_records(shop: S
     assert b"" == ask(shop.stock, shop.office, is_stored=False).gossip_key
     ask(shop.stock, shop.office)
     assert (NEW_KEY,) == shop.stock.security.keyring.keys
+
+
+def test_node_uses_a_new_key_that_it_cannot_save_yet(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    shop.revoke_till()
+    stock = shop.enrol("stock", age_days=0)
+    ask(stock, shop.office)
+    with monkeypatch.context() as patch:
+        patch.setattr(files, "sync", Mock(side_effect=OSError(errno.ENOSPC, "No space left on device")))
+        ask(stock, shop.office)
+    assert (NEW_KEY,) == stock.security.keyring.keys
+    assert stock.lacks_key
+
+    ask(stock, shop.office)
+    assert (NEW_KEY,) == shop.start("stock").security.keyring.keys
+    assert [] == stock.security.warnings()
+
+
+def test_node_warns_of_a_rotation_that_was_interrupted(shop: Shop) -> None:
+    shop.signed.rotate(shop.authority, NEW_KEY)
+    shop.office.apply(shop.signed.records)
+
+    assert "repeat crdtmesh members revoke" in shop.start("office").security.warnings()[0]
 
 
 def test_link_waits_until_the_records_are_merged(shop: Shop) -> None:

@@ -43,7 +43,7 @@ _LOG: Final = logging.getLogger(__name__)
 # Interval at which this node checks its own address. It is short, because peers that learn an outdated address accept
 # the next one only after they have declared the node dead.
 ADDRESS_CHECK_S: Final = 1.0
-# Interval at which it checks whether it counts toward quorum, and retries mDNS.
+# Interval at which it checks whether it counts toward quorum and which certificates expire, and retries mDNS.
 OWN_CHECK_S: Final = 5.0
 
 # Limit on the failed joins that wait for `take_failed_joins`. Discovery offers at most this many addresses.
@@ -360,7 +360,7 @@ class Membership:
         self._heard_ns[name] = max(at_ns, self._heard_ns.get(name, 0))
 
     async def _monitor(self) -> None:
-        """Periodically announces whether this node counts toward quorum, and retries a failed restart of mDNS."""
+        """Periodically updates this node's tag, and retries a failed restart of mDNS."""
         while True:
             await asyncio.sleep(OWN_CHECK_S)
             for discovery in self._discoveries:
@@ -369,6 +369,17 @@ class Membership:
             # Most nodes have caught up before the first check, so their gossip tag never changes.
             if self._replica is not None:
                 self._publish_tag(dataclasses.replace(self._tag, is_uncounted=not self._replica.is_reconciled))
+            self._share_expiries()
+
+    def _share_expiries(self) -> None:
+        """Lets every node warn about a certificate that can't be renewed, because an operator may watch only one."""
+        self._publish_tag(dataclasses.replace(self._tag, expiry_s=self._security.announced_expiry_s()))
+        # Dead members are included, because a node stops gossiping when its certificate has expired.
+        self._security.peer_expiries_s = {
+            member.name: tag.expiry_s
+            for member, tag in self._nodes()
+            if tag.expiry_s and member.name != self._config.name and member.state is not gossip.MemberState.LEFT
+        }
 
     async def _follow_address(self, rebind: Callable[[str], Awaitable[None]]) -> None:
         refutations = 0

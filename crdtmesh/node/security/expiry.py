@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from crdtmesh.identity.tokens import TokenEntry
@@ -15,7 +15,12 @@ EXPIRY_WARNING_DAYS: Final = 90
 TOKEN_WARNING_DAYS: Final = 30
 
 _DAY_S: Final = 86_400
-_TOKENS_NAMED_MAX: Final = 5
+_NAMED_MAX: Final = 5
+
+
+def ends_soon(end_s: float, *, now_s: float) -> bool:
+    """Returns whether it is time to warn about a certificate."""
+    return end_s - now_s < EXPIRY_WARNING_DAYS * _DAY_S
 
 
 def certificate_warnings(owner: str, end_s: float, remedy: str, *, now_s: float) -> Iterator[str]:
@@ -23,19 +28,30 @@ def certificate_warnings(owner: str, end_s: float, remedy: str, *, now_s: float)
     days = int((end_s - now_s) // _DAY_S)
     if end_s <= now_s:
         yield Condition.CERTIFICATE_ENDED.says(owner=owner, at=date_text(end_s), remedy=remedy)
-    elif days < EXPIRY_WARNING_DAYS:
+    elif ends_soon(end_s, now_s=now_s):
         yield Condition.CERTIFICATE_ENDS.says(owner=owner, at=date_text(end_s), days=days, remedy=remedy)
 
 
 def token_warnings(tokens: Iterable[TokenEntry], *, now_s: float) -> Iterator[str]:
     """Yields one warning about all tokens that end soon or have ended recently."""
     ending = [token for token in tokens if abs(token.expires_s - now_s) < TOKEN_WARNING_DAYS * _DAY_S]
-    ending.sort(key=lambda token: token.expires_s)
-    named = [f"{token.name!r:.64} on {date_text(token.expires_s)}" for token in ending[:_TOKENS_NAMED_MAX]]
+    if ending:
+        yield Condition.TOKENS_END.says(tokens=_earliest((token.expires_s, token.name) for token in ending))
+
+
+def peer_warnings(expiries_s: Mapping[str, int]) -> Iterator[str]:
+    """Yields one warning about all other nodes that can't renew their certificates."""
+    if expiries_s:
+        yield Condition.PEER_CERTIFICATES_END.says(nodes=_earliest((end_s, name) for name, end_s in expiries_s.items()))
+
+
+def _earliest(expiries: Iterable[tuple[int, str]]) -> str:
+    """Formats the earliest pairs of expiry time and name, and counts the rest."""
+    ending = sorted(expiries)
+    named = [f"{name!r:.64} on {date_text(end_s)}" for end_s, name in ending[:_NAMED_MAX]]
     if len(ending) > len(named):
         named.append(f"and {len(ending) - len(named)} more")
-    if named:
-        yield Condition.TOKENS_END.says(tokens=", ".join(named))
+    return ", ".join(named)
 
 
 def date_text(time_s: float) -> str:

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -37,7 +37,7 @@ from crdtmesh.node.security.credential_files import (
     require_files,
 )
 from crdtmesh.node.security.endpoint_security import EndpointSecurity
-from crdtmesh.node.security.expiry import certificate_warnings, date_text, token_warnings
+from crdtmesh.node.security.expiry import certificate_warnings, date_text, ends_soon, peer_warnings, token_warnings
 from crdtmesh.node.security.ticket_keys import TicketKeys
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
@@ -65,7 +65,8 @@ class NodeSecurity:
         certificate, validity: this node's certificate file and its dates; set only if there are TLS links.
         rotation: the key hash of the last rotation order that was carried out, or empty.
         renewal_obstacle: why automatic renewal fails. Empty before the first attempt, and None after a success.
-        observers: called when the revocation list, `rotation` or `is_isolated` has changed.
+        peer_expiries_s: the `announced_expiry_s` of each other node that has one.
+        observers: called when the revocation list, the keyring, `rotation` or `is_isolated` has changed.
 
     Raises:
         ConfigError: the node would be exposed without certificate and keys.
@@ -82,6 +83,7 @@ class NodeSecurity:
         self.validity: Validity
         self.rotation = ""
         self.renewal_obstacle: str | None = "" if config.certificate_renewal else "certificate_renewal is false"
+        self.peer_expiries_s: Mapping[str, int] = {}
         self.revocations = RevocationList(config.identity.revocations, config.cluster)
         self.observers: list[Callable[[], None]] = []
         self._authorities: list[Validity] = []
@@ -152,6 +154,17 @@ class NodeSecurity:
     def is_issuer(self) -> bool:
         """Whether this node renews certificates, which needs the CA's key."""
         return self._config.certificate_renewal and self._config.identity.authority_key.exists()
+
+    @property
+    def lacks_key(self) -> bool:
+        """Whether the key of the newest rotation order has yet to be saved."""
+        order = self.revocations.order
+        return order is not None and order.key_hash != self.rotation
+
+    def announced_expiry_s(self) -> int:
+        """Returns when the certificate expires, if that is soon and it can't be renewed; otherwise 0."""
+        end_s = int(self.expires_s or 0)
+        return end_s if self.renewal_obstacle and ends_soon(end_s, now_s=time.time()) else 0
 
     def is_revoked(self, node: str) -> bool:
         """Returns whether the name of another node is revoked."""
@@ -271,7 +284,8 @@ class NodeSecurity:
 
     def enforce_revocations(self) -> None:
         """Closes the connections that the list bans, and stores the list. A failed write shows as a warning."""
-        current = self.revocations.records, self.rotation, self.is_isolated
+        keys = () if self.keyring is None else self.keyring.keys
+        current = self.revocations.records, keys, self.rotation, self.is_isolated
         if current != self._enforced:
             self._enforced = current
             self.access.recheck()
@@ -289,8 +303,9 @@ class NodeSecurity:
 
         The old keys get no grace period, because whoever has one can read and change the keyring by Serf's queries.
         Nodes switch within a few round trips of each other, which failure detection tolerates as packet loss.
+        A key that can't be saved is used anyway, because the peers have switched. The next exchange retries the write.
         """
-        if self._files.gossip_keys is None:
+        if self.keyring is None or self._files.gossip_keys is None:
             return
         try:
             with locked(self._files.gossip_keys):
@@ -298,6 +313,8 @@ class NodeSecurity:
         except IdentityError as error:
             logs.event(_LOG, logging.ERROR, "identity.keys_not_kept", reason=str(error))
         self.refresh()
+        if self.lacks_key:
+            _replace_keys(self.keyring, [key])
         self.enforce_revocations()
 
     def signing_request(self) -> bytes:
@@ -403,16 +420,7 @@ class NodeSecurity:
             return
         keys = read_keys(path)
         self.rotation = read_rotation(path)
-        # Remove old keys first, because the keyring holds only sixteen. The primary key stays until it is replaced.
-        for key in keyring.keys[1:]:
-            if key not in keys:
-                keyring.remove(key)
-        for key in keys:
-            keyring.install(key)
-        keyring.use(keys[0])
-        for key in keyring.keys[1:]:
-            if key not in keys:
-                keyring.remove(key)
+        _replace_keys(keyring, keys)
 
     def _read_certificates(self) -> None:
         from crdtmesh.identity.certificates import load_all, validity
@@ -440,6 +448,8 @@ class NodeSecurity:
             yield Condition.REVOKED.says(remedy=remedy)
         if not self.revocations.is_stored:
             yield Condition.REVOCATIONS_NOT_STORED.says(path=self._config.identity.revocations)
+        elif self.lacks_key and self._files.gossip_keys is not None:
+            yield Condition.ROTATION_UNFINISHED.says(path=self._files.gossip_keys)
         start_s = max(self.validity.start_s, min(each.start_s for each in self._authorities))
         if now_s < start_s:
             yield Condition.CERTIFICATE_NOT_BEGUN.says(at=date_text(start_s), now=date_text(now_s), remedy=remedy)
@@ -451,13 +461,28 @@ class NodeSecurity:
             yield from certificate_warnings("this node's", self.validity.end_s, remedy, now_s=now_s)
         end_s = min(each.end_s for each in self._authorities)
         yield from certificate_warnings("the authority's", end_s, "see docs/operations/security.md", now_s=now_s)
+        yield from peer_warnings(self.peer_expiries_s)
 
     def _log_warnings(self) -> None:
         """Logs the warnings about credentials when they or their cause appear, and then once a day."""
         now_s = time.time()
         warnings = list(self._credential_warnings(now_s))
-        current = now_s // _WARNING_INTERVAL_S, len(warnings), self.is_isolated, self.renewal_obstacle
+        causes = self.is_isolated, self.renewal_obstacle, self.peer_expiries_s
+        current = now_s // _WARNING_INTERVAL_S, len(warnings), causes
         if current != self._warned:
             self._warned = current
             for meaning in warnings:
                 logs.event(_LOG, logging.WARNING, "identity.needs_attention", meaning=meaning)
+
+
+def _replace_keys(keyring: gossip.Keyring, keys: Sequence[bytes]) -> None:
+    # Remove old keys first, because the keyring holds only sixteen. The primary key stays until it is replaced.
+    for key in keyring.keys[1:]:
+        if key not in keys:
+            keyring.remove(key)
+    for key in keys:
+        keyring.install(key)
+    keyring.use(keys[0])
+    for key in keyring.keys[1:]:
+        if key not in keys:
+            keyring.remove(key)

@@ -56,8 +56,7 @@ class Trust:
     @property
     def lacks_key(self) -> bool:
         """Whether this node has a rotation order that it has not carried out."""
-        order = self._list.order
-        return order is not None and order.key_hash != self.security.rotation
+        return self.security.lacks_key
 
     @property
     def is_stored(self) -> bool:

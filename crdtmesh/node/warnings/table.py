@@ -158,6 +158,10 @@ class Condition(Enum):
     )
     CERTIFICATE_ENDS = _Row("{owner} certificate ends on {at}, in {days} days: {remedy}")
     CERTIFICATE_ENDED = _Row("{owner} certificate ended on {at}, so broken links can't reconnect: {remedy}")
+    PEER_CERTIFICATES_END = _Row(
+        "certificates of other nodes expire, and can't be renewed automatically: {nodes}; run crdtmesh status on those "
+        "nodes for the cause and the remedy",
+    )
     ISOLATED = _Row(
         "this node is isolated, and serves only local clients, because its certificate has expired: it ended on {at}, "
         "and the clock says {now}. If the clock is right, run {remedy}",
@@ -170,6 +174,10 @@ class Condition(Enum):
     REVOCATIONS_NOT_STORED = _Row(
         "{path} can't be updated, so this node forgets revocations when it restarts, and gets no new gossip key: check "
         "the file, the permissions of its folder and the free space",
+    )
+    ROTATION_UNFINISHED = _Row(
+        "a revocation has ordered a new gossip key, which is not in {path}: check that this node can replace that file "
+        "and reach another member, or copy the file from one. If all nodes say this, repeat crdtmesh members revoke",
     )
     TOKENS_END = _Row(
         "client tokens expire: {tokens}; replace them with crdtmesh tokens issue, or remove them with crdtmesh tokens "

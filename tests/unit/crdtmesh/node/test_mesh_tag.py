@@ -20,6 +20,11 @@ def test_tag_says_when_a_node_is_unreliable_for_its_peers(tag: MeshTag) -> None:
     assert tag == decode(tag.encode())
 
 
+@pytest.mark.parametrize("text", ["", "-1", "soon", "\N{SUPERSCRIPT TWO}", "9" * 12])
+def test_expiry_that_is_no_date_is_ignored(text: str) -> None:
+    assert TAG == decode(f"{TAG.encode()};e={text}")
+
+
 def test_fields_of_a_newer_node_are_skipped() -> None:
     assert TAG == decode(TAG.encode() + ";future=1")
 
