@@ -342,7 +342,7 @@ identity.not_reloaded
 
 identity.needs_attention
     A certificate or token expires soon, this node's certificate is out of date or revoked, or the revocation list
-    cannot be saved. The event is repeated daily.
+    or a new gossip key is not saved. The event is repeated daily.
   > Do what `meaning` says; see the [runbooks](operations/runbooks.md).
 
 trust.refused
