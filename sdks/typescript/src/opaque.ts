@@ -1,4 +1,5 @@
 /** Opaque states, which nodes store as uninterpreted JSON. */
+import { isDeepStrictEqual } from 'node:util'
 import { create } from '@bufbuild/protobuf'
 import { type Any, AnySchema } from '@bufbuild/protobuf/wkt'
 import { checkFaithful } from './faithful.js'
@@ -72,12 +73,26 @@ export abstract class Opaque<T> {
   /** Returns the state and tags to send to the node, or `undefined` if the turn changed neither. */
   left(): ActorState | undefined {
     const isSame = JSON.stringify(this.value) === this.#text
-    if (!(this.value instanceof Uint8Array)) checkFaithful(this.value, 'state')
+    try {
+      if (!(this.value instanceof Uint8Array)) checkFaithful(this.value, 'state')
+    } catch (reason) {
+      // An initial state is not stored, so it may have a placeholder such as `Infinity` until its first change.
+      if (!isSame || this.#kept?.state?.typeUrl || !this.#equalsInitial()) throw reason
+    }
     if (isSame && JSON.stringify(this.tags) === this.#tags) return undefined
     const state = create(ActorStateSchema, { tags: { ...this.tags } }) // the next turn may change `tags` in place
     if (!isSame) state.state = this.#encode()
     this.#next = create(ActorStateSchema, { ...this.#kept, ...state })
     return state
+  }
+
+  /** Compares with a clone, which no class instance equals, because an instance may hide a change in private fields. */
+  #equalsInitial(): boolean {
+    try {
+      return isDeepStrictEqual(this.value, structuredClone(this.initial()))
+    } catch {
+      return false // a function cannot be cloned
+    }
   }
 
   #encode(): Any {

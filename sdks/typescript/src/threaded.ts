@@ -1,5 +1,5 @@
 /**
- * Streaming calls whose connection belongs to a worker thread (`worker.ts`).
+ * Streaming calls whose connection belongs to a worker thread (`crdtmesh-thread.ts`).
  *
  * A node closes a connection that does not answer its pings. The thread answers them while a handler blocks the event
  * loop, so the handler's work is not repeated elsewhere. A process that is frozen as a whole is still detected.
@@ -32,8 +32,9 @@ let thread: Promise<Worker | undefined> | undefined
 /** Starts the thread. Resolves to `undefined` if that fails, for example because a bundler has left out its file. */
 async function start(): Promise<Worker | undefined> {
   try {
+    // In a bundle, this URL points into the program's own folder, where a name such as worker.js may be taken.
     // Some flags of the main program, such as --input-type, would keep the thread from starting.
-    const worker = new Worker(new URL('./worker.js', import.meta.url), { execArgv: [] })
+    const worker = new Worker(new URL('./crdtmesh-thread.js', import.meta.url), { execArgv: [] })
     await once(worker, 'message')
     worker.on('error', () => {
       thread = undefined // its calls end, and the next call starts a new thread

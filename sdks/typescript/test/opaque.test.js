@@ -56,3 +56,9 @@ test('an argument may have a date, but not a set', () => {
   assert.deepEqual(decodePayload(...encodePayload([new Date(0)])), ['1970-01-01T00:00:00.000Z'])
   assert.throws(() => encodePayload({ tags: new Set(['a']) }), /value\.tags: JSON cannot carry this Set/)
 })
+
+test('an initial state that JSON cannot carry can be read, and is refused once it changes', () => {
+  const Bids = opaque(() => ({ lowest: Number.POSITIVE_INFINITY, names: new Set() }))
+  assert.equal(turn(Bids, {}, (bids) => bids).state, undefined)
+  assert.throws(() => turn(Bids, {}, (bids) => ({ ...bids, names: bids.names.add('ann') })), /JSON cannot carry/)
+})
