@@ -86,7 +86,8 @@ def apply_notes(notes: Any, value: Any, *, allows_base: bool = False) -> None:
         return
     kind = type(value)
     if is_model(kind):
-        if not allows_base and kind.__name__ in _names(notes.get("extends")) and not value.model_extra:
+        accepts_subclass = allows_base or value.model_extra or value.model_config.get("extra") == "ignore"
+        if not accepts_subclass and kind.__name__ in _names(notes.get("extends")):
             raise WrongClass(
                 f"expected {kind.__name__}, got a subclass whose further fields would be lost; "
                 "name the subclass in the annotation, in a union"

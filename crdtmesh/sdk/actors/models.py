@@ -72,15 +72,20 @@ def constrained(check: Check, kind: Any, metadata: Sequence[Any]) -> Check:
     import pydantic
 
     annotated: Any = Annotated
+    # These validators expect the value as it was sent, such as the text of a date.
+    raw_validators = (pydantic.BeforeValidator, pydantic.WrapValidator, pydantic.PlainValidator)
+    takes_raw = any(isinstance(rule, raw_validators) for rule in rules)
     try:
         adapter = pydantic.TypeAdapter(annotated[kind, *rules])
     except pydantic.PydanticUserError:  # Pydantic does not support the type, which `check` has verified already
+        if takes_raw or any(getattr(rule, "discriminator", None) for rule in rules):  # these rules need the type
+            return check
         adapter = pydantic.TypeAdapter(annotated[Any, *rules])
 
     def constrained_check(value: Any) -> Any:
         converted = check(value)
         try:
-            return adapter.validate_python(converted)
+            return adapter.validate_python(value if takes_raw else converted)
         except pydantic.ValidationError as error:
             raise _mismatch_of(error) from None
 

@@ -212,7 +212,7 @@ class OpaqueType:
         """
         try:
             value = self._check(payloads.decode(type_url, data))
-            check_round_trip(original, value)
+            check_round_trip(original, value, self.annotation)
         except Mismatch as mismatch:
             place = f"an event doesn't fit {self.name}" if self._is_event else "ctx.state"
             raise payloads.PayloadError(f"{place}: {mismatch}") from None

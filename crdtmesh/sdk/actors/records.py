@@ -99,7 +99,11 @@ def is_read_by_validator(record: Record, source: dict[str, Any], name: str) -> b
     ):
         return False
     without = {key: item for key, item in source.items() if key != name}
-    return _set_fields(record.kind, source) != _set_fields(record.kind, without)
+    first, read, second = (_set_fields(record.kind, each) for each in (without, source, without))
+    if first is None or read is None or second is None:
+        return first != read
+    # A field that differs between equal inputs, such as a timestamp or a random id, says nothing about the key.
+    return first.keys() != read.keys() or any(item == second.get(key) != read[key] for key, item in first.items())
 
 
 def _set_fields(kind: Any, source: dict[str, Any]) -> dict[str, Any] | None:
@@ -138,19 +142,24 @@ def _visit_record(record: Record, stored: dict[str, Any]) -> None:
     for name in field_types(kind):
         key = _key_in(written, kind, name)
         if type(written.get(key)) not in SCALARS:
-            child = value.get(name) if isinstance(value, dict) else getattr(value, name)
+            child = value.get(name) if isinstance(value, dict) else getattr(value, name, None)
             source = stored.get(_key_in(stored, kind, name))
             _visit(record, (name,), _types_of(kind, name), child, written[key], stored=source)
 
 
 def _record_class(types: Sequence[Any], value: Any) -> Any:
     """Returns the record class that a value has when it is read back, or None if it is not a record."""
+    kind: Any = type(value)
     if not isinstance(value, dict):
-        kind: Any = type(value)
-        return None if sent_fields(kind) is None else kind
-    # A handler may also put a dict where a dataclass or model is declared.
+        if sent_fields(kind) is None:
+            return None
+        if kind in types:
+            return kind
+    # A handler may also put a dict, or an object of another class, where a dataclass or model is declared.
     classes = [each for each in types if isinstance(each, type) and (is_typed_dict(each) or sent_fields(each))]
-    return next((each for each in classes if value.keys() <= known_keys(each)), None)
+    if isinstance(value, dict):
+        return next((each for each in classes if value.keys() <= known_keys(each)), None)
+    return next((each for each in classes if known_keys(kind) <= known_keys(each)), kind)
 
 
 @functools.lru_cache(4_096)
@@ -162,7 +171,9 @@ def _key_in(fields: dict[str, Any], kind: Any, name: str) -> str:
     """Returns the key that an attribute has in a JSON object: its name, or its alias."""
     if name in fields or not is_model(kind):
         return name
-    return kind.model_fields[name].serialization_alias or name
+    info = kind.model_fields[name]
+    aliases = [info.serialization_alias, *getattr(info.validation_alias, "choices", [info.validation_alias])]
+    return next((alias for alias in aliases if isinstance(alias, str) and alias in fields), name)
 
 
 def _sources(written: Any, stored: Any) -> list[Any]:

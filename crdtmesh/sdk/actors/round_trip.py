@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import typing
 from typing import Any
 
 from crdtmesh.sdk.actors.mismatch import Mismatch
+from crdtmesh.sdk.actors.type_hints import field_types, known_keys, members_of
 from crdtmesh.wire.model_notes import SCALARS, children_of, sent_fields
 
 
-def check_round_trip(value: Any, read: Any) -> None:
+def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
     """Checks that `read`, the decoded form of `value`, has lost nothing.
 
     Conversions that lose no data are accepted, such as a tuple that comes back as a list, and so is whatever the
-    class's own validators do.
+    class's own validators do. `annotation` is that of the state or field that contains the value.
 
     Raises:
         Mismatch: an object came back as another class, or two keys of a dict became one.
@@ -20,7 +22,9 @@ def check_round_trip(value: Any, read: Any) -> None:
     if type(value) in SCALARS or _compares_equal(value, read):
         return
     kind, read_kind = _class_of(value), _class_of(read)
-    if kind is not read_kind and sent_fields(kind) is not None and sent_fields(read_kind) is not None:
+    is_record = sent_fields(read_kind) is not None
+    is_other_class = is_record and kind is not read_kind and sent_fields(kind) is not None
+    if is_other_class and not _stands_in(value, read_kind, annotation):
         remedy = "name both in a union, with a Literal field if their fields are the same"
         raise Mismatch(f"a {kind.__name__} would be read back as a {read_kind.__name__}; {remedy}")
     children, read_children = children_of(value), children_of(read)
@@ -32,8 +36,31 @@ def check_round_trip(value: Any, read: Any) -> None:
             return
         # A set or a validator may change the order of the items.
         children, read_children = children_of(sorted(value, key=_name)), children_of(sorted(read, key=_name))
+    declared: Any = type(read)
     for step in children.keys() & read_children.keys():
-        check_round_trip(children[step], read_children[step])
+        check_round_trip(children[step], read_children[step], field_types(declared)[step] if is_record else annotation)
+
+
+def _stands_in(value: Any, declared: Any, annotation: Any) -> bool:
+    """Whether an object only supplies the fields of another class, as an argument that is stored as a list item does.
+
+    That excludes a subclass and a member of a union, because their class is itself information.
+    """
+    kind = _class_of(value)
+    if issubclass(kind, declared) or not _allows_only(annotation, declared):
+        return False
+    return known_keys(kind) <= known_keys(declared) and not getattr(value, "__pydantic_extra__", None)
+
+
+def _allows_only(annotation: Any, declared: Any) -> bool:
+    """Whether `declared` is the only type that an annotation names, apart from scalars and containers."""
+    for member in members_of([annotation]):
+        if arguments := typing.get_args(member):
+            if not all(_allows_only(argument, declared) for argument in arguments):
+                return False
+        elif member not in (declared, ..., *SCALARS):
+            return False
+    return True
 
 
 def is_same_value(first: Any, second: Any) -> bool:

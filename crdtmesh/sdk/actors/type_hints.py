@@ -71,7 +71,8 @@ def field_types(kind: Any) -> Mapping[str, Any]:
 @functools.lru_cache(1_024)
 def known_keys(kind: Any) -> frozenset[str]:
     """Returns the JSON keys that a dataclass, TypedDict or Pydantic model declares, including aliases."""
-    keys = {*field_types(kind), *getattr(kind, "model_computed_fields", ())}
+    computed = getattr(kind, "model_computed_fields", {})
+    keys = {*field_types(kind), *computed, *(field.alias for field in computed.values())}
     fields = kind.model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})
     for name, field in fields.items():
         keys |= {name, field.serialization_alias}

@@ -2,10 +2,11 @@
 
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import TypedDict
+from typing import Annotated, Literal, TypedDict
+from uuid import uuid4
 
 import pytest
-from pydantic import BaseModel, PositiveInt
+from pydantic import BaseModel, BeforeValidator, Field, PositiveInt, computed_field, model_validator
 
 from crdtmesh.sdk import System, action, applies
 from crdtmesh.sdk.actors.binding import ArgumentUnreadable, BindingError, Signature
@@ -96,6 +97,66 @@ def test_model_drops_an_unknown_field_of_queued_work_only_if_it_says_so():
 def test_state_that_would_lose_data_is_refused(state, message):
     with pytest.raises(PayloadError, match=message):
         after_turns(type(state), encode({}), lambda _: state)
+
+
+def test_object_may_stand_in_for_a_class_with_its_fields_except_in_a_union():
+    @dataclass
+    class Account:
+        deposits: dict[str, Deposit]
+        entries: list[Deposit | Withdrawal]
+
+    stored = encode({"deposits": {"ann": {"cents": 1, "note": "new"}}, "entries": []})
+    changed = after_turns(Account, stored, lambda state: state.deposits.update(ann=Withdrawal(5)))
+    assert {"ann": {"cents": 5, "note": "new"}} == decode(*changed)["deposits"]
+    with pytest.raises(PayloadError, match="Withdrawal would be read back"):
+        after_turns(Account, stored, lambda state: state.entries.append(Withdrawal(5)))
+
+
+def test_validator_that_generates_a_value_does_not_erase_unknown_fields():
+    class Tagged(Item):
+        @model_validator(mode="before")
+        @classmethod
+        def tag(cls, fields):
+            return fields | {"name": uuid4().hex}
+
+    changed = after_turns(Tagged, encode({"note": "new"}), lambda state: setattr(state, "cents", 5))
+    assert "new" == decode(*changed)["note"]
+
+
+def test_before_validator_gets_the_argument_as_it_was_sent():
+    assert Decimal("1.50") == received(Annotated[Decimal, BeforeValidator(str.strip)], "1.50")
+
+
+def test_union_of_typed_dicts_may_have_a_discriminator():
+    class Cash(TypedDict):
+        kind: Literal["cash"]
+
+    class Card(TypedDict):
+        kind: Literal["card"]
+
+    assert {"kind": "card"} == received(Annotated[Cash | Card, Field(discriminator="kind")], {"kind": "card"})
+
+
+def test_model_that_ignores_extra_fields_accepts_its_subclass():
+    class Lenient(Item, extra="ignore"): ...
+
+    class Detailed(Lenient):
+        code: str = ""
+
+    assert Lenient(cents=5) == received(Lenient, Detailed(cents=5, code="X7"))
+
+
+def test_queued_work_is_checked_under_the_aliases_of_its_fields():
+    class Order(BaseModel):
+        items: list[Item] = Field(validation_alias="Items")
+
+        @computed_field(alias="Count")
+        def count(self) -> int:
+            return len(self.items)
+
+    assert [Item()] == received(Order, {"Items": [{}], "Count": 1}, is_queued=True).items
+    with pytest.raises(ArgumentUnreadable, match="has no field 'color'"):
+        received(Order, {"Items": [{"color": "red"}]}, is_queued=True)
 
 
 def test_result_is_returned_although_it_has_other_fields():
