@@ -292,13 +292,15 @@ def _dataclass_of(kind: type, scope: _Scope) -> Check:
     checks = {name: _field_check(kind, name, hints[name], scope) for name in fields}
     required = [name for name, field in fields.items() if not _has_default(field)]
     ignores_unknown = scope.ignores_unknown
+    is_result = scope.purpose is Purpose.RESULT
 
     def check(value: Any) -> Any:
         if type(value) is kind:
             return value
         if type(value) is not dict:
             raise _mismatch(f"an object for {kind.__name__}", value)
-        if ignores_unknown:
+        # A result that also lacks a field has another class or a renamed field, which a default would hide.
+        if ignores_unknown and (not is_result or checks.keys() <= value.keys()):
             value = _known(value, checks)
         try:
             return kind(**{name: checks[name](item) for name, item in value.items()})

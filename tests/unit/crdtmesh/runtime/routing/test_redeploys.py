@@ -89,7 +89,7 @@ def test_activation_may_be_evicted_while_the_actors_of_a_leaving_host_are_draine
     node.call(TILL, "echo")
     node.call(STOCK, "increment")
     host.run_all()
-    update = node.update(TILL_KEY, "swap", 1)
+    update = node.update(TILL_KEY, "swap", None)
     node.runtime.host_leaving(host.id)  # the update needs a new activation, which evicts the idle stock
     mesh.deliver()
     assert node.reply(update)
