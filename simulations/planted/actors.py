@@ -48,8 +48,8 @@ def run_wherever_it_is_called(patch: Patch) -> None:
 def acknowledge_a_majority_with_one_disk(patch: Patch) -> None:
     """Violates: a write at a majority is acknowledged when a majority has it."""
 
-    def hold(self: Replies, turn: Turn, key: Any, level: Any, type_url: str, payload: bytes, *, now_ns: int) -> None:
-        del key, level, now_ns
+    def hold(self: Replies, turn: Turn, key: Any, level: Any, type_url: str, payload: bytes, **rest: Any) -> None:
+        del key, level, rest
         self.hold(turn, type_url, payload)
 
     patch.setattr(Replies, "hold_until_level", hold)

@@ -23,7 +23,6 @@ from crdtmesh.runtime.messaging.consumers import Balancer, Consumer
 from crdtmesh.runtime.messaging.message_blocks import block_of, head_of, message_in
 from crdtmesh.runtime.messaging.publishing import Publishing
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.routing import router
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.turns import outbox_calls
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
@@ -97,7 +96,6 @@ def route_a_stateless_turns_effects_before_storing_them(patch: Patch) -> None:
 
     original = OutboxCalls.take_stateless
     patch.setattr(OutboxCalls, "take_stateless", take_stateless)
-    patch.setattr(router, "_is_durable_effect", lambda _: False)
 
 
 def let_effects_inherit_the_node_pin(patch: Patch) -> None:
