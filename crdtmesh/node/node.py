@@ -47,7 +47,7 @@ from crdtmesh.node.members.version_check import VersionCheck
 from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
 from crdtmesh.node.phases import Phase
 from crdtmesh.node.rights import counter_rights
-from crdtmesh.node.rights.own_rights import OwnRights, begin_run, forget_run
+from crdtmesh.node.rights.own_rights import OwnRights, begin_run, forget_run, predecessors
 from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.security.trust import Trust
@@ -344,7 +344,7 @@ class Node:
             await self._open_store()
         replica = self._load()
         earlier_runs = begin_run(storage.files, replica.replica_id)
-        replica.succession.begin([bytes.fromhex(each) for each in earlier_runs])
+        replica.succession.begin(predecessors(storage.files, earlier_runs))
         self._closing.callback(forget_run, storage.files, replica, has_started=self._whole.done)
         key = self._security.placement_key
         runtime = make_runtime(config, replica, placement_key=key, awaits_host=self._awaits_host)

@@ -15,7 +15,7 @@ from crdtmesh.persistence.backend import TABLES, Rewritten, Row, Snapshot, Table
 from crdtmesh.persistence.base import StoreMeta
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreInUse, StoreUnusable
 from crdtmesh.persistence.memory import check_format
-from crdtmesh.persistence.node_files import POOL, POOL_RESTORED, encode_node_names, node_names_in
+from crdtmesh.persistence.node_files import COPIED_RUNS, POOL, POOL_RESTORED, RUNS, encode_node_names, node_names_in
 from crdtmesh.persistence.row_codec import FORMAT_ENCRYPTED, RowCodec, StorageKeys
 from crdtmesh.persistence.sqlite import SqliteSnapshot
 from crdtmesh.persistence.store_files import COPY, FILES_SCHEMA, drafted, log_of, not_opened, read_meta
@@ -112,6 +112,8 @@ class Copy:
             files = self._source_files() if self._files is None else self._files
             files = {name: data for name, data in files.items() if name not in (POOL, POOL_RESTORED)}
             files |= self._pool_files
+            if RUNS in files:
+                files[COPIED_RUNS] = files[RUNS]
             if files:
                 yield self._codec.encode(table, [name.encode() for name in files], [*files.values()])
             return

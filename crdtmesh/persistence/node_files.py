@@ -17,7 +17,9 @@ from crdtmesh.persistence.threaded import ThreadedStore
 RUNS: Final = "runs.json"
 PEERS: Final = "peers.json"
 HTTP_HOSTS: Final = "http_hosts.json"
-NAMES: Final = (RUNS, PEERS, HTTP_HOSTS)
+COPIED_RUNS: Final = "copied_runs.json"
+"""In a backup, and in a store that was restored from it: the contents of `RUNS` at the time of the backup."""
+NAMES: Final = (RUNS, PEERS, HTTP_HOSTS, COPIED_RUNS)
 
 # These two exist only as rows, and each holds a list of node names.
 POOL: Final = "pool.json"

@@ -29,7 +29,7 @@ from crdtmesh.engine.ports import CommitLost
 from crdtmesh.node.background import start_task
 from crdtmesh.node.rights.counter_rights import held
 from crdtmesh.observability import logs
-from crdtmesh.persistence.node_files import RUNS, NodeFiles
+from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS, NodeFiles
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
@@ -84,6 +84,15 @@ def begin_run(files: NodeFiles, replica_id: bytes) -> list[str]:
     return earlier[-RUNS_MAX:]
 
 
+def predecessors(files: NodeFiles, earlier: Sequence[str]) -> list[bytes]:
+    """Returns the earlier runs whose counter totals this run may claim: those that did not come with a backup.
+
+    The original store may have folded the others, confirmed by members that joined after the backup.
+    """
+    copied = _read(files, COPIED_RUNS)
+    return [bytes.fromhex(run) for run in earlier if run not in copied]
+
+
 def forget_run(files: NodeFiles, replica: Replica, *, has_started: Callable[[], bool]) -> None:
     """Forgets this process's replica id if its start failed and it neither holds nor has claimed counter rights.
 
@@ -99,12 +108,12 @@ def runs_in(data: bytes) -> list[str]:
     return [bytes.fromhex(each).hex() for each in json.loads(data)["replica_ids"]]
 
 
-def _read(files: NodeFiles) -> list[str]:
+def _read(files: NodeFiles, name: str = RUNS) -> list[str]:
     try:
-        data = files.read(RUNS)
+        data = files.read(name)
         return [] if data is None else runs_in(data)
     except (OSError, ValueError, KeyError, TypeError) as error:
-        logs.event(_LOG, logging.WARNING, "runs.unreadable", path=files.where(RUNS), reason=str(error))
+        logs.event(_LOG, logging.WARNING, "runs.unreadable", path=files.where(name), reason=str(error))
         return []
 
 

@@ -12,9 +12,11 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.data import backups
 from crdtmesh.node.data.backups import back_up, restore
+from crdtmesh.node.rights.own_rights import begin_run, predecessors
 from crdtmesh.persistence.base import StateRecord, records_of
 from crdtmesh.persistence.directory_lock import LOCK_NAME, lock
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreForeign, StoreInUse
+from crdtmesh.persistence.node_files import NodeFiles
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
 from crdtmesh.replication.log.checkpoint import PEERS_KEY, PeersRow
@@ -60,6 +62,21 @@ def test_a_restored_directory_has_the_state_but_no_claim_to_have_reconciled(
     assert view is not None
     assert 5 == view.value()
     assert PEERS_KEY not in [row.key for row in rows if isinstance(row, StateRecord)]
+
+
+def test_restored_store_keeps_the_rights_of_copied_runs_but_does_not_fold_them(directory: Path, tmp_path: Path) -> None:
+    copied, later = b"c" * 16, b"l" * 16
+    begin_run(NodeFiles(directory), copied)
+    back_up(directory, tmp_path / "file")
+    restore(tmp_path / "file", tmp_path / "new", node="a", cluster="c")
+    store, replica = opened(tmp_path / "new", "a")
+    files = NodeFiles(tmp_path / "new")
+    files.move_from(NodeFiles(tmp_path / "new", store))
+    store.close()
+    begin_run(files, later)
+    earlier = begin_run(files, replica.replica_id)
+    assert [copied.hex(), later.hex()] == earlier
+    assert [later] == predecessors(files, earlier)
 
 
 def test_restore_refuses_a_directory_with_anything_in_it(directory: Path, tmp_path: Path) -> None:
