@@ -758,9 +758,9 @@ class Replica:
         """Returns the sorted names of the systems that this replica holds."""
         return self._systems.names
 
-    def applied_by_run(self) -> dict[bytes, int]:
-        """Returns the number of applied dots for each replica id. A node has a new replica id after each start."""
-        return self._systems.applied_by_run()
+    def applied_by_run(self, wanted: Sequence[bytes] = ()) -> dict[bytes, int]:
+        """Returns the number of applied dots for each replica id; see `Systems.applied_by_run`."""
+        return self._systems.applied_by_run(wanted)
 
     def summary(self) -> list[SystemSummary]:
         """Returns size statistics for each system."""

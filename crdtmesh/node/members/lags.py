@@ -19,10 +19,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import msgpack
+
+from crdtmesh.crdts.core.dots import REPLICA_ID_BYTES
 
 QUERY: Final = "crdtmesh-applied"
 
@@ -31,6 +33,10 @@ QUERY: Final = "crdtmesh-applied"
 # one sum.
 RUNS_MAX: Final = 64
 ID_BYTES: Final = 4
+
+# A query names the sender's last runs, which are never part of that sum. Otherwise a peer's newer events would make up
+# for the events that it lacks, and a departing node would take acknowledged writes with it.
+_OWN_RUNS_MAX: Final = 8
 
 ASK_INTERVAL_S: Final = 0.5
 ANSWER_TIMEOUT_S: Final = 1.0
@@ -61,19 +67,23 @@ class Lags:
     """Tracks the lag of all peers of one node.
 
     Args:
-        applied: returns the number of events applied here, by the replica id that created them.
-        ask: sends a query to all members, and returns the responses by member name.
+        applied: returns the number of events applied here, by the replica id that created them. It may sum up all but
+            the given ids under an empty id.
+        ask: sends a query with a payload to all members, and returns the responses by member name.
+        own_runs: returns the replica ids of this node, oldest first.
     """
 
     def __init__(
         self,
-        applied: Callable[[], Vector],
-        ask: Callable[[str, float], Awaitable[Mapping[str, bytes]]],
+        applied: Callable[[Sequence[bytes]], Vector],
+        ask: Callable[[str, bytes, float], Awaitable[Mapping[str, bytes]]],
         *,
+        own_runs: Callable[[], Sequence[bytes]] = tuple,
         clock_s: Callable[[], float] = time.monotonic,
     ) -> None:
         self._applied = applied
         self._ask = ask
+        self._own_runs = own_runs
         self._clock_s = clock_s
         self._reports: dict[str, _Report] = {}
         # An upper bound of what each peer had applied when its link last went down.
@@ -82,9 +92,11 @@ class Lags:
         self._asking: asyncio.Task[None] | None = None
         self._asked_s = float("-inf")
 
-    def answer(self) -> bytes:
+    def answer(self, payload: bytes = b"") -> bytes:
         """Returns this node's applied event counts, in response to a peer's lag query."""
-        packed: bytes = msgpack.packb(_short(self._applied()))
+        starts = range(0, len(payload), REPLICA_ID_BYTES)[:_OWN_RUNS_MAX]
+        runs = [payload[start : start + REPLICA_ID_BYTES] for start in starts]
+        packed: bytes = msgpack.packb(_short(self._applied(runs)))
         return packed
 
     def of_peers(self, peers: Collection[str], dead: Collection[str] = ()) -> dict[str, Lag]:
@@ -117,7 +129,7 @@ class Lags:
         if told.at_s >= heard_s - ANSWER_LIFE_S:
             self._last[name] = told.vector
             return
-        had = next((had for at_s, had in self._samples if at_s >= heard_s), None) or _short(self._applied())
+        had = next((had for at_s, had in self._samples if at_s >= heard_s), None) or self._sample()
         self._last[name] = {run: max(had.get(run, 0), told.vector.get(run, 0)) for run in {*had, *told.vector}}
 
     def close(self) -> None:
@@ -125,12 +137,18 @@ class Lags:
         if self._asking is not None:
             self._asking.cancel()
 
+    def _last_runs(self) -> Sequence[bytes]:
+        return self._own_runs()[-_OWN_RUNS_MAX:]
+
+    def _sample(self) -> Vector:
+        return _short(self._applied(self._last_runs()))
+
     async def _poll(self) -> None:
         # Sampled before the query, so that events written in the meantime don't count as missing.
-        here = _short(self._applied())
+        here = self._sample()
         asked_s = self._clock_s()
         self._samples.append((asked_s, here))
-        for name, answer in (await self._ask(QUERY, ANSWER_TIMEOUT_S)).items():
+        for name, answer in (await self._ask(QUERY, b"".join(self._last_runs()), ANSWER_TIMEOUT_S)).items():
             if (told := _read(answer)) is not None:
                 self._reports[name] = _Report(asked_s, told)
 
@@ -146,10 +164,14 @@ class Lags:
 
 
 def _missing(here: Vector, told: Vector) -> int:
-    """Returns the number of events that this node has applied and the peer has not."""
-    if b"" in here or b"" in told:  # a vector was shortened, so only the totals are comparable
-        return max(0, sum(here.values()) - sum(told.values()))
-    return sum(max(0, count - told.get(run, 0)) for run, count in here.items())
+    """Returns the number of events that this node has applied and the peer has not.
+
+    If a vector was shortened, this is a lower bound, because the unlisted runs can be compared only by their sum.
+    """
+    listed = [run for run in here if run and (run in told or b"" not in told)]
+    surpluses = [here[run] - told.get(run, 0) for run in listed]
+    rest = sum(here.values()) - sum(told.values()) - sum(surpluses)
+    return sum(max(0, surplus) for surplus in [*surpluses, rest])
 
 
 def _short(applied: Vector) -> dict[bytes, int]:

@@ -97,7 +97,10 @@ class Membership:
         self._port.is_silent = security.is_isolated
         self._agent = gossip.Agent(agent_config, transport=self._port)
         self._replica = replica
-        self._lags = Lags(dict if replica is None else replica.applied_by_run, self._ask)
+        if replica is None:
+            self._lags = Lags(lambda _: {}, self._ask)
+        else:
+            self._lags = Lags(replica.applied_by_run, self._ask, own_runs=replica.succession.own_runs)
         # Time of the last contact with each member, from probes and from links that have closed.
         self._heard_ns: dict[str, int] = {}
         self._reader: asyncio.Task[None] | None = None
@@ -311,9 +314,9 @@ class Membership:
         """Polls the members, and returns how many events each of them lacks. Older releases do not respond."""
         return await self._lags.asked()
 
-    async def _ask(self, question: str, timeout_s: float) -> Mapping[str, bytes]:
+    async def _ask(self, question: str, payload: bytes, timeout_s: float) -> Mapping[str, bytes]:
         try:
-            return await self._agent.query(question, timeout_s=timeout_s)
+            return await self._agent.query(question, payload, timeout_s=timeout_s)
         except gossip.GossipError:  # the agent is closed, or has too many open queries
             return {}
 
@@ -350,7 +353,7 @@ class Membership:
             elif isinstance(event, gossip.Query) and event.name == QUERY:
                 # Any member can send this query, so a failed response is ignored.
                 with contextlib.suppress(gossip.GossipError):
-                    event.respond(self._lags.answer())
+                    event.respond(self._lags.answer(event.payload))
             elif isinstance(event, gossip.KeyringChanged):
                 self._security.keys_changed()
             elif isinstance(event, gossip.JoinFinished) and event.error and len(self._failed_joins) < _FAILED_JOINS_MAX:

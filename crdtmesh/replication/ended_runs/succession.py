@@ -72,6 +72,10 @@ class Succession:
         self._systems.permit_folding(frozenset())
         self.wake()
 
+    def own_runs(self) -> list[bytes]:
+        """Returns the replica ids of this disk's last runs, ending with the current run."""
+        return [*self._earlier, self._systems.clock.replica_id]
+
     def wake(self) -> None:
         """Schedules a check, because the members or the links have changed."""
         self._inputs = None
@@ -117,6 +121,10 @@ class Succession:
         if kernel.outbox.peers or (self._is_waiting and self._earlier):
             kernel.timers.arm_by((Timer.SUCCESSION, None), kernel.now_ns + self._pause_ns)
 
+    def is_member(self, node: str) -> bool:
+        """Returns whether a node is a voter, or a non-voter that has neither left nor been removed."""
+        return node in self._members()
+
     def _members(self) -> frozenset[str]:
         voters = self._quorum.voters
         return voters.everyone() | (voters.non_voters() - self.removed)
@@ -148,7 +156,10 @@ class Succession:
         if not missing and self._has_full_view(members):
             self.is_confirmed = True
             self._systems.permit_folding(records.uncontested(own, claims))
-        elif not missing.isdisjoint(self._kernel.outbox.peers):
+            return
+        # A rival may appear after the confirmation, if this disk was set back to a time with fewer members.
+        self._systems.permit_folding(self._systems.foldable & records.uncontested(own, claims))
+        if not missing.isdisjoint(self._kernel.outbox.peers):
             self._is_waiting = True
 
     def _adopts(self, claim: Claim, members: frozenset[str]) -> bool:

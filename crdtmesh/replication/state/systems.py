@@ -9,13 +9,14 @@ share a shard, so one event can change both.
 """
 
 import hashlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import lru_cache
 from heapq import merge
 from typing import Final, NamedTuple
 
 from crdtmesh.common.entry_keys import MESH_SYSTEM, key_text
 from crdtmesh.crdts.core.base import Predecessors
+from crdtmesh.crdts.core.bases import count_dots
 from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.crdts.core.dots import REPLICA_CAPACITY_MAX, REPLICA_ID_BYTES, ReplicaTable
 from crdtmesh.replication.errors import BatchInvalid, LimitExceeded, shown
@@ -217,6 +218,7 @@ class Systems:
         shards: the number of shards per system.
         clock: the replica's hybrid clock; `renew` replaces it.
         is_compacting: whether all members support shared bases and folded counters (`ended_runs`).
+        foldable: the ended runs that `permit_folding` has named.
         document_bytes_max: the size limit of a Yjs document.
         recent: the in-memory change history of all entries.
         decoded: the budget for decoded entries.
@@ -229,7 +231,7 @@ class Systems:
         self._keeps_deleted = options.keeps_deleted
         self.clock = clock
         self.is_compacting = False
-        self._foldable: frozenset[bytes] = frozenset()
+        self.foldable: frozenset[bytes] = frozenset()
         self.recent: Final = RecentChanges()
         self.decoded: Final = DecodedEntries(options.decoded_entries_max)
         self.offloaded_rows: Final = OffloadedRows(options, events)
@@ -259,14 +261,14 @@ class Systems:
         """Sets `is_compacting`, and with it whether encoded contexts name their bases."""
         self.is_compacting = is_on
         for system in self._systems.values():
-            system.configure(self._foldable, is_compacting=is_on)
+            system.configure(self.foldable, is_compacting=is_on)
         for shard in self:
             shard.revision += 1
 
     def permit_folding(self, runs: frozenset[bytes]) -> None:
         """Names the ended runs whose totals local updates of counters fold."""
-        if runs != self._foldable:
-            self._foldable = runs
+        if runs != self.foldable:
+            self.foldable = runs
             for system in self._systems.values():
                 system.configure(runs, is_compacting=self.is_compacting)
 
@@ -286,13 +288,15 @@ class Systems:
             )
         return found
 
-    def applied_by_run(self) -> dict[bytes, int]:
+    def applied_by_run(self, wanted: Collection[bytes] = ()) -> dict[bytes, int]:
         """Returns the number of applied dots per replica id, over all systems.
 
-        If a system has had many runs, only the total is returned, under an empty id.
+        If a system has had many runs, only the `wanted` runs are listed. The rest is summed up under an empty id.
         """
         if any(len(system.table) > _LISTED_RUNS_MAX for system in self._systems.values()):
-            return {b"": sum([len(shard.applied) for shard in self])}
+            listed = {run: self._applied_of(run) for run in wanted}
+            listed[b""] = sum([len(shard.applied) for shard in self]) - sum(listed.values())
+            return listed
         found: dict[bytes, int] = {}
         for name in self._systems:
             for shard in self._systems[name]:
@@ -301,6 +305,14 @@ class Systems:
                     events = sum(last - first + 1 for first, last in shard.applied.intervals_of(replica))
                     found[run] = found.get(run, 0) + events
         return found
+
+    def _applied_of(self, run: bytes) -> int:
+        count = 0
+        for shard in self:
+            replica = shard.table.find(run)
+            if replica is not None:
+                count += count_dots(shard.applied.bounds_of(replica))
+        return count
 
     def get(self, system: str) -> System | None:
         """Returns a system, or None if it is unknown."""
@@ -407,7 +419,7 @@ class Systems:
         """
         if system.name not in self._systems:
             self.require_slot(system.name)
-            system.configure(self._foldable, is_compacting=self.is_compacting)
+            system.configure(self.foldable, is_compacting=self.is_compacting)
             self._systems[system.name] = system
 
     def require_slot(self, system: str) -> None:

@@ -6,6 +6,7 @@ import msgpack
 import pytest
 
 from crdtmesh.node.members.lags import ANSWER_TIMEOUT_S, ASK_INTERVAL_S, RUNS_MAX, Lag, Lags
+from tests.unit.crdtmesh.replication.mesh import STOCK, connected, increment
 
 A, B = b"a" * 16, b"b" * 16
 
@@ -17,11 +18,11 @@ class Mesh:
         self.here: dict[bytes, int] = {}
         self.there: dict[bytes, int] | None = {}
         self.now_s = 0.0
-        self.lags = Lags(lambda: dict(self.here), self.ask, clock_s=lambda: self.now_s)
+        self.lags = Lags(lambda _: dict(self.here), self.ask, clock_s=lambda: self.now_s)
 
-    async def ask(self, question: str, timeout_s: float) -> Mapping[str, bytes]:
+    async def ask(self, question: str, payload: bytes, timeout_s: float) -> Mapping[str, bytes]:
         assert ANSWER_TIMEOUT_S == timeout_s
-        return {} if self.there is None else {"p": Lags(lambda: self.there or {}, self.ask).answer()}
+        return {} if self.there is None else {"p": Lags(lambda _: self.there or {}, self.ask).answer()}
 
     async def look(self) -> Lag | None:
         """Polls the peer once more and returns its lag."""
@@ -76,6 +77,25 @@ async def test_too_many_replica_ids_are_compared_by_their_sum() -> None:
 
     assert len(mesh.lags.answer()) < 1_000
     assert Lag(1, 0) == await mesh.look()
+
+
+async def test_newer_events_of_a_peer_in_an_aged_mesh_do_not_hide_what_it_lacks() -> None:
+    mesh = connected("ab")
+    here, there = mesh["a"].replica, mesh["b"].replica
+    for _ in range(RUNS_MAX + 1):
+        mesh.update("a", STOCK, increment())
+        mesh.drain()
+        here.renew_replica_id(mesh.rng.randbytes(16))
+    for node in "aabbb":
+        mesh.update(node, STOCK, increment())
+
+    async def ask(question: str, payload: bytes, timeout_s: float) -> Mapping[str, bytes]:
+        return {"b": Lags(there.applied_by_run, ask).answer(payload)}
+
+    lags = Lags(here.applied_by_run, ask, own_runs=here.succession.own_runs)
+    assert {"b": 2} == await lags.asked()
+    mesh.drain()
+    assert {"b": 0} == await lags.asked()
 
 
 @pytest.mark.parametrize("answer", [b"", b"\xc1", b"\x01", msgpack.packb({1: 2}), msgpack.packb({b"a": "b"}), b"\x81"])

@@ -1,5 +1,7 @@
 """When a run may fold the totals of its predecessors. `simulations.restarts` covers lost messages and copied disks."""
 
+import copy
+
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
@@ -58,6 +60,30 @@ def test_total_of_a_former_member_is_folded_only_if_it_left(mesh: RestartingMesh
     mesh.update("a", NON_VOTERS_KEY, Operation("remove", ("b",)))
     mesh.wait(5_000)
     assert totals == totals_after_an_update(mesh)
+    assert 3 == mesh.replicas["a"].read(STOCK).value()
+
+
+def test_disk_that_was_set_back_to_a_single_node_stops_folding_when_it_meets_the_rival() -> None:
+    mesh = RestartingMesh(1, ReplicationOptions(shards=1))
+    mesh.join("a")
+    mesh.update("a", STOCK, increment())
+    old_disk = copy.deepcopy(mesh.disks["a"])
+    mesh.start("a")
+    mesh.join("b")
+    mesh.join("c")
+    mesh.heal()
+    mesh.isolate("a", keep="c")
+    mesh.isolate("c", keep="a")
+    assert 1 == totals_after_an_update(mesh)
+    mesh.drain()  # only c has the fold
+
+    mesh.disks["a"] = old_disk
+    mesh.start("a")
+    mesh.wait(1_000, 5_000)
+    mesh.link("a", without="c")
+    mesh.wait(1_000, 1_000, 5_000)
+    mesh.update("a", STOCK, increment())
+    mesh.heal()
     assert 3 == mesh.replicas["a"].read(STOCK).value()
 
 
