@@ -27,6 +27,10 @@ RECORD_TYPE: Final = "LWWMap"
 
 _PREFIX: Final = "rights-shares\x1f"
 
+# A record with this many users drops those that are not members, because each rollout of pods brings new names. A
+# smaller record keeps them, since a node that is joining may not be listed as a member yet.
+PRUNED_USERS_MIN: Final = 32
+
 
 class ShareRecord:
     """A counter's record, as of the time at which this object was created."""
@@ -54,6 +58,11 @@ class ShareRecord:
 
     def add_user(self, node: str) -> None:
         """Records that a node uses the counter."""
+        if self.is_user(node):
+            return
+        users = [field.removeprefix("user ") for field in self._fields if field.startswith("user ")]
+        if len(users) >= PRUNED_USERS_MIN:
+            self._remove([f"user {user}" for user in users if not self._replica.succession.is_member(user)])
         self._set(f"user {node}", 0)
 
     def place(self, node: str, receiver: str, amount: int) -> None:

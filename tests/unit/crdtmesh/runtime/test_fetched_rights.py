@@ -7,7 +7,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.refusals import for_caller
-from crdtmesh.runtime.state.counter_shares import plan_request
+from crdtmesh.runtime.state.counter_shares import PRUNED_USERS_MIN, ShareRecord, plan_request
 from crdtmesh.sdk.errors import InsufficientRights, RightsUnreachable, SoldOut, error_for
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node, Reply, definition, deliver, link_voters, run, unlink
 
@@ -162,6 +162,17 @@ def test_restarted_till_regains_what_it_handed_over_and_then_nothing_moves(shop,
     version = till.replica.read(KEY).version
     run(10_000, office, till)
     assert version == till.replica.read(KEY).version
+
+
+def test_record_drops_the_users_that_have_left_the_mesh(shop):
+    office, _ = shop
+    pods = [f"pod-{number}" for number in range(2 * PRUNED_USERS_MIN)]
+    for pod in pods:
+        ShareRecord(office.replica, KEY, office.wall_ms).add_user(pod)
+    record = ShareRecord(office.replica, KEY, office.wall_ms)
+    assert record.is_user("a")
+    assert record.is_user(pods[-1])
+    assert sum(map(record.is_user, pods)) < PRUNED_USERS_MIN
 
 
 def test_decrement_is_refused_at_once_while_the_mesh_has_older_nodes(shop):
