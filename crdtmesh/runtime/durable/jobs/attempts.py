@@ -11,6 +11,7 @@ from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
 from crdtmesh.runtime.durable.jobs.records import FAILOVER, Ending, Job, Kind, Run
+from crdtmesh.runtime.durable.jobs.scopes import scope_of
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, decide, reason_of
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -133,7 +134,7 @@ class Attempts:
         if job.failures or job.generation:
             metadata[RAISED_METADATA] = f"{job.generation}.{job.failures}"
         if records.SCOPED_NOTE in call.about.notes:
-            metadata[SCOPE_METADATA] = str(job.asked_ms)
+            metadata[SCOPE_METADATA] = scope_of(job.id, job.asked_ms, records.number_in(call.about.notes, "ttl_ms"))
         self._last_call += 1
         extra = CallExtra(metadata, call.caller)
         request = (self._last_call, call.actor, call.action, call.type_url, call.payload, 0, extra)
