@@ -73,4 +73,4 @@ class CrashBlame:
 
 def _is_task(turn: Turn) -> bool:
     extra = turn.call[6]
-    return extra is not None and (extra.is_kept or JOB_METADATA in extra.metadata)
+    return turn.is_task or (extra is not None and JOB_METADATA in extra.metadata)

@@ -6,7 +6,7 @@ the warnings of `status` and for the choice of another host.
 
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import JOB_METADATA
+from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.messages import CallExtra, HostId
@@ -18,8 +18,12 @@ REMEMBERED_NS: Final = 20_000_000_000
 
 def is_task(extra: CallExtra | None) -> bool:
     """Whether a call is an attempt of a durable call, a durable message or a job."""
+    if extra is None:
+        return False
+    if extra.is_kept or CONSUMER_METADATA in extra.metadata:  # a peer's message arrives without `is_kept`
+        return True
     # A pipe or forward inherits a job's id, but the job has already run by then.
-    return extra is not None and (extra.is_kept or (JOB_METADATA in extra.metadata and not extra.hops))
+    return JOB_METADATA in extra.metadata and not extra.hops
 
 
 def is_queued(extra: CallExtra) -> bool:

@@ -7,6 +7,8 @@ from crdtmesh.runtime.durable.retry import TRANSIENT_DELAY_MS, UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.refusals import as_unreadable
+from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import send
+from tests.unit.crdtmesh.runtime.durable.test_durable_messages import keeping, listening
 from tests.unit.crdtmesh.runtime.mesh import ECHO, Node, definition, link_voters, run
 
 JOB = {JOB_METADATA: "job-1"}
@@ -82,3 +84,19 @@ def test_unreadable_job_moves_to_another_node():
     cannot_read(old)
     run(TRANSIENT_DELAY_MS + 1_000, a, b)
     assert 1 == len(new.take())
+
+
+def test_unreadable_message_waits_whether_its_consumer_is_local_or_at_a_peer():
+    a, b = keeping("a"), keeping("b")
+    hosts = [a.connect(listening()), b.connect(listening())]
+    link_voters(a, b)
+    run(6_000, a, b)
+    send(a, 1, 2)
+    run(1_000, a, b)
+    for host in hosts:
+        cannot_read(host)
+    assert [1, 1] == [len(node.runtime.unreadable_work()) for node in (a, b)]
+
+    run(TRANSIENT_DELAY_MS + 1_000, a, b)
+    batches = [batch for host in hosts for batch in host.node.turns.get(host.id, ())]
+    assert [None, None] == [extra.metadata.get(ATTEMPT_METADATA) for batch in batches for _, extra in batch.extras]
