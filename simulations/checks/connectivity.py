@@ -6,9 +6,12 @@ from typing import Final
 from simulations.clients.history import History
 from simulations.flows.endpoint import Nodes
 from simulations.runs.plan import DiskShape, PathShape, RunPlan
-from simulations.world.scheduler import SECOND_NS
+from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 _SAMPLE_GAP_NS_MAX: Final = SECOND_NS
+
+# Even if both of its packets are reordered, a round trip with this delay renews a lease in time.
+_TIMELY_NS_MAX: Final = 50 * MILLISECOND_NS
 
 
 class Connectivity:
@@ -49,6 +52,14 @@ def has_good_links(plan: RunPlan) -> bool:
     """Whether links and disks have no random losses or delays, so that connected nodes answer each other in time."""
     is_plain = (plan.segments, plan.payload_loss, plan.disk) == (PathShape(), None, DiskShape())
     return is_plain and not (plan.faults.slow_spells or plan.faults.stalls)
+
+
+def has_timely_links(plan: RunPlan) -> bool:
+    """Whether open links deliver every message soon. Nodes and disks may stall, because `Connectivity` sees that."""
+    paths = [plan.segments] if plan.payload_loss is None else [plan.segments, plan.payload_loss]
+    if any(path.loss or path.corruption or path.tail or path.bytes_per_s for path in paths):
+        return False
+    return sum(path.delay_ns_max for path in paths) <= _TIMELY_NS_MAX
 
 
 def _missing_links(mesh: Nodes, name: str, others: Collection[str]) -> int:

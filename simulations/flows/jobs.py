@@ -19,7 +19,7 @@ from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
-from simulations.checks.connectivity import Connectivity, has_good_links
+from simulations.checks.connectivity import Connectivity, has_timely_links
 from simulations.clients.history import History
 from simulations.flows import job_checks
 from simulations.flows.endpoint import Nodes
@@ -77,7 +77,7 @@ class JobWork(Workload):
     ) -> None:
         assert run_plan.jobs is not None
         self._plan = plan = run_plan.jobs
-        self._has_good_links = has_good_links(run_plan)
+        self._has_timely_links = has_timely_links(run_plan)
         self._connectivity = Connectivity()
         self._job_ns_max = plan.job_ns_max
         self._mesh = mesh
@@ -213,11 +213,15 @@ class JobWork(Workload):
 
     def _is_local(self, order: Order, job: Job) -> bool:
         """Whether a job was accepted without a majority. The job's flag counts only if the network can explain it."""
-        return job.is_local and not (self._has_good_links and self._was_submitted_in_a_majority(order))
+        return job.is_local and not (self._has_timely_links and self._was_submitted_in_a_majority(order))
 
     def _was_submitted_in_a_majority(self, order: Order) -> bool:
+        now_ns = self._scheduler.now_ns
+        if any(now_ns < at_ns + NOTICE_NS + SECOND_NS for at_ns in order.submitted_at.values()):
+            # The periodic samples do not cover the interval yet, and an early outcome must be judged too.
+            self._connectivity.sample(self._mesh, self._history, now_ns)
         return all(
-            node in self._connectivity.majority_throughout(at_ns - NOTICE_NS, at_ns + NOTICE_NS)
+            node in self._connectivity.majority_throughout(at_ns - NOTICE_NS, min(at_ns + NOTICE_NS, now_ns))
             for node, at_ns in order.submitted_at.items()
         )
 
