@@ -87,8 +87,11 @@ func Submit(ctx context.Context, actor Actor, action string, argument any, optio
 		return job, notApplied("invalid_request", "%v", err)
 	}
 	// The ID makes the submission idempotent, so it is retried after transient errors.
-	_, err = patiently[wire.InvocationRequest, wire.InvocationResponse](ctx, actor.mesh, "crdtmesh.v1.Actors/Invoke", request, 0)
-	return job, err
+	response, err := patiently[wire.InvocationRequest, wire.InvocationResponse](ctx, actor.mesh, "crdtmesh.v1.Actors/Invoke", request, 0)
+	if err != nil {
+		return job, err
+	}
+	return job, requireStored(request.GetMetadata()[storeMetadata], response.GetStatus().GetMessage())
 }
 
 // Submit submits a job after this turn is committed, and returns the job's ID. See [Submit]. It panics, which fails

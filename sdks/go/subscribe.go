@@ -58,8 +58,11 @@ func (m *Mesh) publish(ctx context.Context, request *wire.PublishRequest, messag
 	if request.Value, err = anyOf(message); err != nil {
 		return notApplied("invalid_request", "the message for %s: %v", request.GetTopic(), err)
 	}
-	_, err = ask[wire.PublishRequest, wire.PublishResponse](ctx, m, "crdtmesh.v1.Actors/Publish", request)
-	return err
+	response, err := ask[wire.PublishRequest, wire.PublishResponse](ctx, m, "crdtmesh.v1.Actors/Publish", request)
+	if err != nil {
+		return err
+	}
+	return requireStored(request.GetWrite(), response.GetWrite())
 }
 
 // CreateSubscription creates a named subscription before its reader runs, so that durable messages wait for [Consume]. It returns false

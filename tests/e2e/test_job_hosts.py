@@ -40,6 +40,16 @@ async def test_a_job_restarts_elsewhere_only_if_its_node_is_killed(nodes: Nodes,
             assert 0 == await stopping
 
 
+async def test_commands_wait_for_the_level_that_write_names(nodes: Nodes) -> None:
+    node = await nodes.start("a", actors=True)
+    async with Client(node.grpc) as client:
+        await client.create_subscription("test", "news", "archive")
+        await client.send("test", "echo", "echo", "film", write="majority")
+    for command in (("submit", "test/echo", "echo", "film"), ("publish", "test/news", "film")):
+        assert 0 == (await crdtmesh(*command, "--write", "majority", endpoint=node.grpc)).code
+        assert "--write" in (await crdtmesh(*command, "--write", "most", endpoint=node.grpc)).err
+
+
 async def test_job_commands_work_on_a_real_node(nodes: Nodes) -> None:
     node = await nodes.start("a", actors=True)
     submitted = await crdtmesh("submit", "test/echo", "echo", "film", "--id", "order 7", endpoint=node.grpc)

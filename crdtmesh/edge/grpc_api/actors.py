@@ -6,6 +6,7 @@ from asyncio import Future
 from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
+from crdtmesh.common.call_metadata import STORE_METADATA
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.adapters import registration
 from crdtmesh.edge.adapters.invocations import address_from
@@ -104,6 +105,8 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         if invoked.failure is not None:
             failure = invoked.failure
             context.set_trailing_metadata(trailers(failure.code, failure.outcome, failure.refusal))
+        elif request.scheduled_to and STORE_METADATA in request.metadata:
+            invoked.response.status.message = request.metadata[STORE_METADATA]
         return invoked.response
 
     async def Spawn(  # noqa: N802
@@ -150,7 +153,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         if request.keep and self._node is not None:
             await started(self._node, context)
         await self._messages.publish(request)
-        return actors_pb2.PublishResponse()
+        return actors_pb2.PublishResponse(write=request.write if request.keep else "")
 
     async def Consume(  # noqa: N802
         self, request_iterator: AsyncIterator[actors_pb2.ConsumeBatch], context: Context

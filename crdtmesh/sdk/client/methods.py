@@ -36,6 +36,7 @@ from crdtmesh.sdk.client.cluster import (
 from crdtmesh.sdk.client.instances import instances_of
 from crdtmesh.sdk.client.jobs import Job, persistent
 from crdtmesh.sdk.client.kept_calls import KeptCallMethods
+from crdtmesh.sdk.client.store_levels import require_stored
 from crdtmesh.sdk.client.subscriptions import ChannelMessage, consumed, subscribed
 from crdtmesh.sdk.client.tickets import TicketTerms, ticket_for
 from crdtmesh.sdk.client.watch import WatchEvent, watch_events, watch_request
@@ -342,7 +343,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         type_url, data = payloads.encode(payload)
         if type_url:
             request.value.type_url, request.value.value = type_url, data
-        await self.unary("Actors.Publish", request, timeout)
+        response = await self.unary("Actors.Publish", request, timeout)
+        require_stored(write, response.write)
 
     @method
     async def create_subscription(self, system: str, topic: str, name: str, *, timeout: float | None = None) -> bool:
@@ -619,7 +621,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             delay = 0.0
         metadata = with_store_level(metadata, write)
         request = invocation(target, action, argument, at=at, delay=delay, metadata=metadata, call_id=call_id)
-        await send(self.unary, request, timeout)
+        response = await send(self.unary, request, timeout)
+        require_stored(write, response.status.message)
 
     @method
     async def submit(  # noqa: PLR0913 - options by name
@@ -662,7 +665,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             job_id: an id of your choice; random if empty. A known id returns that job, even if it has failed.
             priority: among the waiting jobs of this action at one node, a higher priority starts first.
             write: the consistency level at which the job is stored before this returns. With "majority", it survives
-                the loss of the accepting node's disk. Nodes before version 0.3.0 ignore it.
+                the loss of the accepting node's disk. It needs a node of version 0.3.0.
             result_ttl: how long the result is stored: "12h", or seconds; a day if None.
             timeout: how long one attempt may take, in the same format; unlimited if None.
             at: when to begin, with a time zone; None for now.
@@ -681,7 +684,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         request = invocation(target, action, argument, at=at, delay=delay, metadata=named)
         if not job_id:
             request.metadata[JOB_NEW_METADATA] = named[JOB_METADATA]
-        await persistent(self.unary, "Actors.Invoke", request, self.timeout)
+        response = await persistent(self.unary, "Actors.Invoke", request, self.timeout)
+        require_stored(write, response.status.message)
         return Job(self.unary, self._run, named[JOB_METADATA], timeout_s=self.timeout, returns=returns)
 
     def job(self, job_id: str, *, returns: type[AnswerT] = ANY_CLASS) -> Job[Mode]:

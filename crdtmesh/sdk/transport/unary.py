@@ -210,13 +210,16 @@ def _failure(trailers: Mapping[str, Any], message: str) -> CallError:
     return error
 
 
-async def send(unary: Unary, request: protocol_pb2.InvocationRequest, timeout: float | None) -> None:
+async def send(
+    unary: Unary, request: protocol_pb2.InvocationRequest, timeout: float | None
+) -> protocol_pb2.InvocationResponse:
     """Sends a one-way or durable call through Spawn's `Invoke` method.
 
     Raises:
         CallError: the node refused the call, or did not confirm it.
     """
-    await unary("Actors.Invoke", request, timeout)
+    response: protocol_pb2.InvocationResponse = await unary("Actors.Invoke", request, timeout)
+    return response
 
 
 async def spawn(

@@ -36,6 +36,13 @@ const LEAVING_MS = 20
 
 const STORE_METADATA = 'crdtmesh.store'
 
+/** Throws unless the node has confirmed the consistency level. A node of version 0.2.0 confirms none. */
+function requireStored(level: string | undefined, confirmed: string | undefined): void {
+  if (!level || level === 'local' || confirmed === level) return
+  const message = `write: '${level}' needs a node of version 0.3.0; this node has accepted the work at level 'local'`
+  throw new Failure('invalid_request', 'unknown', message)
+}
+
 export interface ConnectOptions extends Credentials {
   /**
    * `HOST:PORT`, `tls:HOST:PORT` or `unix:PATH` of the nodes. The client fails over to the next if it loses its node.
@@ -66,7 +73,7 @@ export interface CallOptions {
 export interface StoreOptions {
   /**
    * Makes the work durable, and waits until it is stored at this consistency level. With `'majority'`, it survives the
-   * loss of the accepting node's disk.
+   * loss of the accepting node's disk. It needs a node of version 0.3.0.
    */
   write?: string
 }
@@ -168,7 +175,8 @@ export class Mesh implements Transport {
       request.metadata[STORE_METADATA] = options.write
       request.scheduledTo ||= 1n
     }
-    await this.ask(Actors.method.invoke, request, options)
+    const response = await this.ask(Actors.method.invoke, request, options)
+    requireStored(options.write, response.status?.message)
   }
 
   /**
@@ -194,11 +202,12 @@ export class Mesh implements Transport {
     })
     // The id makes the submission idempotent, so it is retried after transient errors.
     const id = metadata[JOB_METADATA] ?? ''
-    await patiently(this, 0, undefined, (node, left, mayHaveArrived) => {
+    const response = await patiently(this, 0, undefined, (node, left, mayHaveArrived) => {
       const isNew = !options.id && !mayHaveArrived
       request.metadata = isNew ? { ...metadata, [JOB_NEW_METADATA]: id } : metadata
       return node.unary(Actors.method.invoke, request, left)
     })
+    requireStored(options.write, response.status?.message)
     return this.job<T>(id)
   }
 
@@ -256,10 +265,11 @@ export class Mesh implements Transport {
   ): Promise<void> {
     const [system, topic] = split(path)
     const { value } = anyOf(message)
-    await this.ask(
+    const response = await this.ask(
       Actors.method.publish,
       create(PublishRequestSchema, { system, topic, keep: keep || write !== '', write, ...(value && { value }) }),
     )
+    requireStored(write, response.write)
   }
 
   /** Lists the dead letters of the last week, followed by the calls that are due next, up to 1,000 in total. */

@@ -3036,7 +3036,9 @@ func (x *PublishRequest) GetWrite() string {
 }
 
 type PublishResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Confirms the request's `write`. It is empty from a node of version 0.2.0, which ignores that field.
+	Write         string `protobuf:"bytes,1,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3069,6 +3071,13 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
 	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *PublishResponse) GetWrite() string {
+	if x != nil {
+		return x.Write
+	}
+	return ""
 }
 
 type ConsumeBatch struct {
@@ -4136,8 +4145,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\v2\x14.google.protobuf.AnyR\x05value\x12\x12\n" +
 	"\x04keep\x18\x04 \x01(\bR\x04keep\x12!\n" +
 	"\foperation_id\x18\x05 \x01(\tR\voperationId\x12\x14\n" +
-	"\x05write\x18\x06 \x01(\tR\x05write\"\x11\n" +
-	"\x0fPublishResponse\"\xc7\x02\n" +
+	"\x05write\x18\x06 \x01(\tR\x05write\"'\n" +
+	"\x0fPublishResponse\x12\x14\n" +
+	"\x05write\x18\x01 \x01(\tR\x05write\"\xc7\x02\n" +
 	"\fConsumeBatch\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +

@@ -111,6 +111,10 @@ class Node(actors_pb2_grpc.ActorHostServicer, actors_pb2_grpc.ActorsServicer):
             context.set_trailing_metadata((("crdtmesh-error", self.refusal_code), ("crdtmesh-outcome", "not_applied")))
         return protocol_pb2.InvocationResponse(status=self._status())
 
+    async def Publish(self, request: Any, context: Any) -> Any:  # noqa: N802
+        self.unary.append(request)
+        return pb.PublishResponse()
+
     async def Spawn(self, request: Any, context: Any) -> Any:  # noqa: N802
         self.unary.append(request)
         return protocol_pb2.SpawnResponse(status=self._status())

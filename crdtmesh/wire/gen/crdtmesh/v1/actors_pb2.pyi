@@ -566,8 +566,10 @@ class PublishRequest(_message.Message):
     def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., keep: _Optional[bool] = ..., operation_id: _Optional[str] = ..., write: _Optional[str] = ...) -> None: ...
 
 class PublishResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("write",)
+    WRITE_FIELD_NUMBER: _ClassVar[int]
+    write: str
+    def __init__(self, write: _Optional[str] = ...) -> None: ...
 
 class ConsumeBatch(_message.Message):
     __slots__ = ("system", "topic", "name", "taken", "takes_batches", "in_order", "has_answered_all", "prefetch", "returns_messages", "returned")
