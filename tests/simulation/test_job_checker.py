@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.runtime.registry.lease_view import LeaseView
+from crdtmesh.runtime.durable.jobs.store import JobStore
 from simulations.flows.jobs import JobWork
 from simulations.runs.plan import DiskShape, JobPlan, PathShape, RunPlan, WorkloadPlan
 from simulations.runs.run import Run
@@ -15,7 +15,9 @@ from simulations.world.scheduler import MILLISECOND_NS
 @pytest.mark.stand_in
 @pytest.mark.parametrize("is_isolated", [False, True])
 def test_outcome_counts_as_local_only_if_its_node_was_isolated(monkeypatch, is_isolated):
-    monkeypatch.setattr(LeaseView, "lacks_majority", True)
+    # Every node claims that it accepted its jobs without a majority.
+    finish = JobStore.finish
+    monkeypatch.setattr(JobStore, "finish", lambda self, record, job: finish(self, record, job._replace(is_local=True)))
     plan = RunPlan(
         seed=1,
         nodes=3,
