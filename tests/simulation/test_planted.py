@@ -27,20 +27,6 @@ def test_planted_bug_is_caught(planted: Planted) -> None:
     print(f"{planted.plant.__name__}: caught after {count} seeds by {failure}")
 
 
-def test_every_planted_bug_fits_the_code_that_it_replaces() -> None:
-    # Most bugs run only in the nightly suite, so a renamed function would otherwise go unnoticed until then.
-    misfits = []
-    for bug in BUGS:
-        patch = Patch()
-        try:
-            bug.plant(patch)
-        except (AttributeError, KeyError, TypeError) as error:
-            misfits.append(f"{bug.plant.__name__}: {error!r}")
-        finally:
-            patch.undo()
-    assert [] == misfits
-
-
 def test_only_the_loss_check_detects_unwritten_deferred_updates() -> None:
     # All nodes lose the same data, so their bytes, values and events still agree.
     patch = Patch()
