@@ -105,10 +105,11 @@ def catch(planted: Planted, *, first: int | None = None) -> tuple[int | None, st
         AssertionError: the seed fails without the bug, too.
     """
     first = planted.first if first is None else first
+    count = 1 if planted.scenario else SEEDS_MAX  # a scenario ignores the seed
     patch = Patch()
     planted.plant(patch)
     try:
-        tried = ((seed, _failures(seed, planted)) for seed in range(first, first + SEEDS_MAX))
+        tried = ((seed, _failures(seed, planted)) for seed in range(first, first + count))
         seed, failures = next((each for each in tried if each[1]), (first, []))
     finally:
         patch.undo()

@@ -5,6 +5,7 @@ the old announcement, the node's actors got no calls and its subscribers no mess
 """
 
 import contextlib
+from collections.abc import Sequence
 
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run
@@ -20,16 +21,29 @@ def run() -> list[str]:
 
 def _announce_twice(mesh: Run) -> list[str]:
     cluster = mesh.cluster
-    late, *others = cluster.names
-    paths = [path for other in others for path in ((late, other), (other, late))]
-    cluster.jump_clock(late, HOUR_MS)
+    late, witness, unaware = cluster.names
     mesh.start()
-    mesh.advance(10)
-    cluster.crash(late, wipe=True)
-    cluster.jump_clock(late, -HOUR_MS)
-    cluster.network.cut(paths)
+    mesh.advance(5)
+
+    cluster.network.cut(_paths_of(unaware, cluster.names))
+    cluster.crash(late, wipe=False)
+    cluster.jump_clock(late, HOUR_MS)
     cluster.restart(late)
     mesh.advance(5)
-    cluster.network.heal(paths)
+
+    # A node with an empty disk announces again when it joins, which would hide the fault. So it joins through the peer
+    # that lacks the old announcement, and receives that announcement only afterwards.
+    cluster.crash(late, wipe=True)
+    cluster.jump_clock(late, -HOUR_MS)
+    cluster.network.heal(_paths_of(unaware, cluster.names))
+    cluster.network.cut(_paths_of(witness, cluster.names))
+    cluster.restart(late)
+    mesh.advance(10)
+
+    cluster.network.heal(_paths_of(witness, cluster.names))
     mesh.heal()
     return mesh.verdict(mesh.settle()).failures
+
+
+def _paths_of(node: str, names: Sequence[str]) -> list[tuple[str, str]]:
+    return [path for other in names if other != node for path in ((node, other), (other, node))]
