@@ -88,3 +88,19 @@ def test_url_with_a_providers_options_skips_a_host_that_is_down(database):
     [closed] = free_ports(1)
     database.filled(LogRecord(b"1"), url=dataclasses.replace(url, port=closed, fallbacks=url.addresses))
     assert [LogRecord(b"1")] == database.open().records
+
+
+@pytest.mark.parametrize("database", ["mariadb"], indirect=True)
+def test_semi_synchronous_replication_that_can_turn_asynchronous_is_unsafe(database, servers):
+    steps = (
+        ("timeout", "10000", ""),
+        ("enabled", "ON", "rpl_semi_sync_master_timeout = 10000"),
+        ("timeout", "31536000000", ""),
+        ("wait_no_slave", "OFF", "rpl_semi_sync_master_wait_no_slave = OFF"),
+    )
+    server = servers("mariadb")
+    with contextlib.closing(connect(database.url, database.url.password)) as connection, contextlib.ExitStack() as undo:
+        for name, value, expected in steps:
+            undo.callback(server.sql, f"SET GLOBAL rpl_semi_sync_master_{name} = DEFAULT")
+            server.sql(f"SET GLOBAL rpl_semi_sync_master_{name} = {value}")
+            assert expected == connection.unsafe_setting()

@@ -22,6 +22,9 @@ _SESSION: Final = "SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', ti
 # reads (1), updates and deletions (2) and insertions (4) wait until it has.
 _GALERA_SESSION: Final = "SET SESSION wsrep_sync_wait = 7"
 
+# Semi-synchronous replication turns asynchronous after its timeout. A year is taken to mean that it never should.
+_SEMI_SYNC_TIMEOUT_MS_MIN: Final = 365 * 86_400_000
+
 
 class MariadbConnection:
     """A `Connection` to the first host of the URL that answers and, if there are several, accepts writes."""
@@ -123,7 +126,17 @@ class MariadbConnection:
     def unsafe_setting(self) -> str:
         """See `Connection.unsafe_setting`."""
         [(flushes,)] = self.query("SELECT @@innodb_flush_log_at_trx_commit")
-        return f"innodb_flush_log_at_trx_commit = {flushes}" if flushes in (0, 2) else ""
+        return f"innodb_flush_log_at_trx_commit = {flushes}" if flushes in (0, 2) else self._asynchronous_fallback()
+
+    def _asynchronous_fallback(self) -> str:
+        """Returns a setting that lets semi-synchronous replication commit without a replica; empty if there is none."""
+        server = dict(self.query("SHOW VARIABLES LIKE 'rpl_semi_sync_master%'"))
+        if server.get("rpl_semi_sync_master_enabled") != "ON":
+            return ""
+        if server["rpl_semi_sync_master_wait_no_slave"] != "ON":
+            return "rpl_semi_sync_master_wait_no_slave = OFF"
+        timeout_ms = int(server["rpl_semi_sync_master_timeout"])
+        return f"rpl_semi_sync_master_timeout = {timeout_ms}" if timeout_ms < _SEMI_SYNC_TIMEOUT_MS_MIN else ""
 
     def close(self) -> None:
         """See `Connection.close`."""
