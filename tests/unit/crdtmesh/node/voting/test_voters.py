@@ -173,3 +173,25 @@ def test_node_that_removes_the_last_voter_replaces_it() -> None:
 
     assert {"shops", MESH_SYSTEM} == {*voters.replace("a")}
     assert (["b"], ["b"]) == (voters.of("shops"), voters.of(MESH_SYSTEM))
+
+
+def test_removed_node_is_not_enrolled_until_it_has_registered_again() -> None:
+    # An issuer renews only the certificates of enrolled nodes.
+    mesh = Mesh("abc")
+    mesh.connect_all()
+    mesh.enlist(*"abc")
+    issuer, removed = (Voters(name, mesh[name].replica, wall_ms=lambda: mesh.wall_ms) for name in "ac")
+    for peer in "ab":
+        mesh.disconnect(peer, "c")
+    assert "c" in issuer.enrolled()
+
+    issuer.remove("c")
+    assert "c" not in issuer.enrolled()
+    mesh.connect_all()
+    assert "c" not in issuer.enrolled()
+    mesh.settle()
+    assert "c" not in issuer.enrolled()
+
+    removed.caught_up(MESH_SYSTEM)
+    mesh.settle()
+    assert "c" in issuer.enrolled()
