@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple, NoReturn
 from crdtmesh.edge.policies import Attempt, Policies, describe
 from crdtmesh.identity.errors import TicketExpired
 from crdtmesh.identity.names import Name, parse
-from crdtmesh.identity.revocations import RevocationList
+from crdtmesh.identity.revocations import READMIT, Record, RevocationList
 from crdtmesh.identity.tickets import Ticket, is_ticket, read_ticket
 from crdtmesh.identity.tokens import TokenEntry, hash_of
 from crdtmesh.observability import logs
@@ -295,6 +295,9 @@ class Access:
         if self._is_revoked(principal):
             self.record_refusal("revoked", host=host, method=method, caller=str(principal))
             raise Forbidden("the client certificate is revoked", is_anonymous=True)
+        if self._has_expired_certificate(principal):
+            self.record_refusal("certificate_expired", host=host, method=method, caller=str(principal))
+            raise Forbidden("the client certificate has expired; reconnect with a new one", is_anonymous=True)
         if principal.role not in METHODS.get(method, _OPERATORS):
             self.record_refusal("role", host=host, method=method, caller=str(principal))
             raise Forbidden(f"{principal} may not do this; its role does not allow it")
@@ -335,7 +338,7 @@ class Access:
             self._streams.pop(end, None)
 
     def recheck(self) -> None:
-        """Ends streams whose token has ended, whose certificate is revoked, or whose ticket's key is withdrawn."""
+        """Ends streams whose token or certificate has expired or is revoked, or whose ticket is void."""
         for end, principal in list(self._streams.items()):
             if principal.token and self._entry(principal.token) is None:
                 self.record_refusal("token_ended", caller=str(principal))
@@ -343,6 +346,14 @@ class Access:
             elif self._is_revoked(principal) or self._has_void_ticket(principal):
                 self.record_refusal("revoked", caller=str(principal))
                 end()
+            elif self._has_expired_certificate(principal):
+                self.record_refusal("certificate_expired", caller=str(principal))
+                end()
+
+    def readmitted_key(self, caller: str) -> str:
+        """Returns the hash of the key with which a caller's `ROLE/NAME` was readmitted, or "" if it was not."""
+        record = self._record_of(caller)
+        return record.key_hash if record is not None and record.kind == READMIT else ""
 
     def spoken_for(self, caller: ActorAddress | None) -> ActorAddress | None:
         """Returns the calling actor that a request names, or None if the current caller's role cannot host actors."""
@@ -436,8 +447,22 @@ class Access:
             return False
         if principal.holder is not None and revocations.bans(principal.holder, principal.certificate):
             return True
-        issuer = None if principal.ticket is None else parse(f"spiffe://{self._cluster}/{principal.ticket.issuer}")
-        return issuer is not None and revocations.is_revoked(issuer)
+        if principal.ticket is None:
+            return False
+        record = self._record_of(principal.ticket.issuer)
+        return record is not None and (record.kind != READMIT or record.key_hash != principal.ticket.issuer_key)
+
+    def _record_of(self, caller: str) -> Record | None:
+        name = parse(f"spiffe://{self._cluster}/{caller}")
+        return None if name is None or self._revocations is None else self._revocations.record_of(name)
+
+    def _has_expired_certificate(self, principal: Principal) -> bool:
+        """Returns whether a client certificate has expired. TLS checks that only in the handshake."""
+        if not principal.certificate:
+            return False
+        from crdtmesh.identity.certificates import expiry_s
+
+        return self._wall_s() >= expiry_s(principal.certificate)
 
     def _has_void_ticket(self, principal: Principal) -> bool:
         """Returns whether a ticket's key has been removed. Its expiry does not matter to an open stream."""

@@ -52,6 +52,12 @@ def validity(certificate: x509.Certificate) -> Validity:
     return Validity(certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp())
 
 
+@functools.lru_cache(4_096)  # a client is checked at each request
+def expiry_s(certificate: bytes) -> float:
+    """Returns when a certificate in PEM or DER expires, in seconds since 1970."""
+    return validity(load_all(certificate)[0]).end_s
+
+
 def uris_in(extensions: x509.Extensions) -> list[str]:
     """Returns the URIs among the subject alternative names of a certificate or a signing request."""
     try:

@@ -21,6 +21,9 @@ from crdtmesh.identity.certificates import Validity, is_issued_by, load_all, uri
 from crdtmesh.identity.errors import IdentityError, RenewalRefused
 from crdtmesh.identity.names import Name
 
+# With the default lifetime, this many certificates reach more than two years back.
+HISTORY_MAX: Final = 8
+
 _DAY_S: Final = 86_400
 _CERTIFICATE: Final = re.compile(rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----\n", re.DOTALL)
 _MALFORMED: Final = (
@@ -104,12 +107,49 @@ def accept(own_file: bytes, offered: bytes, authorities: bytes, *, now_s: float)
     current, renewed = load_all(own_file)[0], load_all(offered)[0]
     if not is_issued_by(renewed, authorities):
         raise RenewalRefused("other_authority", "the new certificate is from a CA that this node does not trust")
-    if uris_in(renewed.extensions) != uris_in(current.extensions) or renewed.public_key() != current.public_key():
+    if not _has_same_holder(renewed, current):
         raise RenewalRefused("other_name", "the new certificate is for another name or key")
     dates = validity(renewed)
     if not dates.covers(now_s) or dates.end_s <= validity(current).end_s:
         raise RenewalRefused("clock", "the new certificate is not valid now, or ends no later; compare the clocks")
-    return _CERTIFICATE.sub(b"", pem(own_file)) + renewed.public_bytes(serialization.Encoding.PEM)
+    return _with_certificate(own_file, renewed)
+
+
+def extend_history(history: bytes, *own_files: bytes) -> bytes:
+    """Returns a node's recent certificates in PEM, ending with those in `own_files`. Private keys are left out."""
+    added = [load_all(each)[0] for each in own_files]
+    recent = [each for each in _parse_history(history) if each not in added] + added
+    return b"".join(each.public_bytes(serialization.Encoding.PEM) for each in recent[-HISTORY_MAX:])
+
+
+def fall_back(own_file: bytes, history: bytes, authorities: bytes, *, now_s: float) -> bytes | None:
+    """Returns the contents of an outdated certificate file with a valid certificate from the history, if it has one.
+
+    A certificate that was renewed while the clock was ahead is not valid yet once the clock is corrected. The history
+    has the newest certificate too, so a fallback that was caused by a slow clock is undone in the same way.
+    """
+    current = load_all(own_file)[0]
+    if validity(current).covers(now_s):
+        return None
+    for each in reversed(_parse_history(history)):
+        if validity(each).covers(now_s) and is_issued_by(each, authorities) and _has_same_holder(each, current):
+            return _with_certificate(own_file, each)
+    return None
+
+
+def _parse_history(history: bytes) -> list[x509.Certificate]:
+    try:
+        return load_all(history)
+    except IdentityError:  # an empty or damaged history must not prevent a renewal
+        return []
+
+
+def _has_same_holder(first: x509.Certificate, second: x509.Certificate) -> bool:
+    return uris_in(first.extensions) == uris_in(second.extensions) and first.public_key() == second.public_key()
+
+
+def _with_certificate(own_file: bytes, certificate: x509.Certificate) -> bytes:
+    return _CERTIFICATE.sub(b"", pem(own_file)) + certificate.public_bytes(serialization.Encoding.PEM)
 
 
 def _skew_s_max(dates: Validity) -> float:

@@ -46,6 +46,8 @@ class Ticket:
         rights: which of calling actors, reading state and writing state is allowed.
         expires_s: expiry time, in seconds since 1970.
         issuer: name of the application that asked for the ticket; policies are looked up by it.
+        issuer_key: if that name has been readmitted, the key hash in its readmission. It distinguishes the tickets of
+            the new holder from those of the revoked holder.
 
     Raises:
         IdentityError: a pattern is malformed, there are none or too many, or no right is named.
@@ -55,6 +57,7 @@ class Ticket:
     rights: frozenset[Right]
     expires_s: int
     issuer: str
+    issuer_key: str = ""
 
     def __post_init__(self) -> None:
         if not 1 <= len(self.keys) <= PATTERNS_MAX:
@@ -86,6 +89,8 @@ def sign_ticket(ticket: Ticket, key: bytes) -> str:
         "expires_s": ticket.expires_s,
         "issuer": ticket.issuer,
     }
+    if ticket.issuer_key:
+        claims["issuer_key"] = ticket.issuer_key
     body = _encoded(json.dumps(claims, separators=(",", ":")).encode())
     text = f"{_PREFIX}{body}.{_encoded(_signature(body, key))}"
     if len(text) > TICKET_CHARS_MAX:
@@ -123,7 +128,13 @@ def read_ticket(text: str, keys: Collection[bytes], *, now_s: float) -> Ticket |
 def _ticket(body: str) -> Ticket:
     """The ticket in a body whose signature is valid."""
     claims: dict[str, Any] = json.loads(_decoded(body))
-    return Ticket(tuple(claims["keys"]), frozenset(claims["rights"]), claims["expires_s"], claims["issuer"])
+    return Ticket(
+        keys=tuple(claims["keys"]),
+        rights=frozenset(claims["rights"]),
+        expires_s=claims["expires_s"],
+        issuer=claims["issuer"],
+        issuer_key=claims.get("issuer_key", ""),
+    )
 
 
 @functools.lru_cache(_REMEMBERED_MAX)

@@ -26,6 +26,7 @@ CALLS: Final = "tests/unit/crdtmesh/runtime/test_calls.py"
 ACTIVATION: Final = "tests/unit/crdtmesh/runtime/registry/test_activation.py"
 LOGS: Final = "tests/unit/crdtmesh/observability/test_logs.py"
 TRUST: Final = "tests/attacks/test_trust.py"
+OUTDATED: Final = "tests/attacks/test_outdated_credentials.py"
 OWN: Final = "tests/attacks/test_attacks.py"
 
 
@@ -272,6 +273,7 @@ ROWS: Final = (
             f"{TRUST}::test_signing_request_for_another_name_role_or_key_is_refused",
             f"{TRUST}::test_removed_or_revoked_node_gets_no_certificate",
             f"{TRUST}::test_outdated_certificate_starts_a_node_but_authenticates_nothing",
+            f"{OUTDATED}::test_expired_client_certificate_ends_its_streams_and_is_refused",
         ),
     ),
     Row(
@@ -289,13 +291,15 @@ ROWS: Final = (
             f"{TRUST}::test_ban_covers_a_renewed_certificate_and_a_readmission_only_the_new_key",
             f"{TRUST}::test_link_waits_until_the_records_are_merged",
             f"{TRUST}::test_new_key_goes_only_to_a_trusted_node_that_has_stored_the_records",
+            f"{OUTDATED}::test_readmission_revives_no_ticket_of_an_earlier_holder",
         ),
     ),
     Row(
         attack="Credentials ruined by a wrong clock or a power cut",
-        guard="two clocks must agree on a renewal; each file is replaced atomically",
+        guard="two clocks must agree on a renewal, or a lone issuer falls back; each file is replaced atomically",
         tests=(
             f"{TRUST}::test_issuer_with_a_wrong_clock_replaces_no_certificate",
+            f"{OUTDATED}::test_lone_issuer_recovers_once_its_clock_is_corrected",
             f"{TRUST}::test_power_cut_at_any_write_leaves_files_that_work",
         ),
     ),

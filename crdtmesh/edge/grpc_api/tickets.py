@@ -44,7 +44,8 @@ class TicketsServicer(tickets_pb2_grpc.TicketsServicer):
         if ttl_s > TTL_S_MAX:
             words = f"ttl_s: at most {TTL_S_MAX} expected, got {ttl_s}; ask for another ticket by then"
             raise Failed(ErrorCode.INVALID_REQUEST, words)
-        ticket = Ticket(tuple(request.keys), rights, int(time.time()) + ttl_s, caller.judged_as)
+        issuer_key = self._access.readmitted_key(caller.judged_as)
+        ticket = Ticket(tuple(request.keys), rights, int(time.time()) + ttl_s, caller.judged_as, issuer_key)
         keys = self._access.ticket_keys()
         if not keys:
             raise Failed(ErrorCode.INVALID_OPERATION, "this node has no key to sign with; its log says why")

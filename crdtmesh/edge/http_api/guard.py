@@ -115,7 +115,7 @@ def enter_as(access: Access, method: str, request: Request, *, foreign: str, sho
     transport = request.transport
     certificate = None if transport is None else transport.get_extra_info("peercert")
     name = name_in(certificate)
-    tls = None if transport is None or name is None else transport.get_extra_info("ssl_object")
+    tls = None if transport is None or not certificate else transport.get_extra_info("ssl_object")
     access.enter(
         method,
         is_local=_is_local(access, request),

@@ -46,6 +46,8 @@ class Renewer:
         while True:
             await asyncio.sleep(CHECK_INTERVAL_S)
             now_s, peers = time.time(), self._peers()
+            if not self._security.validity.covers(now_s):
+                self._security.fall_back()
             if not is_due(self._security.validity, now_s) or self._security.is_isolated:
                 backoff_s = 0.0
                 continue
@@ -89,6 +91,7 @@ class Renewer:
         """Signs this node's own request once a peer confirms the time, or when it can't wait for a peer any longer.
 
         With a clock that is months ahead, it would replace its certificate with one that its peers can't accept yet.
+        If that happens because there was no peer to ask, `run` falls back once the clock is corrected.
         """
         from crdtmesh.identity.renewal import is_urgent
 

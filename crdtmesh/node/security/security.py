@@ -345,13 +345,21 @@ class NodeSecurity:
 
     def install(self, certificate: bytes) -> None:
         """Atomically replaces this node's certificate with a renewed one; see `identity.renewal.accept`."""
-        from crdtmesh.identity.renewal import accept
+        from crdtmesh.node.security.certificate_file import install_renewed
 
-        path = self._files.certificate
-        assert path is not None
-        write_secret(path, accept(path.read_bytes(), certificate, self._trusted, now_s=time.time()), replaces=True)
+        assert self._files.certificate is not None
+        install_renewed(self._files.certificate, certificate, self._trusted, now_s=time.time())
         self.refresh()
         logs.event(_LOG, logging.INFO, "identity.renewed", until=date_text(self.validity.end_s))
+
+    def fall_back(self) -> None:
+        """Replaces an outdated certificate with a recent one that is valid; see `identity.renewal.fall_back`."""
+        from crdtmesh.node.security.certificate_file import install_fallback
+
+        assert self._files.certificate is not None
+        with contextlib.suppress(IdentityError, OSError):  # the node keeps warning that it is isolated
+            install_fallback(self._files.certificate, self._trusted, now_s=time.time())
+        self.refresh()
 
     def reload(self) -> None:
         """Reloads the files. An invalid file is logged and retried, and its old content stays in force until then."""
