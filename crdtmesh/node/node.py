@@ -545,7 +545,7 @@ class Node:
         self._voters.changed(key.system)
         if key.system == MESH_SYSTEM:
             self._announcer.entry_changed(key)
-            self._rights.changed(key)
+        self._rights.changed(key)
 
     def _offers_changed(self) -> None:
         self._announcer.announce()

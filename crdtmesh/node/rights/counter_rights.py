@@ -95,15 +95,20 @@ async def first_answer(engine: Engine, peers: Iterable[str], key: EntryKey) -> t
 
 def held(replica: Replica, replica_ids: set[str]) -> dict[str, dict[EntryKey, int]]:
     """Returns the rights that each of these replica ids holds, by counter. Ids without rights are omitted."""
+    counters = (key for system in replica.systems() for key in replica.keys(system, type_name=BOUNDED_COUNTER.name))
+    return held_in(replica, counters, replica_ids)
+
+
+def held_in(replica: Replica, counters: Iterable[EntryKey], replica_ids: set[str]) -> dict[str, dict[EntryKey, int]]:
+    """Returns the rights that each of these replica ids holds in these counters. Ids without rights are omitted."""
     found: dict[str, dict[EntryKey, int]] = {}
-    for system in replica.systems():
-        for key in replica.keys(system, type_name=BOUNDED_COUNTER.name):
-            view = replica.read(key)
-            value = None if view is None else view.value()
-            rights = value["rights"] if isinstance(value, dict) else {}
-            for replica_id in replica_ids.intersection(rights):
-                if rights[replica_id] > 0:
-                    found.setdefault(replica_id, {})[key] = rights[replica_id]
+    for key in counters:
+        view = replica.read(key)
+        value = None if view is None else view.value()
+        rights = value["rights"] if isinstance(value, dict) else {}
+        for replica_id in replica_ids.intersection(rights):
+            if rights[replica_id] > 0:
+                found.setdefault(replica_id, {})[key] = rights[replica_id]
     return found
 
 

@@ -9,7 +9,8 @@ Claims are transitive: once run 3 has claimed run 2, it may also take the rights
 
 Clients may connect before the node has joined. The first update that lacks rights starts the recovery and waits for it
 (`runtime.routing.router`). Otherwise the recovery begins only after a successful start, because each run that reclaims
-rights adds a row to the counters, and a node may fail to start a thousand times.
+rights adds a row to the counters, and a node may fail to start a thousand times. A transfer to an earlier run may
+arrive at any time after that, so counters that change are checked again.
 """
 
 from __future__ import annotations
@@ -18,7 +19,8 @@ import asyncio
 import contextlib
 import json
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
@@ -27,7 +29,7 @@ from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.node.background import start_task
-from crdtmesh.node.rights.counter_rights import held
+from crdtmesh.node.rights.counter_rights import held, held_in
 from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS, NodeFiles
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
@@ -65,8 +67,14 @@ _CLAIMS_PER_REGISTER_MAX: Final = 128
 # How often a node that has reclaimed rights checks whether it may fold the rows of its earlier runs.
 _FOLD_POLL_S: Final = 1.0
 
+# How long changed counters are collected before they are checked for late transfers, so that a busy one costs little.
+_LATE_PAUSE_S: Final = 0.2
+
 # Counters that are reclaimed in one batch, which occupies the event loop for about 10 ms.
 _AT_ONCE: Final = 256
+
+# The rights of each run, by counter.
+_Rights = Mapping[str, Mapping[EntryKey, int]]
 
 
 class NotAgreed(Exception):
@@ -140,7 +148,15 @@ class OwnRights:
         rights = held(engine.replica, set(earlier))
         engine.woken().await_rights(key for counters in rights.values() for key in counters)
         self._counters = {key: gone for gone, counters in rights.items() for key in counters}
-        self._recovery = start_task(self._keep_taking_back(), name="rights")
+        self._changed: set[EntryKey] = set()
+        self._has_changes = asyncio.Event()
+        self._tasks = [start_task(self._recover(), name="rights")]
+
+    def changed(self, counter: EntryKey) -> None:
+        """Schedules a check of whether a counter's change has given rights to an earlier run."""
+        if self._earlier:
+            self._changed.add(counter)
+            self._has_changes.set()
 
     def want(self) -> None:
         """Starts the recovery if it has not started. Called when an update lacks rights."""
@@ -153,25 +169,40 @@ class OwnRights:
 
     def close(self) -> None:
         """Ends the recovery."""
-        self._recovery.cancel()
+        for task in self._tasks:
+            task.cancel()
 
-    async def _keep_taking_back(self) -> None:
-        """Reclaims the counter rights of earlier processes once this node has caught up and a majority responds."""
+    async def _recover(self) -> None:
         await self._wanted.wait()
         calls = PendingCalls(self._engine)
-        while True:
-            try:
-                if self._engine.replica.is_reconciled:
-                    await take_back(self._engine, calls, self._earlier)
-                    break
-            except NotAgreed:
-                pass
-            except CommitLost:
-                break  # a disk failure is logged elsewhere
-            await asyncio.sleep(_RETRY_S)
+        with contextlib.suppress(CommitLost):  # a disk failure is logged elsewhere
+            await self._keep_taking_back(calls, partial(held, self._engine.replica))
         self._nothing_awaited()
+        self._tasks.append(start_task(self._take_late_transfers(calls), name="late rights"))
         with contextlib.suppress(NotAgreed, CommitLost):  # the next update of each counter folds them too
             await self._fold(calls)
+
+    async def _take_late_transfers(self, calls: PendingCalls) -> None:
+        with contextlib.suppress(CommitLost):
+            while self._earlier:
+                await self._has_changes.wait()
+                await asyncio.sleep(_LATE_PAUSE_S)
+                self._has_changes.clear()
+                changed, self._changed = list(self._changed), set()
+                for begin in range(0, len(changed), _AT_ONCE):
+                    batch = changed[begin : begin + _AT_ONCE]
+                    await self._keep_taking_back(calls, partial(held_in, self._engine.replica, batch))
+                    await asyncio.sleep(0)
+
+    async def _keep_taking_back(self, calls: PendingCalls, rights_of: Callable[[set[str]], _Rights]) -> None:
+        """Reclaims the counter rights of earlier processes once this node has caught up and a majority responds."""
+        while True:
+            if self._engine.replica.is_reconciled:
+                with contextlib.suppress(NotAgreed):
+                    _, lost = await _take(self._engine, calls, self._earlier, rights_of(set(self._earlier)))
+                    self._earlier = [run for run in self._earlier if run not in lost]
+                    return
+            await asyncio.sleep(_RETRY_S)
 
     async def _fold(self, calls: PendingCalls) -> None:
         """Folds the rows of the reclaimed runs. Otherwise each start would add a row to a counter that nobody uses."""
@@ -203,21 +234,28 @@ async def take_back(engine: Engine, calls: PendingCalls, earlier: Sequence[str])
         NotAgreed: no majority responded, a voter's version lacks ballots, or a counter's actor was too busy.
         CommitLost: this node's disk failed.
     """
-    rights = held(engine.replica, set(earlier))
+    count, _ = await _take(engine, calls, earlier, held(engine.replica, set(earlier)))
+    return count
+
+
+async def _take(engine: Engine, calls: PendingCalls, earlier: Sequence[str], rights: _Rights) -> tuple[int, set[str]]:
+    """Reclaims these rights. Returns the number of counters, and the runs that belong to another copy of the disk."""
+    lost: set[str] = set()
     if not rights:
-        return 0
+        return 0, lost
     own = engine.replica.replica_id.hex()
     won = {own}
     first = min(earlier.index(gone) for gone in rights)
     for gone in reversed(earlier[first:]):
-        if await _heir_of(engine.replica, calls, gone) not in won:
+        if await _heir_of(engine, calls, gone) not in won:
             logs.event(_LOG, logging.WARNING, "rights.claimed_elsewhere", replica_id=gone)
+            lost.update(earlier[: earlier.index(gone) + 1])
             break
         won.add(gone)
     counters = [key for gone in earlier if gone in won for key in rights.get(gone, ())]
     await _reclaim(calls, [(key, _accounts(engine.replica, key, won - {own})) for key in dict.fromkeys(counters)])
     logs.event(_LOG, logging.INFO, "rights.taken_back", counters=len(counters))
-    return len(counters)
+    return len(counters), lost
 
 
 def _accounts(replica: Replica, key: EntryKey, runs: set[str]) -> list[str]:
@@ -244,25 +282,35 @@ async def _reclaim(calls: PendingCalls, counters: Sequence[tuple[EntryKey, list[
                 _require_done(reply)
 
 
-async def _heir_of(replica: Replica, calls: PendingCalls, gone: str) -> str:
-    """Returns the only process that may reclaim the rights of an earlier id. If there is none, it is this process."""
-    older = replica.read(EntryKey(MESH_SYSTEM, f"{_PREFIX}{gone}", OPAQUE_TYPE))
-    if older is not None:  # version 0.2.0 has a register for each claim
-        return str(older.value())
-    own = replica.replica_id.hex()
-    key = EntryKey(MESH_SYSTEM, f"{_PREFIX}{int(gone, 16) % _REGISTERS}", OPAQUE_TYPE)
-    stored = None
+async def _heir_of(engine: Engine, calls: PendingCalls, gone: str) -> str:
+    """Returns the only process that may reclaim the rights of an earlier id. If there is none, it is this process.
+
+    Version 0.2.0 knows only a separate register for each claim, so that register must be won first while a member is
+    older. Its winner is then proposed in the shared register, because a rival's `FeatureGate` may be open already.
+    """
+    heir = engine.replica.replica_id.hex()
+    separate = EntryKey(MESH_SYSTEM, f"{_PREFIX}{gone}", OPAQUE_TYPE)
+    if engine.runtime.gate.older or engine.replica.read(separate) is not None:
+        heir = await _compare_and_set(calls, separate, "", heir)
+    shared = EntryKey(MESH_SYSTEM, f"{_PREFIX}{int(gone, 16) % _REGISTERS}", OPAQUE_TYPE)
+    stored = ""
     while True:
-        claims = str(stored or "").split()
+        claims = stored.split()
         for claim in claims:
             if claim.startswith(gone):
                 return claim.removeprefix(f"{gone}:")
-        extended = " ".join([*claims, f"{gone}:{own}"][-_CLAIMS_PER_REGISTER_MAX:])
-        swap = Operation("compare_and_set", (stored, extended))
-        kind, payload = _require_done(await calls.update(Update(key, (swap,), timeout_ms=_TIMEOUT_MS)))
-        if kind != STATE_UNCHANGED:
-            return own
-        _, stored = values.plain_from_value(values_pb2.Value.FromString(payload[VERSION_BYTES:]))
+        extended = " ".join([*claims, f"{gone}:{heir}"][-_CLAIMS_PER_REGISTER_MAX:])
+        stored = await _compare_and_set(calls, shared, stored, extended)
+
+
+async def _compare_and_set(calls: PendingCalls, key: EntryKey, expected: str, text: str) -> str:
+    """Writes a register if it has the expected text, and returns its text afterwards. An empty register has ""."""
+    swap = Operation("compare_and_set", (expected or None, text))
+    kind, payload = _require_done(await calls.update(Update(key, (swap,), timeout_ms=_TIMEOUT_MS)))
+    if kind != STATE_UNCHANGED:
+        return text
+    _, stored = values.plain_from_value(values_pb2.Value.FromString(payload[VERSION_BYTES:]))
+    return str(stored or "")
 
 
 def _require_done(reply: Reply | CallFailure) -> Reply:
@@ -274,4 +322,4 @@ def _require_done(reply: Reply | CallFailure) -> Reply:
 def _has_claimed(replica: Replica, replica_id: str) -> bool:
     """Returns whether this process has won the claim to the counter rights of an earlier process."""
     claims = (replica.read(key) for key in replica.keys(MESH_SYSTEM, _PREFIX, type_name=OPAQUE_TYPE))
-    return any(claim is not None and f":{replica_id}" in str(claim.value()) for claim in claims)
+    return any(claim is not None and replica_id in str(claim.value()) for claim in claims)

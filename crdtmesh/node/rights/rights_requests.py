@@ -63,9 +63,14 @@ class RightsRequests:
         self._update(EntryKey(MESH_SYSTEM, f"{_PREFIX}{key.system}\x1f{key.key}", "LWWRegister"), "set", request)
 
     def changed(self, key: EntryKey) -> None:
-        """Transfers half of this node's rights to a counter if the changed entry is another node's request."""
-        if key.system != MESH_SYSTEM or not key.key.startswith(_PREFIX):
-            return
+        """Handles a changed entry, which may be a counter or a request."""
+        if key.type_name == BOUNDED_COUNTER.name:
+            self._own.changed(key)
+        elif key.system == MESH_SYSTEM and key.key.startswith(_PREFIX):
+            self._serve(key)
+
+    def _serve(self, key: EntryKey) -> None:
+        """Transfers half of this node's rights to a counter if the request is another node's."""
         view = self._engine.replica.read(key)
         request = None if view is None else view.value()
         system, _, name = key.key.removeprefix(_PREFIX).partition("\x1f")

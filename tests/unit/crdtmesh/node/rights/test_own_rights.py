@@ -91,7 +91,8 @@ async def test_of_two_copies_of_a_directory_the_first_has_the_rights() -> None:
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_of_two_copies_that_try_at_once_exactly_one_has_the_rights(seed: int) -> None:
+@pytest.mark.parametrize("older", [[], ["c"]], ids=["both gates open", "one gate closed"])
+async def test_of_two_copies_that_try_at_once_exactly_one_has_the_rights(seed: int, older: list[str]) -> None:
     nodes = engines("a", "b", "c", deliver=Shuffled(seed))
     for name, engine in nodes.items():
         enlist(engine, name)
@@ -99,6 +100,7 @@ async def test_of_two_copies_that_try_at_once_exactly_one_has_the_rights(seed: i
     leave_behind(nodes["a"], FIRST, 10)
     await asyncio.sleep(0.05)
 
+    nodes["a"].runtime.gate.older = older
     counts = await asyncio.gather(*(take(nodes[name], [FIRST]) for name in ("a", "b")))
     assert [0, 1] == sorted(counts)
 
@@ -200,10 +202,51 @@ async def test_claims_of_many_runs_share_a_few_registers() -> None:
     assert 8 == len(list(engine.replica.keys(MESH_SYSTEM, "rights\x1f")))
 
 
+async def claim_as_the_previous_release(engine: Engine) -> bool:
+    """Claims the run `FIRST` as version 0.2.0 does, and returns whether the claim has won."""
+    register = KEY._make((MESH_SYSTEM, f"rights\x1f{FIRST}", "LWWRegister"))
+    kind, _ = await PendingCalls(engine).update(Update(register, [Operation("compare_and_set", (None, SECOND))]))
+    return kind == STATE_CHANGED
+
+
 async def test_claim_in_a_register_of_the_previous_release_is_respected() -> None:
     engine = engines("a")["a"]
     enlist(engine, "a")
     leave_behind(engine, FIRST, 10)
-    register = KEY._make((MESH_SYSTEM, f"rights\x1f{FIRST}", "LWWRegister"))
-    await PendingCalls(engine).update(Update(register, [Operation("compare_and_set", (None, SECOND))]))
+    assert await claim_as_the_previous_release(engine)
     assert 0 == await take(engine, [FIRST])
+
+
+async def test_copy_that_runs_the_previous_release_loses_against_an_earlier_claim() -> None:
+    engine = engines("a")["a"]
+    enlist(engine, "a")
+    engine.runtime.gate.older = ["b"]
+    leave_behind(engine, FIRST, 10)
+    assert 1 == await take(engine, [FIRST])
+    assert not await claim_as_the_previous_release(engine)
+
+
+async def test_transfer_that_reaches_an_earlier_run_after_the_recovery_is_reclaimed() -> None:
+    both = engines("a", "b")
+    enlist(both["a"], "a", "b")
+    leave_behind(both["a"], SECOND, 1)
+    asks(both["a"], [FIRST, SECOND])
+    both["a"].hooks.rights_wanted(KEY)
+    await has_rights(both["a"], 1)
+    leave_behind(both["b"], FIRST, 10)
+    await has_rights(both["a"], 11)
+
+
+async def test_run_that_another_copy_has_won_is_not_claimed_again(caplog: pytest.LogCaptureFixture) -> None:
+    engine = engines("a")["a"]
+    enlist(engine, "a")
+    await claim_as_the_previous_release(engine)
+    later = ["f3" * 16, "f4" * 16]
+    leave_behind(engine, FIRST, 10)
+    asks(engine, [FIRST, *later])
+    engine.hooks.rights_wanted(KEY)
+    for count, run in enumerate(later, 1):
+        leave_behind(engine, run, 1)
+        await has_rights(engine, count)
+    assert 10 == engine.replica.read(KEY).value()["rights"][FIRST]
+    assert 1 == caplog.text.count("rights.claimed_elsewhere")
