@@ -6,6 +6,7 @@ what `replication.ended_runs.succession` establishes.
 
 import contextlib
 import random
+import tracemalloc
 
 import pytest
 
@@ -81,6 +82,7 @@ def test_bounded_counter_never_oversells_and_ends_with_one_row_for_each_machine(
         held = BOUNDED_COUNTER.held(one.store, one.runs[-1])
         assert BOUNDED_COUNTER.rights(dict(one.store)).get(one.runs[-1], 0) == held
         assert BOUNDED_COUNTER.rights(dict(one.store)) == BOUNDED_COUNTER.rights(one.store)
+        assert BOUNDED_COUNTER.value(dict(one.store)) == one.state.value
         assert held <= owned[one]
     for machine in machines * 4:
         machine.reclaim()
@@ -122,3 +124,24 @@ def test_total_near_the_limit_is_not_folded(data_type) -> None:
     machine.confirm([])
     machine.apply("increment", 1)
     assert 2 == len(machine.store)
+
+
+def bytes_allocated_by_a_read(runs: int) -> int:
+    machine = machines_of(BOUNDED_COUNTER, random.Random(1))[0]
+    for _ in range(runs):
+        machine.restart()
+        machine.apply("increment", 1)
+        machine.apply("decrement", 1)
+    machine.apply("increment", 5)
+    store = machine.store
+    assert {"rights": {machine.runs[-1].hex(): 5}, "value": 5} == BOUNDED_COUNTER.value(store)
+    tracemalloc.start()
+    try:
+        BOUNDED_COUNTER.value(store)
+        return tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+
+
+def test_reading_a_bounded_counter_costs_no_more_with_many_unfolded_runs() -> None:
+    assert bytes_allocated_by_a_read(200) < 2 * bytes_allocated_by_a_read(20)

@@ -38,7 +38,7 @@ consistent cloud databases for enforcing numeric invariants".
 """
 
 from collections.abc import Mapping
-from typing import ClassVar, Final
+from typing import ClassVar, Final, NamedTuple
 
 from crdtmesh.crdts.core.base import Delta, Mutation, Predecessors, Touched
 from crdtmesh.crdts.core.codec import Reader, Writer, require_ascending
@@ -216,13 +216,8 @@ class BoundedCounter(DotFunType[Sums]):
         if type(store) is not Totals:
             rows = slots(store).values()
             return dict(sorted(balances(rows, Claims(rows)).items()))
-        claims, earlier = _summary(store)
-        rights = earlier.copy()
-        for before, after in store.changes():
-            replaced = balances([before], claims)
-            for holder, amount in balances([after], claims).items():
-                rights[holder] += amount - replaced[holder]
-        return rights
+        summary = _summary(store)
+        return _updated(summary.rights, store, summary.claims)
 
     def holder(self, store: BoundedStore, replica_id: bytes) -> bytes:
         """Returns the replica that has reclaimed the rights of this replica, or else that replica itself."""
@@ -233,15 +228,19 @@ class BoundedCounter(DotFunType[Sums]):
         if type(store) is not Totals:
             rows = slots(store).values()
             return balances(rows, Claims(rows)).get(replica_id, 0)
-        claims, rights = _summary(store)
+        claims, rights, _ = _summary(store)
         held = rights.get(replica_id, 0)
         for before, after in store.changes():
             held += balances([after], claims).get(replica_id, 0) - balances([before], claims).get(replica_id, 0)
         return held
 
     def value(self, store: BoundedStore) -> dict[str, PlainValue]:
-        """Returns the count and the rights of each replica."""
-        rights = self.rights(store)
+        """Returns the count and the rights of each replica. It does not visit the rows of a large store."""
+        if type(store) is Totals:
+            summary = _summary(store)
+            rights = dict(sorted(_updated(summary.nonzero_rights, store, summary.claims).items()))
+        else:
+            rights = self.rights(store)
         return {
             "rights": {replica_id.hex(): held for replica_id, held in rights.items() if held},
             "value": max(0, sum(rights.values())),
@@ -280,15 +279,32 @@ class BoundedCounter(DotFunType[Sums]):
         return replica_id, created, spent, transfers
 
 
-def _summary(store: Totals) -> tuple[Claims, dict[bytes, int]]:
+class _Summary(NamedTuple):
+    claims: Claims
+    rights: dict[bytes, int]
+    nonzero_rights: dict[bytes, int]
+
+
+def _updated(earlier: dict[bytes, int], store: Totals, claims: Claims) -> dict[bytes, int]:
+    """Returns the rights as of a store's snapshot, with the later changes applied."""
+    rights = earlier.copy()
+    for before, after in store.changes():
+        replaced = balances([before], claims)
+        for holder, amount in balances([after], claims).items():
+            rights[holder] = rights.get(holder, 0) + amount - replaced[holder]
+    return rights
+
+
+def _summary(store: Totals) -> _Summary:
     """Returns the current claims of a store with many rows, and the rights as of its snapshot."""
     snapshot = store.snapshot()
     if snapshot.summary is None:
         claims = Claims(snapshot.payloads.values())
-        snapshot.summary = claims, dict(sorted(balances(snapshot.payloads.values(), claims).items()))
-    claims, rights = snapshot.summary
-    if all(has_same_claims(before, after, claims) for before, after in store.changes()):
-        return claims, rights
+        rights = dict(sorted(balances(snapshot.payloads.values(), claims).items()))
+        snapshot.summary = _Summary(claims, rights, {holder: held for holder, held in rights.items() if held})
+    summary: _Summary = snapshot.summary
+    if all(has_same_claims(before, after, summary.claims) for before, after in store.changes()):
+        return summary
     store.drop_snapshot()
     return _summary(store)
 
