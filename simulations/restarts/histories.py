@@ -1,8 +1,9 @@
 """Histories of counters on machines that restart hundreds of times.
 
-Pushes get lost, members stay away, a non-voter is replaced, and disks are set back or swapped with their copies. After
-each step, every node's count must be exactly the sum of the increments that it has applied. A session token must never
-be accepted by a node that lacks its events. At the end, further restarts must not make counters or tokens larger.
+Pushes get lost, members stay away, a non-voter is replaced, and disks are set back or swapped with their copies. The
+rights of a bounded counter are spent, transferred and reclaimed. After each step, every node's count must be exactly
+the sum of the updates that it has applied. A session token must never be accepted by a node that lacks its events. At
+the end, further restarts must not make counters or tokens larger.
 """
 
 import copy
@@ -12,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.dots import DOT_BITS
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, EventRun
@@ -32,12 +34,14 @@ class Counter(NamedTuple):
     path: tuple[str, ...] = ()
 
 
+STOCK: Final = Counter(EntryKey("shop", "stock", "BoundedCounter"), _INCREMENT, ("value",))
 COUNTERS: Final = (
     Counter(EntryKey("shop", "sold", "PNCounter"), _INCREMENT),
     Counter(EntryKey("shop", "visits", "GCounter"), _INCREMENT),
     Counter(EntryKey("shop", "products", "PNCounterMap"), Operation("increment", ("milk", 1)), ("milk",)),
     Counter(EntryKey("shop", "shelves", "ORMap"), _NESTED, ("milk", "PNCounter")),
     Counter(EntryKey("shop", "offers", "RWMap"), _NESTED, ("milk", "PNCounter")),
+    STOCK,
 )
 
 
@@ -54,6 +58,9 @@ class RestartHistory:
         self.rng = self.mesh.rng
         self.restarts = 0
         self._increments: dict[Counter, list[EventRun]] = {counter: [] for counter in COUNTERS}
+        self._decrements: list[EventRun] = []
+        # The heir of each run's rights. Real nodes record it in a linearizable register.
+        self._heirs: dict[bytes, bytes] = {}
         # Session tokens for the first counter, each with the increments that its node had applied.
         self._tokens: list[tuple[bytes, set[EventRun]]] = []
         self._away = ""
@@ -66,6 +73,7 @@ class RestartHistory:
         """Runs the history. Raises `Violation` at the first failed check."""
         steps: dict[Callable[[str], None], int] = {
             self._work_a_day: 40,
+            self._use_rights: 15,
             self._lose_a_push: 6,
             self._stay_away: 3,
             self._set_back: 2,
@@ -80,6 +88,8 @@ class RestartHistory:
             self._check_a_token(name)
         self._check_sizes()
         self._check_counts()
+        if (least := min(self._rights(VOTERS[0]).values())) < 0:
+            raise Violation(f"a run has used {-least} more rights than it had")
         for token, _ in self._tokens:
             if not all(self.mesh.accepts(name, token) for name in self.mesh.replicas):
                 raise Violation("a node that has all events does not accept an old session token")
@@ -97,10 +107,42 @@ class RestartHistory:
         self.mesh.heal()
 
     def _sell(self, name: str, counters: tuple[Counter, ...] = COUNTERS) -> None:
+        if STOCK in counters:
+            self._reclaim(name)
         for counter in counters:
             event = self.mesh.update(name, counter.key, counter.operation)
             assert event is not None
             self._increments[counter].append(event)
+
+    def _rights(self, name: str) -> dict[bytes, int]:
+        view = self.mesh.replicas[name].read(STOCK.key)
+        return {} if view is None else BOUNDED_COUNTER.rights(view.store)
+
+    def _reclaim(self, name: str) -> None:
+        """Reclaims the rights of a node's earlier runs, except those that a copy of its disk has claimed."""
+        *earlier, own = self.mesh.disks[name].runs
+        won = {own}
+        rights = self._rights(name)
+        for run in reversed(earlier):
+            if self._heirs.setdefault(run, own) not in won:
+                break
+            won.add(run)
+            if rights.get(run):
+                self.mesh.update(name, STOCK.key, Operation("reclaim", (run.hex(),)))
+                rights = self._rights(name)
+
+    def _use_rights(self, name: str) -> None:
+        """Transfers a right to a peer's current or previous run, and spends up to three."""
+        self._reclaim(name)
+        held = self._rights(name).get(self.mesh.replicas[name].replica_id, 0)
+        if held > 0:
+            peer = self.rng.choice([each for each in VOTERS if each != name])
+            receiver = self.rng.choice(self.mesh.disks[peer].runs[-2:])
+            self.mesh.update(name, STOCK.key, Operation("transfer", (receiver.hex(), 1)))
+        for _ in range(min(held - 1, 3)):
+            event = self.mesh.update(name, STOCK.key, Operation("decrement"))
+            assert event is not None
+            self._decrements.append(event)
 
     def _work_a_day(self, name: str) -> None:
         self._restart(name)
@@ -201,10 +243,13 @@ class RestartHistory:
     # --- checks
 
     def _applied(self, name: str, counter: Counter) -> set[EventRun]:
-        shard = self.mesh.replicas[name]._systems.find_for(counter.key)
+        return self._applied_among(name, counter.key, self._increments[counter])
+
+    def _applied_among(self, name: str, key: EntryKey, events: list[EventRun]) -> set[EventRun]:
+        shard = self.mesh.replicas[name]._systems.find_for(key)
         if shard is None:
             return set()
-        find, events = shard.table.find, self._increments[counter]
+        find = shard.table.find
         return {each for each in events if (find(each.replica_id) or 0) << DOT_BITS | each.first in shard.applied}
 
     def _check_counts(self) -> None:
@@ -215,8 +260,11 @@ class RestartHistory:
                     count = view.value()
                     for step in counter.path:
                         count = count[step]
-                if count != (expected := len(self._applied(name, counter))):
-                    raise Violation(f"{name} reads {count} for {counter.key.key} after {expected} increments")
+                expected = len(self._applied(name, counter))
+                if counter is STOCK:
+                    expected = max(0, expected - len(self._applied_among(name, STOCK.key, self._decrements)))
+                if count != expected:
+                    raise Violation(f"{name} reads {count} for {counter.key.key}, but its updates add up to {expected}")
 
     def _check_a_token(self, name: str) -> None:
         self._tokens.append((self.mesh.replicas[name].token(COUNTERS[0].key), self._applied(name, COUNTERS[0])))
