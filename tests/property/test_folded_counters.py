@@ -12,6 +12,7 @@ import pytest
 
 from crdtmesh.crdts import BOUNDED_COUNTER, G_COUNTER, PN_COUNTER, Operation, ReplicaTable, State
 from crdtmesh.crdts.core.base import Predecessors
+from crdtmesh.crdts.counters import counter_bounded
 from crdtmesh.crdts.errors import InsufficientRights
 
 
@@ -52,8 +53,12 @@ def machines_of(data_type, rng: random.Random) -> list[Machine]:
     return [Machine(data_type, table, rng) for _ in range(3)]
 
 
-@pytest.mark.parametrize("seed", range(12))
-def test_bounded_counter_never_oversells_and_ends_with_one_row_for_each_machine(seed: int) -> None:
+@pytest.mark.parametrize("seed", range(18))
+def test_bounded_counter_never_oversells_and_ends_with_one_row_for_each_machine(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if seed >= 12:
+        monkeypatch.setattr(counter_bounded, "_REUSED_RECEIVERS_MIN", 1)
     rng = random.Random(seed)
     machines = machines_of(BOUNDED_COUNTER, rng)
     owned = dict.fromkeys(machines, 0)
@@ -145,3 +150,23 @@ def bytes_allocated_by_a_read(runs: int) -> int:
 
 def test_reading_a_bounded_counter_costs_no_more_with_many_unfolded_runs() -> None:
     assert bytes_allocated_by_a_read(200) < 2 * bytes_allocated_by_a_read(20)
+
+
+def test_giver_stops_gaining_receivers_while_a_crashing_peer_cannot_fold() -> None:
+    machines = machines_of(BOUNDED_COUNTER, random.Random(1))
+    giver, peer, _ = machines
+    giver.apply("increment", 80)
+    for count in range(1, 81):
+        peer.restart()
+        peer.reclaim()
+        giver.state.join(peer.state)
+        giver.apply("transfer", peer.runs[-1].hex(), 1)
+        peer.state.join(giver.state)
+        assert count == BOUNDED_COUNTER.held(peer.store, peer.runs[-1])
+    assert 64 == max(len(transfers) for *_, transfers in giver.store.values())
+    for machine in (peer, giver) * 2:
+        machine.confirm(machines)
+        machine.apply("increment", 1)
+        machine.confirm(machines)
+    assert {giver.runs[-1].hex(): 2, peer.runs[-1].hex(): 82} == giver.state.value["rights"]
+    assert 2 == len(giver.store)

@@ -65,6 +65,9 @@ from crdtmesh.crdts.errors import CodecError, InsufficientRights, InvalidOperati
 
 BoundedStore = dict[Dot, Sums]
 
+# A row with this many receivers reuses them where it can. Folding normally keeps a row far smaller.
+_REUSED_RECEIVERS_MIN: Final = 64
+
 
 class BoundedCounter(DotFunType[Sums]):
     """A counter that never goes below zero, without coordination at the time of a decrement (escrow).
@@ -156,7 +159,7 @@ class BoundedCounter(DotFunType[Sums]):
         else:
             self._require_rights(store, own_id, operation, amount)
             if other:
-                transfers = _with(transfers, other, dict(transfers).get(other, 0) + amount)
+                transfers = _with_transfer(store, transfers, other, amount)
             else:
                 spent += amount
         predecessors: Predecessors | None = getattr(mutation, "predecessors", None)
@@ -336,6 +339,21 @@ def _require_present(claims: Claims, own_id: bytes) -> None:
         raise InsufficientRights(
             f"{holder.hex()} has reclaimed the rights of this replica, which was taken for gone; restart this node"
         )
+
+
+def _with_transfer(store: BoundedStore, transfers: Transfers, receiver: bytes, amount: int) -> Transfers:
+    """Returns a row's transfers after one more.
+
+    While folding is delayed, each run of a peer would add a receiver. A large row therefore credits a run that it
+    already lists and that the receiver has reclaimed, which gives the receiver the same rights.
+    """
+    given = dict(transfers)
+    if receiver not in given and len(given) >= _REUSED_RECEIVERS_MIN:
+        claims = Claims(slots(store).values())
+        # A run that this row also claims may be one of its aliases, whose amount folding resets.
+        reusable = [run for run in given if claims.holder(run) == receiver and claim_on(run) not in given]
+        receiver = min(reusable, default=receiver)
+    return _with(transfers, receiver, given.get(receiver, 0) + amount)
 
 
 def _with(transfers: Transfers, receiver: bytes, given: int) -> Transfers:
