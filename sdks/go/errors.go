@@ -110,6 +110,9 @@ func statusError(ctx context.Context, err error) error {
 	}
 	var status *connect.Error
 	if !errors.As(err, &status) {
+		if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+			return contextError(ctx.Err(), true)
+		}
 		return maybeApplied("connection_lost", "%v", err)
 	}
 	if found := trailerError(status.Meta(), status.Message()); found != nil {
