@@ -29,6 +29,8 @@ Checker = Callable[[History, Sequence[FinalState]], list[str]]
 # The longest time that counts as a prompt reply. Allows for the slowest sync of a healthy disk and a few iterations of
 # a busy loop.
 PROMPT_NS: Final = SECOND_NS
+# How long the manual lets a decrement wait for rights.
+RIGHTS_WAIT_NS: Final = 5 * SECOND_NS
 
 
 def convergence(history: History, finals: Sequence[FinalState]) -> list[str]:
@@ -208,7 +210,8 @@ def answered(history: History, finals: Sequence[FinalState]) -> list[str]:
 def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
     """Level `local` waits for no other node: a node that is not stalled promptly answers reads and updates.
 
-    Entries that actors use are excluded, because updates wait for running turns and reads wait for those updates.
+    Entries that actors use are excluded, because updates wait for running turns and reads wait for those updates. A
+    decrement of a bounded counter may wait for rights from a peer, for a limited time.
     """
     del finals
     acted = {call.key for call in history.calls if call.route is Route.ACTOR}
@@ -217,7 +220,11 @@ def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
         took_ns = call.completed_ns - call.invoked_ns
         if call.route is not Route.STATE or call.level != "local" or took_ns <= PROMPT_NS or call.key in acted:
             continue
-        if took_ns > PROMPT_NS + history.stalled_ns(call.node, call.invoked_ns, call.completed_ns):
+        may_need_rights = call.key.type_name == "BoundedCounter" and any(
+            operation.name == "decrement" for operation in call.operations
+        )
+        allowed_ns = PROMPT_NS + (RIGHTS_WAIT_NS if may_need_rights else 0)
+        if took_ns > allowed_ns + history.stalled_ns(call.node, call.invoked_ns, call.completed_ns):
             failures.append(f"call {call.number} to {call.node} took {took_ns / 1e9:.1f} s: {_shown(call)}")
     return failures
 

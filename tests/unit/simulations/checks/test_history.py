@@ -261,6 +261,17 @@ def test_state_is_answered_soon_unless_its_node_is_held_up() -> None:
     assert checkers.progress(history, [])
 
 
+def test_only_a_decrement_of_a_bounded_counter_may_wait_for_peers_and_not_for_long() -> None:
+    def is_flagged(operation: str, seconds: int) -> bool:
+        slow = call(COUNTER._replace(type_name="BoundedCounter"), Operation(operation))
+        slow.completed_ns = seconds * 1_000_000_000
+        return bool(checkers.progress(History([slow]), []))
+
+    assert not is_flagged("decrement", 5)
+    assert is_flagged("decrement", 7)
+    assert is_flagged("increment", 2)
+
+
 def test_queues_are_empty_after_quiet_and_no_identity_is_invented() -> None:
     assert [] == checkers.nothing_queued(History(), [final({})])
     assert checkers.nothing_queued(History(), [FinalState("n1", b"", {}, {}, queued_bytes=1)])
