@@ -26,6 +26,7 @@ from json.decoder import scanstring  # type: ignore[attr-defined]  # undocumente
 from json.encoder import c_make_encoder, encode_basestring  # type: ignore[attr-defined]  # likewise
 from typing import TYPE_CHECKING, Any, Final, Literal
 
+from crdtmesh.wire.model_floats import check_floats
 from crdtmesh.wire.model_notes import is_model, notes_on
 
 if TYPE_CHECKING:
@@ -281,7 +282,10 @@ def _model_parts(model: Any) -> Any:
     _models_encoded[0] += 1
     uses_aliases, has_secrets = _model_traits(kind)
     parts = model.model_dump(mode="json", by_alias=uses_aliases, round_trip=True)
-    if has_secrets and "'**********'" in repr(parts):
+    text = repr(parts)
+    if "None" in text:  # much faster than the check itself
+        check_floats(model, parts)
+    if has_secrets and "'**********'" in text:
         raise ValueError("Pydantic would send asterisks for its secret; add a field_serializer that reveals it")
     return parts
 

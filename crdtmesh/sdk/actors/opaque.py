@@ -108,9 +108,9 @@ class OpaqueType:
         self.annotation = annotation
         self._is_event = is_event
         self._upcasters = () if is_event else upcasters_of(kind)
-        if not (is_event or self._upcasters):
+        if not is_event:
             for inner in filter(upcasters_of, classes_within(annotation)):
-                advice = f"declare @evolves(upcast=...) on {kind.__name__}"
+                advice = f"convert it in an @evolves(upcast=...) on {kind.__name__}"
                 warnings.warn(f"state: the upcaster of the nested {inner.__name__} is not run; {advice}", stacklevel=5)
         self.name: str = kind.DESCRIPTOR.full_name if is_message else kind.__name__
         type_url = f"type.googleapis.com/{self.name}" if is_message else payloads.JSON_TYPE_URL

@@ -6,20 +6,30 @@ as this release writes it, and the JSON from which it was read are traversed tog
 
 from __future__ import annotations
 
+import contextlib
+import enum
 import functools
 import json
 import typing
 from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from crdtmesh.sdk.actors.mismatch import Mismatch
-from crdtmesh.sdk.actors.type_hints import field_types, is_typed_dict, known_keys, members_of
+from crdtmesh.sdk.actors.type_hints import field_types, is_typed_dict, known_keys, members_of, position_types
 from crdtmesh.wire.model_notes import SCALARS, is_model, sent_fields
 
 Path: TypeAlias = tuple[str | int, ...]
 """Field names, map keys and list indexes."""
+
+
+class _Embedded(NamedTuple):
+    """JSON text within a JSON string, as Pydantic's `Json[X]` writes it. `container[key]` is that string."""
+
+    container: Any
+    key: Any
+    parsed: Any
 
 
 @dataclass(eq=False)
@@ -34,6 +44,7 @@ class Record:
         full_path: the way to it from the top of the value.
         unknown: the stored fields that its class does not declare.
         children: the records whose parent it is.
+        embedded: the strings in `fields` that contain JSON, outermost first.
     """
 
     kind: Any
@@ -43,6 +54,14 @@ class Record:
     full_path: Path = ()
     unknown: dict[str, Any] = field(default_factory=dict)
     children: list[Record] = field(default_factory=list)
+    embedded: list[_Embedded] = field(default_factory=list)
+
+    def update_embedded(self) -> None:
+        """Rewrites the strings that contain JSON, at any depth, after the `fields` of their records have changed."""
+        for child in self.children:
+            child.update_embedded()
+        for container, key, parsed in reversed(self.embedded):
+            container[key] = json.dumps(parsed, ensure_ascii=False, separators=(",", ":"))
 
     def descendants(self) -> Iterator[Record]:
         """Yields the records within this one, each before its own children."""
@@ -117,6 +136,7 @@ def _visit(parent: Record, path: Path, types: Sequence[Any], value: Any, written
     if type(written) in SCALARS:
         return
     kind: Any = type(value)
+    stored = _parsed(stored)
     if not isinstance(stored, type(written)):
         stored = type(written)()
     if getattr(kind, "__pydantic_root_model__", False):
@@ -126,11 +146,38 @@ def _visit(parent: Record, path: Path, types: Sequence[Any], value: Any, written
         parent.children.append(record)
         _visit_record(record, stored)
     elif isinstance(value, dict | list | tuple | set | frozenset | deque) and len(value) == len(written):
-        item_types = members_of(argument for each in types for argument in typing.get_args(each))
-        items = value.values() if isinstance(value, dict) else value
-        steps = list(written if isinstance(written, dict) else range(len(written)))
-        for step, item, source in zip(steps, items, _sources(written, stored), strict=True):
-            _visit(parent, (*path, step), item_types, item, written[step], stored=source)
+        _visit_items(parent, path, types, value, written, stored=stored)
+
+
+def _visit_items(parent: Record, path: Path, types: Sequence[Any], value: Any, written: Any, *, stored: Any) -> None:
+    item_types = members_of(argument for each in types for argument in typing.get_args(each))
+    tuples = [each for each in map(position_types, types) if len(each) == len(value)]
+    items = value.values() if isinstance(value, dict) else value
+    steps = list(written if isinstance(written, dict) else range(len(written)))
+    parts = [_written_part(parent, item, written, step) for step, item in zip(steps, items, strict=True)]
+    if isinstance(written, dict):
+        sources = _map_sources(written, stored)
+    else:
+        sources = _list_sources(parts, stored if parts == written else list(map(_parsed, stored)))
+    for index, item in enumerate(items):
+        declared = members_of(each[index] for each in tuples) + item_types if tuples else item_types
+        _visit(parent, (*path, steps[index]), declared, item, parts[index], stored=sources[index])
+
+
+def _written_part(parent: Record, value: Any, container: Any, key: Any) -> Any:
+    """Returns `container[key]`, the JSON of `value`. If that is embedded in a string, parses and records it."""
+    part = container[key] if isinstance(value, str | bytes | enum.Enum) else _parsed(container[key])
+    if part is not container[key]:
+        parent.embedded.append(_Embedded(container, key, part))
+    return part
+
+
+def _parsed(part: Any) -> Any:
+    """Returns the JSON object or array that a string contains, and anything else unchanged."""
+    if isinstance(part, str) and part.lstrip().startswith(("{", "[")):
+        with contextlib.suppress(ValueError):  # a serializer's own format may only start like JSON
+            return json.loads(part)
+    return part
 
 
 def _visit_record(record: Record, stored: dict[str, Any]) -> None:
@@ -141,10 +188,11 @@ def _visit_record(record: Record, stored: dict[str, Any]) -> None:
             record.unknown[name] = item
     for name in field_types(kind):
         key = _key_in(written, kind, name)
-        if type(written.get(key)) not in SCALARS:
+        if isinstance(written.get(key), dict | list | str):
             child = value.get(name) if isinstance(value, dict) else getattr(value, name, None)
+            part = _written_part(record, child, written, key)
             source = stored.get(_key_in(stored, kind, name))
-            _visit(record, (name,), _types_of(kind, name), child, written[key], stored=source)
+            _visit(record, (name,), _types_of(kind, name), child, part, stored=source)
 
 
 def _record_class(types: Sequence[Any], value: Any) -> Any:
@@ -176,10 +224,8 @@ def _key_in(fields: dict[str, Any], kind: Any, name: str) -> str:
     return next((alias for alias in aliases if isinstance(alias, str) and alias in fields), name)
 
 
-def _sources(written: Any, stored: Any) -> list[Any]:
-    """Returns the stored item from which each item of a list or map was read; None for an item that has none."""
-    if isinstance(written, list):
-        return _list_sources(written, stored)
+def _map_sources(written: Any, stored: Any) -> list[Any]:
+    """Returns the stored item from which each item of a map was read; None for an item that has none."""
     if len(stored) == len(written) and stored.keys() != written.keys():  # keys such as dates were reformatted
         return list(stored.values())
     return [stored.get(key) for key in written]

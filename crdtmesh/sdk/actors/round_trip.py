@@ -35,7 +35,9 @@ def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
         if len(value) != len(read):
             return
         # A set or a validator may change the order of the items.
-        children, read_children = children_of(sorted(value, key=_name)), children_of(sorted(read, key=_name))
+        is_in_order = isinstance(value, list | tuple) and all(map(isinstance, value, map(_class_of, read)))
+        if not (is_in_order and isinstance(read, list | tuple)):
+            children, read_children = children_of(sorted(value, key=_name)), children_of(sorted(read, key=_name))
     declared: Any = type(read)
     for step in children.keys() & read_children.keys():
         check_round_trip(children[step], read_children[step], field_types(declared)[step] if is_record else annotation)
@@ -44,23 +46,32 @@ def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
 def _stands_in(value: Any, declared: Any, annotation: Any) -> bool:
     """Whether an object only supplies the fields of another class, as an argument that is stored as a list item does.
 
-    That excludes a subclass and a member of a union, because their class is itself information.
+    That excludes a member of a union and a subclass that overrides a method, because their class is itself information.
     """
     kind = _class_of(value)
-    if issubclass(kind, declared) or not _allows_only(annotation, declared):
+    named = _types_named(annotation)
+    if issubclass(kind, declared):
+        lost_classes = [each for each in kind.__mro__ if each not in declared.__mro__]
+        if any(each in named or _overrides(each, declared) for each in lost_classes):
+            return False
+    elif any(each not in (declared, ..., *SCALARS) for each in named):
         return False
     return known_keys(kind) <= known_keys(declared) and not getattr(value, "__pydantic_extra__", None)
 
 
-def _allows_only(annotation: Any, declared: Any) -> bool:
-    """Whether `declared` is the only type that an annotation names, apart from scalars and containers."""
+def _overrides(kind: Any, base: Any) -> bool:
+    """Whether a class replaces a public method or constant of `base`. A field's default is stored, so it may differ."""
+    names = vars(kind).keys() - known_keys(base)
+    return any(hasattr(base, name) for name in names if not name.startswith(("_", "model_")))
+
+
+def _types_named(annotation: Any) -> list[Any]:
+    """Returns the types that an annotation names, apart from containers."""
+    named: list[Any] = []
     for member in members_of([annotation]):
-        if arguments := typing.get_args(member):
-            if not all(_allows_only(argument, declared) for argument in arguments):
-                return False
-        elif member not in (declared, ..., *SCALARS):
-            return False
-    return True
+        arguments = typing.get_args(member)
+        named += [each for argument in arguments for each in _types_named(argument)] if arguments else [member]
+    return named
 
 
 def is_same_value(first: Any, second: Any) -> bool:

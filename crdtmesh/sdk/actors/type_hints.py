@@ -81,15 +81,39 @@ def known_keys(kind: Any) -> frozenset[str]:
     return frozenset(key for key in keys if isinstance(key, str))
 
 
+def position_types(annotation: Any) -> tuple[Any, ...]:
+    """Returns the annotation of each position of a NamedTuple, and nothing for another type."""
+    kind: Any = typing.get_origin(annotation) or annotation
+    is_named_tuple = isinstance(kind, type) and issubclass(kind, tuple) and hasattr(kind, "_fields")
+    return _hints_of(kind) if is_named_tuple else ()
+
+
+@functools.lru_cache(1_024)
+def _hints_of(kind: Any) -> tuple[Any, ...]:
+    try:
+        return tuple(typing.get_type_hints(kind).values())
+    except NameError:  # see `field_types`
+        return tuple(kind.__annotations__.values())
+
+
+def _parts_of(annotation: Any) -> list[Any]:
+    """Returns the type arguments of an annotation, and the annotations of its fields."""
+    parts = list(typing.get_args(annotation))
+    kind: Any = typing.get_origin(annotation) or annotation
+    is_class = isinstance(kind, type)
+    if is_class and (is_typed_dict(kind) or sent_fields(kind)):
+        parts += field_types(kind).values()
+    return [*parts, *position_types(annotation)]
+
+
 def classes_within(annotation: Any) -> list[type]:
-    """Returns the classes that an annotation and the fields of its records name, at any depth."""
-    found: list[type] = []
-    pending = [annotation]
+    """Returns the classes nested in an annotation at any depth. They include its own class only if it is recursive."""
+    found: list[Any] = []
+    pending = _parts_of(annotation)
     while pending:
-        kind = bare(pending.pop())
-        pending += typing.get_args(kind)
-        if isinstance(kind, type) and kind not in found:
-            found.append(kind)
-            if is_typed_dict(kind) or sent_fields(kind):
-                pending += field_types(kind).values()
-    return found
+        for member in members_of([pending.pop()]):
+            if member not in found:
+                found.append(member)
+                pending += _parts_of(member)
+    kinds = [typing.get_origin(member) or member for member in found]
+    return [kind for kind in kinds if isinstance(kind, type)]

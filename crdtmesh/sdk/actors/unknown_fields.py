@@ -43,10 +43,12 @@ class UnknownJsonFields(UnknownFields):
     def restore(self, value: Any, data: bytes) -> bytes:
         """See `UnknownFields.restore`."""
         written = payloads.decode(payloads.JSON_TYPE_URL, data)
-        for new, old in origins(self._before, records_in(self._annotation, value, written)).items():
+        after = records_in(self._annotation, value, written)
+        for new, old in origins(self._before, after).items():
             for name, item in old.unknown.items():
                 if not is_read_by_validator(new, new.fields | {name: item}, name):
                     new.fields.setdefault(name, item)
+        after.update_embedded()
         return payloads.encode_object(written)[1]
 
 

@@ -1,12 +1,13 @@
 """Arguments, results, events and states arrive as they were sent, or are refused."""
 
+import math
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Annotated, Literal, TypedDict
 from uuid import uuid4
 
 import pytest
-from pydantic import BaseModel, BeforeValidator, Field, PositiveInt, computed_field, model_validator
+from pydantic import BaseModel, BeforeValidator, Field, PlainSerializer, PositiveInt, computed_field, model_validator
 
 from crdtmesh.sdk import System, action, applies
 from crdtmesh.sdk.actors.binding import ArgumentUnreadable, BindingError, Signature
@@ -189,3 +190,40 @@ async def test_event_sourced_state_may_have_a_set_and_events_keep_their_unset_fi
     shelf = ActorTestKit(system).actor(Shelf, "shelf")
     for count in range(1, 80):
         assert count == await shelf.put(Item(name=f"item-{count}"))
+
+
+@pytest.mark.parametrize("fields", [{"Data": {"low": math.inf}}, {"Data": {1: [math.nan]}}, {"other": -math.inf}])
+def test_float_that_pydantic_would_write_as_null_is_refused(fields):
+    class Reading(BaseModel, extra="allow"):
+        data: dict = Field({}, alias="Data")
+
+    with pytest.raises(PayloadError, match="is not finite"):
+        encode(Reading(**fields))
+
+
+def test_infinity_is_accepted_if_its_model_converts_or_excludes_it():
+    class Limits(BaseModel):
+        upper: Annotated[float, PlainSerializer(lambda _: None, when_used="json")] = math.inf
+        cache: dict = Field({"low": math.inf}, exclude=True)
+
+    assert {"upper": None} == decode(*encode(Limits()))
+
+
+def test_subclass_without_extra_fields_is_stored_as_its_base_unless_a_union_names_it():
+    stored = after_turns(Cart, encode({}), lambda cart: cart.items.append(Gift(cents=5)))
+    assert {"items": [{"name": "", "cents": 5}]} == decode(*stored)
+    with pytest.raises(PayloadError, match="Gift would be read back"):
+        after_turns(Parcel, encode({"content": {}}), lambda _: Parcel(content=Gift(cents=5)))
+
+
+def test_subclass_that_overrides_a_method_is_refused_in_a_state():
+    class Taxed(Item):
+        def tax(self):
+            return 19
+
+    class Exempt(Taxed):
+        def tax(self):
+            return 0
+
+    with pytest.raises(PayloadError, match="Exempt would be read back"):
+        after_turns(Taxed, encode({}), lambda _: Exempt(cents=5))

@@ -1,10 +1,13 @@
 """A state that another release has stored keeps its unknown fields, and passes each migration once."""
 
+import json
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 import pydantic
 import pytest
 from google.protobuf.wrappers_pb2 import StringValue
+from typing_extensions import TypedDict
 
 from crdtmesh.sdk import evolves
 from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
@@ -116,3 +119,39 @@ def test_failing_upcaster_makes_the_state_unreadable():
 def test_upcaster_of_a_nested_class_causes_a_warning():
     with pytest.warns(UserWarning, match="nested Second is not run"):
         OpaqueType(dict[str, list[Second]])
+
+
+def test_nested_upcaster_causes_a_warning_although_the_outer_class_has_one():
+    class Outer(Second):
+        inner: Third | None = None
+
+    with pytest.warns(UserWarning, match="nested Third is not run") as caught:
+        OpaqueType(Outer)
+    assert 1 == len(caught)
+
+
+def test_unknown_fields_are_preserved_in_embedded_json():
+    class Order(pydantic.BaseModel):
+        cart: pydantic.Json[Cart]
+        saved: list[pydantic.Json[Line]]
+
+    stored = encode({"cart": json.dumps({"lines": [TEA], "gift": True}), "saved": [json.dumps(MILK)] * 2})
+    order = decode(*after_turns(Order, stored, lambda order: order.cart.lines.append(order.saved.pop())))
+    assert {"lines": [TEA, MILK], "gift": True} == json.loads(order["cart"])
+    assert [MILK] == [json.loads(line) for line in order["saved"]]
+
+
+def test_unknown_fields_are_preserved_in_a_typed_dict_within_a_named_tuple():
+    class Row(TypedDict):
+        item: str
+        count: int
+
+    class Slot(NamedTuple):
+        number: int
+        row: Row
+
+    class Shelf(pydantic.BaseModel):
+        slot: Slot
+
+    stored = after_turns(Shelf, encode({"slot": [7, TEA]}), lambda shelf: shelf.slot.row.update(count=2))
+    assert {"slot": [7, TEA | {"count": 2}]} == decode(*stored)
