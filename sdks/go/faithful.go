@@ -134,7 +134,7 @@ func checkStorable(value reflect.Value) error {
 func checkExported(value reflect.Value) error {
 	for i := range value.NumField() {
 		field, part := value.Type().Field(i), value.Field(i)
-		if field.Tag.Get("json") == "-" || field.Type.PkgPath() == "sync" || part.IsZero() {
+		if field.Tag.Get("json") == "-" || holdsNoData(part) {
 			continue
 		}
 		if field.Anonymous && isStruct(field.Type) {
@@ -146,4 +146,16 @@ func checkExported(value reflect.Value) error {
 		}
 	}
 	return nil
+}
+
+// holdsNoData reports whether a field is empty, or is a lock or the like. A filled cache needs the tag `json:"-"`,
+// because nothing else tells it from data that the handler expects to be stored.
+func holdsNoData(field reflect.Value) bool {
+	switch field.Kind() {
+	case reflect.Map, reflect.Slice, reflect.Chan:
+		return field.Len() == 0
+	case reflect.Pointer:
+		return field.IsNil() || field.Type().Elem().PkgPath() == "sync"
+	}
+	return field.IsZero() || field.Type().PkgPath() == "sync"
 }

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"google.golang.org/protobuf/types/known/anypb"
@@ -93,6 +94,19 @@ func TestStateThatJSONWouldChangeIsRefused(t *testing.T) {
 		if _, err := runTurn(jsonType, `{}`, func(state *lossy) { *state = value }); !strings.Contains(fmt.Sprint(err), expected) {
 			t.Errorf("expected an error with %q, got %v", expected, err)
 		}
+	}
+}
+
+func TestUnexportedFieldIsAcceptedIfItIsTaggedOrHoldsNoData(t *testing.T) {
+	type cached struct {
+		Count int
+		total int `json:"-"`
+		index map[string]int
+		lock  *sync.Mutex
+	}
+	fill := func(state *cached) { *state = cached{Count: 1, total: 1, index: map[string]int{}, lock: &sync.Mutex{}} }
+	if found, err := runTurn(jsonType, `{}`, fill); found != `{"Count":1}` {
+		t.Errorf("got %s, %v", found, err)
 	}
 }
 
