@@ -3,11 +3,13 @@ import { isDeepStrictEqual } from 'node:util'
 import { create } from '@bufbuild/protobuf'
 import { type Any, AnySchema } from '@bufbuild/protobuf/wkt'
 import { checkFaithful } from './faithful.js'
+import { addSchemaDefaults, unknownItemFields } from './items.js'
 import { decodeDeclared, decodePayload, encodeDeclared, encodePayload, roundedInteger } from './payloads.js'
 import {
   addDefaults,
   type Fields,
   fieldsOf,
+  isObject,
   migrated,
   stateVersion,
   Unreadable,
@@ -36,6 +38,7 @@ export abstract class Opaque<T> {
   #rounded: string | undefined // a stored integer that a `number` cannot hold
 
   protected readonly upcasters: readonly Upcaster[] = []
+  protected readonly schema: object | undefined = undefined
 
   protected abstract initial(): T
 
@@ -54,7 +57,10 @@ export abstract class Opaque<T> {
     this.#rounded = undefined
     const all = held?.typeUrl ? fieldsOf(ours, this.#read(held, initial)) : ours
     this.#declared = encodeDeclared(all)
-    this.#restore = unknownFields(this.value, ours, all)
+    const restoreFields = unknownFields(this.value, ours, all)
+    const restoreItems = this.schema && unknownItemFields(this.value, this.schema)
+    this.#restore =
+      restoreFields && restoreItems ? (value) => restoreFields(restoreItems(value)) : (restoreFields ?? restoreItems)
     this.tags = { ...this.#kept?.tags }
     this.commit()
   }
@@ -67,6 +73,7 @@ export abstract class Opaque<T> {
     const recorded = decodeDeclared(value)
     const declared = recorded === undefined ? undefined : fieldsOf(recorded)
     addDefaults(this.value, initial, declared)
+    addSchemaDefaults(this.value, this.schema)
     return version === this.upcasters.length ? declared : undefined
   }
 
@@ -130,19 +137,27 @@ export interface OpaqueOptions {
    * function for each migration, and never remove one. If one throws, the turn fails and the state is unchanged.
    */
   upcast?: Upcaster | readonly Upcaster[]
+  /**
+   * JSON Schema of the state, which declares the `properties` of the items of lists (`items`) and maps
+   * (`additionalProperties`). A rebuilt item keeps its stored fields that are not listed, and a missing field gets its
+   * `default` when the state is loaded. Other keywords are ignored, and the state is not validated.
+   */
+  schema?: object
 }
 
 /**
  * Makes the state of an actor your own type: `actor('cart', opaque((): Cart => ({ items: {} })), ...)`. A field that is
  * added to the initial state is also added to stored states.
  */
-export function opaque<T>(initial: () => T, { upcast = [] }: OpaqueOptions = {}): new () => Opaque<T> {
+export function opaque<T>(initial: () => T, { upcast = [], schema }: OpaqueOptions = {}): new () => Opaque<T> {
   const upcasters = [upcast].flat()
   if (!upcasters.every((each) => typeof each === 'function')) {
     throw new TypeError('upcast: expected a function or a list of functions')
   }
+  if (schema !== undefined && !isObject(schema)) throw new TypeError('schema: expected a JSON Schema object')
   return class extends Opaque<T> {
     protected override readonly upcasters = upcasters
+    protected override readonly schema = schema
 
     protected initial(): T {
       return initial()

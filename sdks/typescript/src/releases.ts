@@ -18,13 +18,13 @@ export interface Fields {
   [name: string]: Fields
 }
 
-type JsonObject = Record<string, unknown>
+export type JsonObject = Record<string, unknown>
 
-function isObject(value: unknown): value is JsonObject {
+export function isObject(value: unknown): value is JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
-function own<T>(object: Record<string, T>, name: string): T | undefined {
+export function own<T>(object: Record<string, T>, name: string): T | undefined {
   return Object.hasOwn(object, name) ? object[name] : undefined
 }
 
@@ -37,14 +37,14 @@ export function fieldsOf(...values: unknown[]): Fields {
 
 /**
  * Gives a stored state the fields of the initial state that its writers did not declare. If they recorded no names,
- * only the top level is filled, because a nested object may be a map from which they removed an entry.
+ * as SDK 0.2.0 did, nothing is added, because a handler may have removed the field on purpose.
  */
 export function addDefaults(stored: unknown, initial: unknown, declared: Fields | undefined): void {
-  if (!isObject(stored) || !isObject(initial)) return
+  if (!declared || !isObject(stored) || !isObject(initial)) return
   for (const [name, value] of Object.entries(initial)) {
     if (Object.hasOwn(stored, name)) {
-      if (declared) addDefaults(stored[name], value, own(declared, name))
-    } else if (!declared || !Object.hasOwn(declared, name)) {
+      addDefaults(stored[name], value, own(declared, name) ?? {})
+    } else if (!Object.hasOwn(declared, name)) {
       stored[name] = structuredClone(value)
     }
   }

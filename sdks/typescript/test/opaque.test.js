@@ -62,3 +62,59 @@ test('an initial state that JSON cannot carry can be read, and is refused once i
   assert.equal(turn(Bids, {}, (bids) => bids).state, undefined)
   assert.throws(() => turn(Bids, {}, (bids) => ({ ...bids, names: bids.names.add('ann') })), /JSON cannot carry/)
 })
+
+/** Returns a state without the names of its declared fields, as SDK 0.2.0 stores it. */
+function plain(state) {
+  const [typeUrl, value] = encodePayload(state)
+  return { state: { typeUrl, value } }
+}
+
+test('a key that is missing from a state of SDK 0.2.0 is added only if the schema has a default', () => {
+  const Stock = opaque(() => ({ milk: 5, tea: 1, jam: 3 }), { schema: { properties: { jam: { default: 3 } } } })
+  assert.deepEqual(read(turn(Stock, plain({ tea: 1 }), (stock) => ({ ...stock, tea: 2 }))), { tea: 2, jam: 3 })
+})
+
+const line = { properties: { id: {}, item: {}, count: { default: 1 } } }
+const Cart = opaque(() => ({ lines: [], saved: {} }), {
+  schema: { properties: { lines: { items: line }, saved: { additionalProperties: line } } },
+})
+const milk = { item: 'milk', count: 1, note: 'oat' }
+const tea = { item: 'tea', count: 1, note: 'green' }
+const doubled = ({ id, item, count }) => ({ id, item, count: count * 2 })
+const changed = (cart, change) => read(turn(Cart, plain(cart), change))
+
+test('declared items get their defaults, and keep their unknown fields when they are rebuilt', () => {
+  const cart = changed({ lines: [milk, { item: 'jam' }], saved: { ann: tea } }, ({ lines, saved }) => ({
+    lines: lines.map(doubled).reverse(),
+    saved: { ann: doubled(saved.ann) },
+  }))
+  assert.deepEqual(cart, {
+    lines: [
+      { item: 'jam', count: 2 },
+      { ...milk, count: 2 },
+    ],
+    saved: { ann: { ...tea, count: 2 } },
+  })
+})
+
+test('unknown fields move with the id of their item, and are deleted with the item', () => {
+  const cart = changed(
+    {
+      lines: [
+        { ...milk, id: 1 },
+        { ...tea, id: 2 },
+      ],
+    },
+    ({ lines }) => ({
+      lines: [{ id: 3, item: 'milk' }],
+      saved: { ann: doubled(lines[1]) },
+    }),
+  )
+  assert.deepEqual(cart, { lines: [{ id: 3, item: 'milk' }], saved: { ann: { ...tea, id: 2, count: 2 } } })
+})
+
+test('a renamed item without an id is refused unless it was copied whole', () => {
+  assert.throws(() => changed({ lines: [tea] }, () => ({ lines: [{ item: 'chai' }] })), /field note in lines\.0/)
+  const cart = changed({ lines: [tea] }, ({ lines }) => ({ lines: [{ ...lines[0], item: 'chai' }] }))
+  assert.deepEqual(cart.lines, [{ ...tea, item: 'chai' }])
+})
