@@ -152,6 +152,6 @@ PLANTED: Sequence[Planted] = (
     Planted(leave_later_calls_to_their_owner, history=owner_returns_during_a_long_call),
     Planted(let_timers_die_with_their_node, an_owner_is_lost),
     Planted(run_wherever_it_is_called, owners_change),
-    Planted(send_again_what_was_sent, mesh_is_cut, first=15),
+    Planted(send_again_what_was_sent, mesh_is_cut, first=2),
 )
 """Those that the checkers of this workload catch; `planted.blackbox` has the others."""

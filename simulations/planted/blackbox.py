@@ -208,10 +208,10 @@ def locks_while_clocks_are_wrong(plan: RunPlan) -> RunPlan:
 PLANTED: Sequence[Planted] = (
     Planted(acknowledge_a_majority_with_one_disk, actors_behind_cuts, first=7),
     Planted(begin_without_asking_a_majority, actors_behind_cuts, first=2),
-    Planted(confirm_what_was_overtaken, actors_behind_cuts, first=3),
+    Planted(confirm_what_was_overtaken, actors_behind_cuts, first=7),
     Planted(count_versions_from_what_is_left, locks_now_and_then),
     Planted(forget_what_is_unknown, sessions_behind_cuts, first=4),
-    Planted(forget_promises_of_old_locks, locks_while_clocks_are_wrong, first=6),
+    Planted(forget_promises_of_old_locks, locks_while_clocks_are_wrong, first=7),
     Planted(forget_what_was_done_under_an_id, seats_behind_cuts),
     Planted(keep_one_token_for_all_disks, sessions_behind_cuts),
     Planted(let_a_new_voter_answer_for_another, scenario="joined_while_voters_were_polled"),

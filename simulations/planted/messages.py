@@ -238,9 +238,9 @@ PLANTED: Sequence[Planted] = (
     Planted(expire_a_block_with_its_first_message, small_backlogs_and_a_stuck_reader),
     Planted(give_all_messages_to_one_consumer, small_backlogs_and_a_stuck_reader),
     Planted(claim_occurrences_by_the_own_clock, one_clock_jumps, first=4),
-    Planted(note_each_try_in_the_message, messages_that_are_often_rejected, first=10),
+    Planted(note_each_try_in_the_message, messages_that_are_often_rejected, first=4),
     Planted(take_a_message_from_all_groups, messages_all_the_time),
     Planted(take_the_messages_of_a_new_run_without_catching_up, history=publisher_restarts_before_its_push),
-    Planted(take_the_next_message_before_an_earlier_one_came, messages_over_lossy_links),
+    Planted(take_the_next_message_before_an_earlier_one_came, messages_over_lossy_links, first=2),
 )
 """The bugs of this module."""

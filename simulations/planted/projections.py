@@ -38,6 +38,6 @@ def carts_are_followed(plan: RunPlan) -> RunPlan:
 
 PLANTED: Sequence[Planted] = (
     Planted(store_offsets_under_method_names, carts_are_followed, first=2),
-    Planted(take_events_as_they_come, carts_are_followed, first=4),
+    Planted(take_events_as_they_come, carts_are_followed, first=2),
 )
 """Those that a reader of carts catches."""

@@ -441,7 +441,7 @@ PLANTED: Sequence[Planted] = (
     Planted(absorb_context_early),
     Planted(accept_life_at_the_same_incarnation, first=2),
     Planted(acknowledge_before_sync, first=16),
-    Planted(acknowledge_levels_with_one_disk, many_lost_disks, first=2),
+    Planted(acknowledge_levels_with_one_disk, many_lost_disks, first=3),
     Planted(answer_well_after_a_failed_commit, many_failing_disks),
     Planted(break_ties_by_arrival, one_register),
     Planted(compress_contexts_to_their_maximum, first=4),
