@@ -169,9 +169,15 @@ def owners_of_schedules_end(plan: RunPlan) -> RunPlan:
 
 
 def schedules_are_split(plan: RunPlan) -> RunPlan:
-    """Biases a run to partitions that last until each side declares the other dead."""
-    faults = FaultPlan(partitions=3, partition_ns_max=15 * SECOND_NS)
-    return busy(replace(plan, faults=faults, hostile=None, stays_down=False), later=0.0, outbox_share=0.1, clients=1)
+    """Biases a run to owners that are isolated, while their lease is still valid, until their peers take over."""
+    quiet = RunPlan(
+        seed=plan.seed,
+        nodes=3,
+        faulty_ns=3 * plan.faulty_ns,
+        faults=FaultPlan(takeovers=4),
+        workload=WorkloadPlan(clients=1, think_ns_mean=5 * SECOND_NS),
+    )
+    return busy(quiet, later=0.0, outbox_share=0.1, clients=1, think_ns_mean=5 * SECOND_NS)
 
 
 def turns_leave_calls(plan: RunPlan) -> RunPlan:
@@ -204,6 +210,6 @@ PLANTED: Sequence[Planted] = (
     Planted(keep_calls_by_commits_of_their_own, turns_leave_calls, first=4),
     Planted(keep_the_call_of_a_tick_by_a_commit_of_its_own, owners_of_schedules_end, first=5),
     Planted(leave_outbox_calls_stranded, scenario="crashed_before_the_relay"),
-    Planted(run_ticks_before_they_are_agreed_on, schedules_are_split, first=10),
+    Planted(run_ticks_before_they_are_agreed_on, schedules_are_split, first=3),
 )
 """One for each of the rules that `tests/property/kept_call_model.py` has."""

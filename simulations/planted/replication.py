@@ -474,7 +474,7 @@ PLANTED: Sequence[Planted] = (
     Planted(reuse_replica_id_after_lost_state),
     Planted(send_the_whole_context_with_a_part, many_chunks),
     Planted(show_reads_before_sync, many_crashes),
-    Planted(take_late_acks, late_answers),
+    Planted(take_late_acks, late_answers, first=2),
 )
 """The bugs of this module."""
 

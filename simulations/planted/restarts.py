@@ -48,10 +48,15 @@ def fold_in_the_background(patch: Patch) -> None:
     patch.setattr(Succession, "check", check)
 
 
+def short_history(seed: int) -> list[str]:
+    """Runs a history with few restarts. Each of these bugs shows in a single step, so it needs no aged mesh."""
+    return history(seed, restarts=20)
+
+
 PLANTED: Sequence[Planted] = (
-    Planted(confirm_a_run_without_comparing_its_events, history=history),
-    Planted(confirm_two_heirs_of_one_run, history=history),
-    Planted(fold_once_a_majority_has_confirmed, history=history),
-    Planted(apply_a_total_before_the_fold_that_it_includes, history=history),
-    Planted(fold_in_the_background, history=history),
+    Planted(confirm_a_run_without_comparing_its_events, history=short_history),
+    Planted(confirm_two_heirs_of_one_run, history=short_history, first=3),
+    Planted(fold_once_a_majority_has_confirmed, history=short_history),
+    Planted(apply_a_total_before_the_fold_that_it_includes, history=short_history),
+    Planted(fold_in_the_background, history=short_history, first=3),
 )
