@@ -157,7 +157,7 @@ PLANTED: Sequence[Planted] = (
     Planted(answer_under_any_voter_list, scenario="confirmed_under_an_old_list"),
     Planted(deny_what_was_refused, history=history),
     Planted(forget_promises_in_a_crash, history=history, first=18),
-    Planted(keep_operation_ids_beside_the_value, history=history, first=24),
+    Planted(keep_operation_ids_beside_the_value, history=history, first=25),
     Planted(leave_nothing_of_what_was_removed, scenario="removed_before_an_old_write_came"),
     Planted(lose_what_was_written_before_the_agreement, scenario="written_before_it_was_agreed"),
     Planted(read_what_a_majority_has, history=history, first=25),

@@ -12,7 +12,6 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api import state as edge_state
 from crdtmesh.engine.replica_requests import ReplicaRequests
 from crdtmesh.replication import updates as updating
-from crdtmesh.replication.log.checkpoint import SHARD_KIND
 from crdtmesh.replication.log.loader import RowLoader
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.quorum.coordinator import Coordinator
@@ -234,14 +233,14 @@ def _without_gaps(context: Any) -> Any:
 def load_entries_without_their_context(patch: Patch) -> None:
     """Violates: a shard's snapshot includes its causal context, because otherwise removals would be forgotten."""
 
-    def load_shard_row(self: RowLoader, key: bytes, data: bytes) -> None:
-        original(self, key, data)
-        if key[:1] == SHARD_KIND:
-            shard = self._systems.make(key[3 : 3 + key[2]].decode()).shard(key[3 + key[2]])
+    def finish(self: RowLoader) -> None:
+        shards = [shard for shard, _, _ in self._contexts]
+        original(self)
+        for shard in shards:
             shard.known = type(shard.known)(shard.table)
 
-    original = RowLoader._load_shard_row
-    patch.setattr(RowLoader, "_load_shard_row", load_shard_row)
+    original = RowLoader.finish
+    patch.setattr(RowLoader, "finish", finish)
 
 
 # --- focus functions
@@ -372,8 +371,8 @@ _WITH_FOCUS: Sequence[tuple[Callable[[Patch], None], Focus]] = (
 
 PLANTED: Sequence[Planted] = (
     *(Planted(plant, focus) for plant, focus in _WITH_FOCUS),
-    Planted(answer_reads_from_this_node, levels_on_lossy_links, first=6),
-    Planted(read_actions_from_this_node, actions_on_lossy_links, first=3),
+    Planted(answer_reads_from_this_node, levels_on_lossy_links, first=8),
+    Planted(read_actions_from_this_node, actions_on_lossy_links, first=4),
     Planted(make_an_event_of_each_key, batches_in_chunks, first=2),
     Planted(list_what_this_node_has, lists_on_lossy_links, first=2),
     Planted(count_after_meeting_one, scenario="disks_lost_under_a_majority"),
