@@ -32,6 +32,7 @@ from crdtmesh.runtime.durable.projection_tracks import (
     state_of,
     tracks_key,
 )
+from crdtmesh.runtime.durable.projection_twins import missing_markers, unused_twins
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.history.blocks import EVENTS_MARK
@@ -288,11 +289,14 @@ class ProjectionSources:
             self._resolve_later(owned)
             return
         key, stored = tracks_key(actor), self.tracks.read(actor)
-        tracks, ambiguous = self._matched(owned, stored)
+        twins = unused_twins(self._replica, owned.definition, stored)
+        tracks, ambiguous = self._matched(owned, [track for track in stored if track not in twins])
         try:
             if not stored:
                 self._adopt_start_times(actor, tracks)
-            changes = [track.put() for track in tracks if track not in stored]
+            changes = [Operation("remove", (twin.key,)) for twin in twins]
+            changes += [track.put() for track in tracks if track not in stored or track in twins]
+            changes += missing_markers(self._replica, actor, tracks)
             run = self._write(key, changes) if changes else None
         except ReplicationError:
             self._resolve_later(owned)

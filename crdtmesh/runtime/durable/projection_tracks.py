@@ -107,13 +107,18 @@ class Track(NamedTuple):
     is_active: bool = True
     adopted_ms: int = 0
 
+    @property
+    def key(self) -> str:
+        """The key of this track in the map of a projection's tracks."""
+        return f"{self.follow.source}\0{self.follow.track}"
+
     def put(self) -> Operation:
         """Returns the map operation that stores this handler identity."""
         follow = self.follow
         routes: list[PlainValue] = [list(route) for route in follow.routes]
         declared: list[PlainValue] = [follow.action, follow.source, follow.from_start, routes, follow.since_ms]
         value = [*declared, follow.track, list(self.events), list(self.earlier), self.is_active, self.adopted_ms]
-        return Operation("put", (f"{follow.source}\0{follow.track}", value))
+        return Operation("put", (self.key, value))
 
     def continued_by(self, follow: Follow, handler: Handler) -> "Track":
         """Returns this handler identity, updated to the handler's latest declaration.

@@ -99,6 +99,29 @@ def test_ambiguous_rename_waits_until_the_program_says_which_is_which():
     assert (["1", "1", "2", "2"], []) == (shop.of("ann"), reasons(shop))
 
 
+@pytest.mark.parametrize("from_start", [True, False])
+def test_track_that_a_partitioned_owner_created_under_another_name_repeats_no_event(from_start):
+    shop = shop_with("listen", from_start=from_start)
+    shop.put("ann1")
+    stop(shop)
+    shop.node.update(tracks_key(SALES), "put", *track("hear", "Put").put().arguments)
+    shop.put("ann2")
+
+    deploy(shop, "hear", from_start=from_start)
+
+    assert ["1", "2"] == shop.of("ann")
+
+
+def test_handlers_that_were_declared_together_keep_their_own_tracks():
+    shop = shop_with("audit", "count")
+    stop(shop)
+
+    deploy(shop, "audit")
+
+    (following,) = shop.node.runtime.projections.sources.tracks.active(SALES)
+    assert "audit" == following.follow.track
+
+
 def track(name, *events, is_active=True):
     return Track(Follow(name, "cart", track=name), events, (), is_active)
 
