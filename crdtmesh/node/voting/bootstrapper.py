@@ -27,7 +27,13 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.quorum.bootstrap_status import INVITED, SEVERAL, BootstrapStatus, status_in
+from crdtmesh.replication.quorum.bootstrap_status import (
+    INVITED,
+    SEVERAL,
+    BootstrapStatus,
+    single_node_status,
+    status_in,
+)
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -192,8 +198,9 @@ class Bootstrapper:
                     asyncio.get_running_loop().call_soon(self._yield_to, peer)
                 return "this node must first dissolve its own mesh to join the peer's"
             # This node is in a mesh whose only voter is another node, and only that voter may dissolve the mesh. The
-            # mesh may have gained voters meanwhile.
-            if theirs.step < SEVERAL or any(own.first_voter == each.first_voter for each in self._linked.values()):
+            # mesh may have gained voters meanwhile, or its voter may have lost its disk and bootstrapped again.
+            may_dissolve = theirs.step < SEVERAL and not self._is_voter_on_new_disk(peer, theirs)
+            if may_dissolve or any(own.first_voter == each.first_voter for each in self._linked.values()):
                 return f"{own.first_voter!r} must first dissolve its own mesh to join the peer's"
         if own == INVITED != theirs and theirs.step < SEVERAL and peer != self._invitation.by:
             return f"this node waits for {self._invitation.by!r:.64}, which invited it"
@@ -217,6 +224,12 @@ class Bootstrapper:
     @property
     def _unlinked(self) -> set[str]:
         return {*self._peers()} - self._linked.keys() - {self._node}
+
+    def _is_voter_on_new_disk(self, peer: str, theirs: BootstrapStatus) -> bool:
+        """Returns whether the only voter of this node's mesh is this peer, and has founded the peer's mesh too."""
+        _, _, disk_tag = theirs.first_voter.rpartition(".")
+        is_founder = theirs == single_node_status(peer, theirs.step, disk_tag)
+        return is_founder and peer in self._engine.replica.voter_list().voters
 
     def _yield_to(self, peer: str) -> None:
         self._is_yielding = False

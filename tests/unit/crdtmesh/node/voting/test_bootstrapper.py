@@ -108,3 +108,13 @@ async def test_replica_of_a_single_node_mesh_leaves_yielding_to_the_voter() -> N
     assert "" == laptop.meets("c", BootstrapStatus().capabilities()), "accepted, because a's mesh may have grown"
     assert "" == laptop.meets("a", mesh["a"].replica.bootstrap.status().capabilities())
     assert "first" in laptop.meets("d", BootstrapStatus().capabilities()), "refused, because a is linked and alone"
+
+
+async def test_replica_of_a_single_node_mesh_accepts_its_voter_after_that_has_lost_its_disk() -> None:
+    mesh = Mesh("ab")
+    mesh["a"].replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
+    mesh.connect_all()
+    mesh.settle()
+    on_new_disk = single_node_status("a", 20, "01234567")
+
+    assert "" == bootstrapper_of(mesh, "b").meets("a", on_new_disk.capabilities())
