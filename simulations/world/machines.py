@@ -8,7 +8,6 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Final
 
 from crdtmesh.node.data.backups import OWN_ROWS
@@ -88,13 +87,15 @@ class Machine:
         """
         copy = self._new_disk(self.disk.shape)
         copy.copy_of(self.disk)
+        try:
+            copy.check()
+        except CorruptRecord:
+            return
         for key, rewrite in OWN_ROWS.items():
             row = rewrite(copy.image.state.pop(key, b""), self.name)
             if row:
                 copy.image.state[key] = row
-        with suppress(CorruptRecord):
-            copy.check()
-            self._backup, self.backed_up_ns = copy, self._scheduler.now_ns
+        self._backup, self.backed_up_ns = copy, self._scheduler.now_ns
 
     def restore(self) -> bool:
         """Restores the backup onto the disk. Returns False if there is no backup."""
