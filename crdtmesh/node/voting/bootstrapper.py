@@ -105,6 +105,7 @@ class Bootstrapper:
         self._timer: asyncio.TimerHandle | None = None
         self._began_s: float | None = None
         self._is_yielding = False
+        engine.replica.lease.expect_voters()
 
     @property
     def status(self) -> BootstrapStatus:

@@ -110,6 +110,7 @@ class Lease:
         self.voters: frozenset[str] = frozenset()
         self.majority = 1
         self._is_held = False
+        self._expects_voters = False
         self._wanted_until_ns = self._renew_ns = 0
         # When this node noticed that it has no majority, and when a link last went down.
         self._lost_ns = self._unlinked_ns = kernel.now_ns
@@ -124,7 +125,22 @@ class Lease:
         self._pulls: dict[str, tuple[int, CatchUpTargets]] = {}
         self._reached: dict[str, int] = {}
 
+    @property
+    def awaits_voters(self) -> bool:
+        """Whether this node has yet to learn if it joins a mesh or bootstraps one."""
+        return self._expects_voters and not self.voters
+
     # --- commands
+
+    def expect_voters(self) -> None:
+        """Withholds the lease while there is no voter list, because the caller searches for a mesh or bootstraps one.
+
+        A new node would otherwise be a majority of one in its first second. It could then run a job that the mesh has
+        finished, and replace its outcome.
+        """
+        self._expects_voters = True
+        if self.awaits_voters:
+            self.state, self.until_ns = LeaseState.WAITING, 0
 
     def hold(self, *, is_held: bool, now_ns: int) -> None:
         """Keeps renewing the lease for the next `WANTED_NS`, and after that for as long as `is_held` stays set."""
@@ -242,12 +258,12 @@ class Lease:
     def _own_vote(self) -> int:
         """Returns this node's own contribution to a majority, 1 or 0.
 
-        It is 1 if the node counts toward quorum or is the only voter. It is also 1 if the node knows no voters and has
-        no peers.
+        It is 1 if the node counts toward quorum or is the only voter. It is also 1 for a standalone replica, which has
+        no peers and expects no voters.
         """
         if self.voters:
             return int(self._recovery.counts(MESH_SYSTEM) or self.voters == {self._kernel.node})
-        return int(not self._kernel.outbox)
+        return int(not self._kernel.outbox and not self._expects_voters)
 
     def _follow_voters(self) -> None:
         voters = self._lists.of(MESH_SYSTEM)

@@ -74,7 +74,7 @@ class LeaseView:
     def is_indispensable(self) -> bool:
         """Whether no majority can form without this node."""
         voters = self._lease.voters
-        return len(voters - {self._node}) < self._lease.majority
+        return len(voters - {self._node}) < self._lease.majority and not self._lease.awaits_voters
 
     @property
     def since_ns(self) -> int:
