@@ -6,12 +6,9 @@ from typing import Final
 from simulations.clients.history import History
 from simulations.flows.endpoint import Nodes
 from simulations.runs.plan import DiskShape, PathShape, RunPlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+from simulations.world.scheduler import SECOND_NS
 
 _SAMPLE_GAP_NS_MAX: Final = SECOND_NS
-
-# Even if both of its packets are reordered, a round trip with this delay renews a lease in time.
-_TIMELY_NS_MAX: Final = 50 * MILLISECOND_NS
 
 
 class Connectivity:
@@ -33,7 +30,7 @@ class Connectivity:
             if set(node.replica.voter_list().voters) == set(mesh.names)
         ]
         while core:
-            missing, worst = max((_missing_links(mesh, name, core), name) for name in core)
+            missing, worst = max((_missing_links(mesh, name, core, since_ns), name) for name in core)
             if not missing:
                 break
             core.remove(worst)
@@ -54,14 +51,13 @@ def has_good_links(plan: RunPlan) -> bool:
     return is_plain and not (plan.faults.slow_spells or plan.faults.stalls)
 
 
-def has_timely_links(plan: RunPlan) -> bool:
-    """Whether open links deliver every message soon. Nodes and disks may stall, because `Connectivity` sees that."""
-    paths = [plan.segments] if plan.payload_loss is None else [plan.segments, plan.payload_loss]
-    if any(path.loss or path.corruption or path.tail or path.bytes_per_s for path in paths):
-        return False
-    return sum(path.delay_ns_max for path in paths) <= _TIMELY_NS_MAX
+def _is_connected(mesh: Nodes, name: str, other: str, since_ns: int) -> bool:
+    """Whether a node has a link to another, which has carried all data in time in both directions."""
+    network = mesh.network
+    paths = [(name, other), (other, name)]
+    is_timely = all(network.is_open(*path) and network.was_timely_since(path, since_ns) for path in paths)
+    return is_timely and mesh.nodes[name].engine.runtime.reaches(other)
 
 
-def _missing_links(mesh: Nodes, name: str, others: Collection[str]) -> int:
-    reaches, is_open = mesh.nodes[name].engine.runtime.reaches, mesh.network.is_open
-    return sum(not (reaches(other) and is_open(name, other) and is_open(other, name)) for other in {*others} - {name})
+def _missing_links(mesh: Nodes, name: str, others: Collection[str], since_ns: int) -> int:
+    return sum(not _is_connected(mesh, name, other, since_ns) for other in {*others} - {name})

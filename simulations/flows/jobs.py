@@ -19,7 +19,7 @@ from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
-from simulations.checks.connectivity import Connectivity, has_timely_links
+from simulations.checks.connectivity import Connectivity
 from simulations.clients.history import History
 from simulations.flows import job_checks
 from simulations.flows.endpoint import Nodes
@@ -77,7 +77,6 @@ class JobWork(Workload):
     ) -> None:
         assert run_plan.jobs is not None
         self._plan = plan = run_plan.jobs
-        self._has_timely_links = has_timely_links(run_plan)
         self._connectivity = Connectivity()
         self._job_ns_max = plan.job_ns_max
         self._mesh = mesh
@@ -213,7 +212,7 @@ class JobWork(Workload):
 
     def _is_local(self, order: Order, job: Job) -> bool:
         """Whether a job was accepted without a majority. The job's flag counts only if the network can explain it."""
-        return job.is_local and not (self._has_timely_links and self._was_submitted_in_a_majority(order))
+        return job.is_local and not self._was_submitted_in_a_majority(order)
 
     def _was_submitted_in_a_majority(self, order: Order) -> bool:
         now_ns = self._scheduler.now_ns

@@ -12,7 +12,7 @@ from typing import Final
 
 from gossip.messages import MessageType
 from simulations.runs.plan import PathShape
-from simulations.world.scheduler import SECOND_NS, Scheduler
+from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
 Path = tuple[str, str]
@@ -28,6 +28,8 @@ CHECKED: Final = bytes([MessageType.HAS_CRC])
 """The prefix of a packet that carries its own checksum. Corruption of other packets cannot be detected."""
 # A packet that would be queued for longer is dropped, as a router would drop it.
 QUEUE_NS_MAX: Final = SECOND_NS
+# A round trip has at most four delays, two of TCP and two of messages. At this length they renew a lease in time.
+TIMELY_NS_MAX: Final = 150 * MILLISECOND_NS
 
 
 class Network:
@@ -50,6 +52,7 @@ class Network:
         # Number of partitions that block each path. A path reopens when all of them have ended.
         self._cuts: Counter[Path] = Counter()
         self._busy_until_ns: dict[Path, int] = {}
+        self._late_until_ns: dict[Path, int] = {}
         self._watchers: list[Callable[[Path, bool], None]] = []
 
     def attach(self, node: str, receiver: Receiver | None) -> None:
@@ -66,6 +69,16 @@ class Network:
     def is_open(self, source: str, destination: str) -> bool:
         """Whether packets get through at all."""
         return (source, destination) not in self._cuts
+
+    def record_delay(self, path: Path, delay_ns: int | None) -> None:
+        """Records for the checkers how long a link's data takes on a path; None if it is lost."""
+        if delay_ns is None or delay_ns > TIMELY_NS_MAX:
+            until_ns = self._scheduler.now_ns + (delay_ns or 0)
+            self._late_until_ns[path] = max(until_ns, self._late_until_ns.get(path, 0))
+
+    def was_timely_since(self, path: Path, since_ns: int) -> bool:
+        """Whether no link data has been lost or late on a path since then."""
+        return path not in self._late_until_ns or self._late_until_ns[path] < since_ns
 
     def cut(self, paths: Iterable[Path]) -> None:
         """Closes paths."""

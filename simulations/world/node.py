@@ -374,7 +374,9 @@ class SimulatedNode:
         if shape is None or channel not in (Channel.REPLICATION, Channel.REPAIR):
             self._take(peer, channel, payload)
             return
-        for delay_ns in self._world.network.fates_ns(shape):
+        delays_ns = self._world.network.fates_ns(shape)
+        self._world.network.record_delay((peer, self.name), min(delays_ns, default=None))
+        for delay_ns in delays_ns:
             action = partial(self.loop.call_soon, self._take_late, peer, channel, payload)
             self._world.scheduler.after(delay_ns, action)
 

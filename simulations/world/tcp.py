@@ -278,6 +278,7 @@ class TcpFabric:
             interval_ns *= 2
         arrival_ns = self.network.queued_ns(side.own, side.peer, size, self.shape) + delay_ns
         side.arrival_ns = max(arrival_ns, side.arrival_ns)
+        self.network.record_delay((side.own, side.peer), side.arrival_ns - self._scheduler.now_ns)
         self._scheduler.at(side.arrival_ns, action)
 
     def _dial(self, loop: VirtualLoop, host: str, answered: asyncio.Future[Any]) -> None:
