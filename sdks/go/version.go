@@ -6,7 +6,7 @@ import (
 )
 
 // Version is the version of this SDK. It works with nodes of this version and all later versions.
-const Version = "0.2.0"
+const Version = "0.3.0"
 
 // isOlder compares versions such as "0.10.2". Parts that are not numbers count as 0.
 func isOlder(version, than string) bool {

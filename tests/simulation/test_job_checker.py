@@ -22,7 +22,7 @@ def test_outcome_counts_as_local_only_if_its_node_was_isolated(monkeypatch, is_i
         seed=1,
         nodes=3,
         faulty_ns=0,
-        segments=PathShape(delay_ns_max=10 * MILLISECOND_NS, duplication=0.1),
+        segments=PathShape(delay_ns_max=10 * MILLISECOND_NS, duplication=0.1, bytes_per_s=1_000_000),
         disk=DiskShape(sync_ns_max=20 * MILLISECOND_NS),
         workload=WorkloadPlan(clients=0),
         jobs=JobPlan(clients=0),

@@ -1,5 +1,5 @@
 /** The version of this SDK. It works with nodes of this version and of every later one. */
-export const VERSION = '0.2.0'
+export const VERSION = '0.3.0'
 
 /** Compares versions such as `0.10.2`. */
 export function isOlder(version: string, than: string): boolean {
