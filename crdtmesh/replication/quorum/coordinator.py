@@ -7,9 +7,9 @@ each voter the events that the voter lacked (write-back) and waits for confirmat
 was counted therefore has the state that the read returns.
 
 Widening. At first a request goes only to as many linked voters as the level needs. Voters that were slow recently are
-chosen last. After a fifth of the timeout, or two seconds at most, the request is *widened*: it goes to all voters, and
-is repeated until they respond. A voter that lacks the events of a widened write reports that, and the coordinator sends
-it the entries. A read is repeated at doubling intervals.
+chosen last. After `HEDGE_NS` the other voters are asked too (a hedged request). After a fifth of the timeout, or two
+seconds at most, the request is *widened*: it is resent to all voters until they respond. A voter that lacks the events
+of a widened write reports that, and the coordinator sends it the entries. A read is repeated at doubling intervals.
 
 Ballots. A write under a ballot carries a *claim* for each entry: the entry's name and the ballot. A voter accepts the
 claim unless it has promised a higher ballot. `prepare` asks a majority to promise a ballot. After the first refusal it
@@ -37,6 +37,7 @@ from crdtmesh.replication.quorum.ballot_selection import BallotSelection
 from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.request_sender import RequestSender
 from crdtmesh.replication.quorum.requests import (
+    HEDGE_NS,
     WIDEN_NS_MAX,
     WIDEN_PART,
     Batch,
@@ -142,6 +143,8 @@ class Coordinator:
             shows_value=shows_value,
         )
         read.wait(min(timeout_ns // WIDEN_PART, WIDEN_NS_MAX), now_ns=now_ns)
+        if key.type_name:  # the response for a key prefix may be large
+            read.hedge_ns = now_ns + HEDGE_NS
         read.ballot, read.has_no_ballot = None if has_no_ballot else ballot, has_no_ballot
         self._register(read)
         self._ask_for_entry(read)
@@ -296,7 +299,7 @@ class Coordinator:
             return
         widen_ns = min(read.again_ns, read.deadline_ns)
         number = self._numbers.next(has_no_ballot=read.has_no_ballot)
-        batch = Batch(number, shard, CausalContext(shard.table), widen_ns=widen_ns)
+        batch = Batch(number, shard, CausalContext(shard.table), now_ns=self._kernel.now_ns, widen_ns=widen_ns)
         claims = (quorum_wire.Claim(EntryName(*key[1:]), NO_BALLOT),) if read.has_no_ballot else ()
         batch.claims.update(dict.fromkeys(claims))
         stale = stale_peers(read, shard)
@@ -322,12 +325,16 @@ class Coordinator:
     def _tick_read(self, read: QuorumRead, now_ns: int) -> None:
         self._resume(read, now_ns)
         if read.again_ns <= now_ns:
-            read.is_wide = True
+            read.hedge_ns, read.is_wide = None, True
             read.wait(2 * read.patience_ns, now_ns=now_ns)
             late = [peer for peer in read.asked if peer not in read.responses]
             self._choice.late(late)
             for peer in late:
                 self._sender.read(peer, read)
+            self._ask_for_entry(read)
+        elif read.hedge_ns is not None and read.hedge_ns <= now_ns:
+            read.hedge_ns, read.is_wide = None, True
+            self._choice.late([peer for peer in read.asked if peer not in read.responses])
             self._ask_for_entry(read)
         if read.deadline_ns <= now_ns:
             del self._reads[read.number]

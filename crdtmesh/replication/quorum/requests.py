@@ -20,6 +20,13 @@ WIDEN_PART: Final = 5
 # minutes for one slow voter. The value is far above an intercontinental round trip.
 WIDEN_NS_MAX: Final = 2_000_000_000
 
+HEDGE_NS: Final = 100_000_000
+"""How long a request waits for the voters that were asked first, before the other voters are asked too.
+
+This bounds the pause when a voter falls silent. Unlike widening, hedging repeats nothing and sends no entries, so on a
+slow network or a busy machine it costs only one small request for each further voter.
+"""
+
 # Bits of the random number at which request numbers start in each process, so that late responses to requests from
 # before a restart are ignored. Only the low bits enter a request number.
 _RANDOM_BITS: Final = 58
@@ -73,6 +80,7 @@ class Batch:
         acks: peers that have confirmed the events.
         asked: peers that were sent the request over their current link.
         is_own_done: whether this node has the events on disk.
+        hedge_ns: when the voters that were not needed at first are asked too; None once that has happened.
         widen_ns: when the request goes to all voters; None once that has happened.
         again_ns: after `widen_ns`, when the request is next repeated to the voters that have not responded.
         claims: the distinct (entry, ballot) pairs under which the waiting calls wrote.
@@ -87,6 +95,7 @@ class Batch:
         "asked",
         "claims",
         "events",
+        "hedge_ns",
         "is_own_done",
         "number",
         "patient_until_ns",
@@ -96,7 +105,7 @@ class Batch:
         "widen_ns",
     )
 
-    def __init__(self, number: int, shard: Shard, events: CausalContext, *, widen_ns: int) -> None:
+    def __init__(self, number: int, shard: Shard, events: CausalContext, *, now_ns: int, widen_ns: int) -> None:
         self.number = number
         self.shard = shard
         self.events = events
@@ -104,6 +113,7 @@ class Batch:
         self.acks: dict[str, None] = {}
         self.asked: dict[str, None] = {}
         self.is_own_done = False
+        self.hedge_ns: int | None = now_ns + HEDGE_NS
         self.widen_ns: int | None = widen_ns
         self.patient_until_ns = widen_ns
         self.again_ns = widen_ns + ASK_AGAIN_NS
@@ -133,7 +143,8 @@ class Batch:
     def due_ns(self) -> int:
         """When the batch's timer must fire next. Requires at least one waiting call."""
         deadline_ns = min(waiter.deadline_ns for waiter in self.waiters)
-        return min(self.again_ns if self.widen_ns is None else self.widen_ns, deadline_ns)
+        due_ns = min(self.again_ns if self.widen_ns is None else self.widen_ns, deadline_ns)
+        return due_ns if self.hedge_ns is None else min(due_ns, self.hedge_ns)
 
     def refusals(self, claims: tuple[Claim, ...], voters: frozenset[str]) -> int:
         """Returns how many voters have promised a higher ballot for at least one of these writes."""
@@ -168,6 +179,7 @@ class QuorumRead:
             events for the entry.
         asked: peers that were sent the request over their current link.
         is_wide: whether the request goes to all voters instead of only as many as the level needs.
+        hedge_ns: when the voters that were not needed at first are asked too; None if that is not pending.
         again_ns: when the request is next sent to all voters that have not responded.
         patience_ns: the current interval between repetitions. It doubles each time.
         ballot: the ballot that voters are asked to promise; None for a plain read.
@@ -183,6 +195,7 @@ class QuorumRead:
         "ballot",
         "deadline_ns",
         "has_no_ballot",
+        "hedge_ns",
         "is_wide",
         "key",
         "level",
@@ -221,6 +234,7 @@ class QuorumRead:
         self.responses: dict[str, CausalContext] = {}
         self.asked: dict[str, None] = {}
         self.is_wide = False
+        self.hedge_ns: int | None = None
         self.again_ns = self.patience_ns = 0
 
     def begin_again(self, number: int) -> None:
@@ -238,6 +252,8 @@ class QuorumRead:
     def due_ns(self) -> int:
         """When the read's timer must fire next."""
         due_ns = min(self.deadline_ns, self.again_ns)
+        if self.hedge_ns is not None:
+            due_ns = min(due_ns, self.hedge_ns)
         return due_ns if self.resume_ns is None else min(due_ns, self.resume_ns)
 
 

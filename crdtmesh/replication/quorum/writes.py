@@ -86,7 +86,8 @@ class QuorumWrites:
         batch = self._open.get(kind)
         if batch is None:
             number = self._numbers.next(has_no_ballot=has_no_ballot)
-            batch = self._open[kind] = Batch(number, shard, CausalContext(shard.table), widen_ns=widen_ns)
+            batch = Batch(number, shard, CausalContext(shard.table), now_ns=now_ns, widen_ns=widen_ns)
+            self._open[kind] = batch
         batch.events.update(events)
         batch.claims.update(dict.fromkeys(claims))
         self._kernel.due.add(FlushStep.COORDINATOR)
@@ -217,7 +218,7 @@ class QuorumWrites:
         """Makes a call wait for a batch. If the batch is unconfirmed at `widen_ns`, it is sent to all voters."""
         batch.waiters.append(waiter)
         batch.widen_ns = min(batch.widen_ns or widen_ns, widen_ns)
-        self._at(widen_ns, batch.number)
+        self._at(min(widen_ns, batch.hedge_ns or widen_ns), batch.number)
         self._at(waiter.deadline_ns, batch.number)
 
     def begin(self, batch: Batch) -> None:
@@ -271,12 +272,18 @@ class QuorumWrites:
 
     def _tick_batch(self, batch: Batch, now_ns: int) -> None:
         if (batch.again_ns if batch.widen_ns is None else batch.widen_ns) <= now_ns:
-            batch.widen_ns, batch.again_ns = None, now_ns + ASK_AGAIN_NS
+            batch.hedge_ns = batch.widen_ns = None
+            batch.again_ns = now_ns + ASK_AGAIN_NS
             late = [peer for peer in batch.asked if peer not in batch.acks]
             self._choice.late(late)
             for peer in late:
                 self._sender.confirm(peer, batch)
             self._ask(batch)
+        elif batch.hedge_ns is not None and batch.hedge_ns <= now_ns:
+            batch.hedge_ns = None
+            if late := [peer for peer in batch.asked if peer not in batch.acks]:
+                self._choice.late(late)
+                self._ask(batch, is_wide=True)
         if batch.refused:
             self._complete_ready(batch)
         voters = self._voters.of(batch.shard.system)

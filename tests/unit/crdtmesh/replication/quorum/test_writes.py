@@ -338,14 +338,16 @@ def test_failed_disk_is_reported_differently_from_a_timeout() -> None:
     assert 1 == len(told(mesh, "a", "later"))
 
 
-def test_waiting_write_wakes_the_driver_to_widen_and_to_time_out() -> None:
+def test_waiting_write_wakes_the_driver_to_hedge_to_widen_and_to_time_out() -> None:
     mesh = voting("a", options=ReplicationOptions(expected_nodes=3))
     assert mesh["a"].replica.next_deadline_ns() is None
     mesh.acknowledge("a", STOCK, increment(), level="majority", ticket="write")
     mesh["a"].sync()
     start_ns = mesh.now_ns
+    assert start_ns + 100_000_000 == mesh["a"].replica.next_deadline_ns()
+    mesh.advance(0.5)
     assert start_ns + 1_000_000_000 == mesh["a"].replica.next_deadline_ns()
-    mesh.advance(1)
+    mesh.advance(0.5)
     assert start_ns + 5_000_000_000 == mesh["a"].replica.next_deadline_ns()
     mesh.advance(4)
     assert mesh["a"].replica.next_deadline_ns() is None
