@@ -7,7 +7,7 @@ another activation.
 from typing import Final
 
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
-from crdtmesh.runtime.state.state_lineage import NO_STAMP, WRITES_MAX
+from crdtmesh.runtime.state.state_lineage import NO_STAMP, WRITES_MAX, Lineage, stamp
 
 REVALIDATE_NS: Final = 2_000_000_000
 """How long an activation may keep running turns after a majority last confirmed that its ballot is current.
@@ -45,6 +45,8 @@ class Claim:
         seen_until_ns: until when read-only calls are answered without a new majority confirmation.
         asked_ns: when the state was last requested from a majority.
         write_sent_ns: when the activation's latest write was sent to a majority.
+        lists_recent_ballots: writes may list more than four ballots in their lineage. A node of version 0.2.0 would
+            take such a list to be complete, and repeat an older write that had taken effect.
     """
 
     __slots__ = (
@@ -54,6 +56,7 @@ class Claim:
         "fresh_until_ns",
         "has_ballot",
         "is_refused",
+        "lists_recent_ballots",
         "needs_reload",
         "preemptions",
         "seen_until_ns",
@@ -72,6 +75,7 @@ class Claim:
         self.preemptions = 0
         self.is_refused = False
         self.asked_ns = self.write_sent_ns = 0
+        self.lists_recent_ballots = False
 
     def is_fresh(self, now_ns: int) -> bool:
         """Returns True if the activation may run a turn without asking a majority."""
@@ -80,6 +84,11 @@ class Claim:
     def changed(self) -> None:
         """Records that another writer has changed the actor's state, which an activation with a ballot must reload."""
         self.needs_reload = self.has_ballot
+
+    def next_lineage(self, lineage: Lineage, wall_ms: int) -> Lineage:
+        """Returns the lineage of the next write under this ballot, which replaces a value with `lineage`."""
+        written = stamp(self.ballot_bytes, self.write_count)
+        return lineage.written(written, wall_ms=wall_ms if self.lists_recent_ballots else None)
 
     def wrote(self, written: bytes) -> None:
         """Records a write by this activation. `written` is the write's stamp: its ballot and its number."""

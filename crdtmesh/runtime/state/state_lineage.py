@@ -39,10 +39,17 @@ ballot. One number is left spare, because an update may have to write twice: fir
 had no ballot, then for its own value.
 """
 
-# A stored state lists the last write under each of its most recent ballots. This is the maximum length of that list. A
-# preempted activation reads the list to learn whether its writes took effect. It does so within seconds, so only one or
-# two ballots can have followed its own.
-_STAMPS_MAX: Final = 4
+# A stored state lists the last write under each of its most recent ballots. A preempted activation reads the list to
+# learn whether its writes took effect. The list is never shortened below this length, so a shorter list is complete.
+_STAMPS_MIN: Final = 4
+
+# Nodes that contend for a register replace each other's ballots every few milliseconds, often before a preempted
+# writer can have a value confirmed. So a ballot also stays listed for this long after it was replaced. Ballot counters
+# serve as the clock. If they are wrong, an outcome may become `unknown`, but never false.
+_RECENT_MS: Final = 5_000
+
+# Limits the list to 8 KiB. A change of ballot takes two round trips and three fsyncs, so this covers over a second.
+_STAMPS_MAX: Final = 256
 
 # Each applied operation id is stored as the Unix second at which it expires, followed by a hash of the id.
 _SECOND_BYTES: Final = 4
@@ -100,15 +107,18 @@ class Lineage(NamedTuple):
         """The number of the value's write under its ballot."""
         return int.from_bytes(self.stamps[BALLOT_BYTES:_STAMP_BYTES], "big")
 
-    def written(self, new: bytes) -> "Lineage":
+    def written(self, new: bytes, *, wall_ms: int | None = None) -> "Lineage":
         """Returns a copy that records one more write of the state. `new` is that write's stamp: its ballot and number.
 
         Under the same ballot, `new` replaces the first stamp. Under a new ballot, it is put in front of the others.
+        With `wall_ms`, all recently replaced ballots stay listed. Without it, only `_STAMPS_MIN` ballots do.
         """
         is_same = self.stamps[:BALLOT_BYTES] == new[:BALLOT_BYTES]
-        earlier = self.stamps[_STAMP_BYTES:] if is_same else self.stamps[: _STAMP_BYTES * (_STAMPS_MAX - 1)]
+        stamps = new + (self.stamps[_STAMP_BYTES:] if is_same else self.stamps)
+        if len(stamps) > _STAMP_BYTES * _STAMPS_MIN:
+            stamps = stamps[: _STAMP_BYTES * _stamps_to_keep(stamps, wall_ms)]
         return Lineage(
-            new + earlier, self.operations, self.until_ms, self.calls, self.events, self.places, self.rows, self.pins
+            stamps, self.operations, self.until_ms, self.calls, self.events, self.places, self.rows, self.pins
         )
 
     def with_events(self, events: Tail) -> "Lineage":
@@ -134,7 +144,7 @@ class Lineage(NamedTuple):
             later = self.stamps[start : start + _STAMP_BYTES]
             if later[:BALLOT_BYTES] <= write[:BALLOT_BYTES]:
                 return later >= write
-        return None if len(self.stamps) == _STAMP_BYTES * _STAMPS_MAX else False
+        return None if len(self.stamps) >= _STAMP_BYTES * _STAMPS_MIN else False
 
     def has_done(self, operation_id: str, *, wall_ms: int) -> bool:
         """Whether this operation id was applied and has not expired."""
@@ -187,6 +197,20 @@ class Lineage(NamedTuple):
 
 NO_LINEAGE: Final = Lineage()
 """The empty metadata of a value that was written without a ballot, or not by an actor."""
+
+
+def _stamps_to_keep(stamps: bytes, wall_ms: int | None) -> int:
+    """Returns how many of the latest stamps a preempted writer may still need."""
+    if wall_ms is None:
+        return _STAMPS_MIN
+    since_ms = max(wall_ms, ballot_of(stamps).counter) - _RECENT_MS
+    count = min(len(stamps) // _STAMP_BYTES, _STAMPS_MAX)
+    while count > _STAMPS_MIN:
+        successor = ballot_of(stamps[_STAMP_BYTES * (count - 2) :])  # replaced the oldest remaining ballot
+        if successor.counter >= since_ms:
+            break
+        count -= 1
+    return count
 
 
 def _hash(operation_id: str) -> bytes:

@@ -19,7 +19,7 @@ from crdtmesh.runtime.state.history.offsets import OffsetProgress, generation_of
 from crdtmesh.runtime.state.history.rows import RowProgress
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from crdtmesh.runtime.state.state_lineage import Lineage, stamp
+from crdtmesh.runtime.state.state_lineage import Lineage
 
 
 def write_state(  # noqa: PLR0913 - options by name
@@ -58,8 +58,8 @@ def write_state(  # noqa: PLR0913 - options by name
     written, had_offsets = activation.claim.stamp, bool(lineage.places)
     companions: list[Part] = []
     if activation.claim.has_ballot:
-        written = stamp(activation.claim.ballot_bytes, activation.claim.write_count)
-        lineage = lineage.written(written)
+        lineage = activation.claim.next_lineage(lineage, wall_ms)
+        written = lineage.stamp
         if operation_id:
             now_ms, ids_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms)
             lineage = lineage.with_operation(

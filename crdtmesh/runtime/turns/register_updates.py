@@ -31,7 +31,7 @@ from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.reading import EventsLost
 from crdtmesh.runtime.state.linearizable_registers import RegisterValue, found_in, state_of, version_of
-from crdtmesh.runtime.state.state_lineage import Lineage, stamp
+from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.ballot_writes import write_state
 from crdtmesh.runtime.turns.history_writes import end_generation, needs_truncation, record_update
 from crdtmesh.runtime.turns.replies import Replies
@@ -156,7 +156,7 @@ class RegisterUpdates:
             value = operation.arguments[0] if operation.arguments else None
         until_ms = GONE_MS if value is None else self._until_ms(update, current, wall_ms)
         version = version_of(activation.claim.ballot, activation.claim.write_count)
-        lineage = current.lineage.written(stamp(activation.claim.ballot_bytes, activation.claim.write_count))
+        lineage = activation.claim.next_lineage(current.lineage, wall_ms)
         state = opaque.to_plain(state_of(value, version), lineage._replace(until_ms=until_ms))
         return Operation("set", (state,)), until_ms
 

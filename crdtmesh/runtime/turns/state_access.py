@@ -120,6 +120,7 @@ class StateAccess:
             self.load(activation, now_ns=now_ns)
             return False
         activation.promised(ballot)
+        activation.claim.lists_recent_ballots = not self._kernel.gate.older
         if found == ballot:
             activation.claim.write_count = max(activation.claim.write_count, self._lineage(activation.key).number + 1)
         return True

@@ -8,7 +8,7 @@ import pytest
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.ballots import Ballot
-from crdtmesh.replication.agreement.registers import VERSION_BYTES, plain
+from crdtmesh.replication.agreement.registers import STAMP_BYTES, VERSION_BYTES, plain
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.watch.subscription import Selection
@@ -446,3 +446,67 @@ def test_update_of_two_registers_takes_a_new_ballot_for_a_register_that_was_pass
         mesh.advance(1)
     assert ErrorCode.INVALID_OPERATION == node.failure(call).code
     assert ["anna"] * 3 == mesh.values(first)
+
+
+def contend(mesh: Seats, ballots: int) -> None:
+    """Lets b and c write alternately, so that each write has a new ballot."""
+    for number in range(ballots):
+        mesh.ask("bc"[number % 2], "swap", number)
+        mesh.advance(100)
+
+
+@pytest.mark.parametrize("is_adopted", [True, False])
+def test_preempted_write_is_applied_once_although_many_ballots_followed(is_adopted: bool) -> None:
+    mesh = Seats()
+    mesh.take("a", "anna")
+    if is_adopted:
+        mesh.hold("ba", "ca")  # the write arrives, but its confirmation does not
+    else:
+        mesh.cut("ab", "ac")
+    call = mesh.ask("a", "swap", "late")
+    if is_adopted:
+        mesh.late.clear()
+        mesh.cut("ab", "ac")
+    contend(mesh, 12)
+    mesh.join("ab", "ac")
+    for _ in range(10):
+        mesh.advance(200)
+    assert (STATE_CHANGED, "anna" if is_adopted else 11) == mesh.told("a", call)
+    assert [11 if is_adopted else "late"] * 3 == mesh.values()
+
+
+def test_lineage_shrinks_when_the_contention_is_over() -> None:
+    mesh = Seats()
+    contend(mesh, 12)
+    assert 12 * STAMP_BYTES == len(mesh.nodes["a"].history(SEAT).stamps)
+    mesh.advance(6_000)
+    mesh.ask("c", "swap", "alone")
+    assert 4 * STAMP_BYTES == len(mesh.nodes["a"].history(SEAT).stamps)
+
+
+def test_lineage_lists_four_ballots_while_a_member_is_older() -> None:
+    mesh = Seats()
+    for node in mesh.nodes.values():
+        node.runtime.gate.older = ["d"]
+    contend(mesh, 12)
+    assert 4 * STAMP_BYTES == len(mesh.nodes["a"].history(SEAT).stamps)
+
+
+def test_full_lineage_does_not_deny_a_write_that_it_has_dropped() -> None:
+    writes = [stamp(Ballot(counter, b"r" * 16).encode(), 0) for counter in range(1, 301)]
+    lineage = NO_LINEAGE
+    for write in writes:
+        lineage = lineage.written(write, wall_ms=0)
+    assert [None] * 44 + [True] * 256 == [lineage.includes(write) for write in writes]
+
+
+@pytest.mark.parametrize("silent", "bc")
+@pytest.mark.parametrize("has_ballot", [True, False])
+def test_silent_voter_delays_one_write_by_a_tenth_of_a_second(silent: str, has_ballot: bool) -> None:
+    mesh = Seats()
+    mesh.take("a" if has_ballot else "b", "anna")
+    mesh.hold(f"a{silent}", f"{silent}a")
+    call = mesh.ask("a", "swap", "bob")
+    mesh.advance(100)
+    assert (STATE_CHANGED, "anna") == mesh.told("a", call)
+    assert (STATE_CHANGED, "bob") == mesh.told("a", mesh.ask("a", "swap", "carl"))
