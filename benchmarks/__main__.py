@@ -41,6 +41,8 @@ BENCHMARKS: Final = (
     "documents",
     "holds",
     "idle_cluster",
+    "key_value",
+    "failover",
     "other_systems",
     "floors",
 )

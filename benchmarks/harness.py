@@ -7,10 +7,11 @@ kept between runs. Progress goes to standard error, and results are returned as 
 
 from __future__ import annotations
 
+import itertools
 import os
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +21,8 @@ from benchmarks.processes import Children, Server, place
 
 PAIRS_MIN: Final = 5
 """Fewer pairs than this are a check that a benchmark runs, not a result."""
+
+_WARMUP_ROUND_S: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,6 +90,7 @@ class Side:
         address: the address that the client calls; None for the first server's.
         case: selects the client's work; see `Job.case`.
         concurrency: the number of operations in flight on this side; None to use the comparison's number.
+        with_half_load: see `Job.with_half_load`.
     """
 
     command: Sequence[str]
@@ -94,6 +98,7 @@ class Side:
     address: str | None = None
     case: str = ""
     concurrency: int | None = None
+    with_half_load: bool = False
 
 
 def compare_sides(
@@ -123,8 +128,11 @@ def compare_sides(
             case=side.case,
             server_pids=tuple(server.pid for server in side.servers),
             cpus=cpus,
+            with_half_load=side.with_half_load,
         )
-        return lambda: children.client(side.command, job)
+        warm_up = replace(job, seconds=min(job.seconds, _WARMUP_ROUND_S), with_half_load=False)
+        jobs = itertools.chain([warm_up], itertools.repeat(job))
+        return lambda: children.client(side.command, next(jobs))
 
     label = f"{bench} {case} {concurrency} in flight"
     samples = alternate({name: measure(side) for name, side in sides.items()}, pairs=options.pairs, label=label)

@@ -10,6 +10,7 @@ import asyncio
 import dataclasses
 import itertools
 import json
+import math
 import os
 import sys
 import time
@@ -44,6 +45,7 @@ class Job:
         case: selects the work, if the client supports several kinds.
         server_pids: the processes whose CPU time, including their children's, counts as the server's.
         cpus: the CPUs to pin to, or empty for all.
+        with_half_load: whether a second phase measures the latency at half of the rate that the first reached.
     """
 
     address: str = ""
@@ -53,6 +55,7 @@ class Job:
     case: str = ""
     server_pids: tuple[int, ...] = ()
     cpus: tuple[int, ...] = ()
+    with_half_load: bool = False
 
     def to_json(self) -> str:
         """Returns the job as the JSON argument of a client process."""
@@ -95,6 +98,32 @@ class CpuMeter:
         return total
 
 
+class _Phase:
+    """Collects the latencies and the CPU time of some calls, from its creation until `sample` is called."""
+
+    def __init__(self, job: Job, seconds: float) -> None:
+        self.latencies_s: list[float] = []
+        self._servers = CpuMeter(job.server_pids)
+        self._servers.start()
+        self._own_s = time.process_time()
+        self._began_s = time.perf_counter()
+        self.until_s = self._began_s + seconds
+
+    def sample(self) -> Sample:
+        took_s = time.perf_counter() - self._began_s
+        own_s = time.process_time() - self._own_s
+        cpu = self._servers.stop()
+        latencies_s = sorted(self.latencies_s)
+        return Sample(
+            rate=len(latencies_s) / took_s,
+            server_cpu=cpu,
+            cpu_us=None if cpu is None else 1e6 * (own_s + took_s * cpu / 100) / len(latencies_s),
+            p50_ms=1e3 * percentile(latencies_s, 0.5),
+            p99_ms=1e3 * percentile(latencies_s, 0.99),
+            max_ms=1e3 * latencies_s[-1],
+        )
+
+
 async def drive(call: Callable[[int], Awaitable[None]], job: Job) -> Sample:
     """Keeps `job.concurrency` calls in flight for `job.seconds` after a short warm-up.
 
@@ -104,35 +133,54 @@ async def drive(call: Callable[[int], Awaitable[None]], job: Job) -> Sample:
     """
     numbers = itertools.count()
 
-    async def worker(until_s: float, latencies: list[float]) -> None:
+    async def worker(phase: _Phase) -> None:
         now_s = time.perf_counter()
-        while now_s < until_s:
+        while now_s < phase.until_s:
             began_s = now_s
             await call(next(numbers))
             now_s = time.perf_counter()
-            latencies.append(now_s - began_s)
+            phase.latencies_s.append(now_s - began_s)
 
-    async def phase(seconds: float) -> tuple[list[float], float]:
-        latencies: list[float] = []
-        began_s = time.perf_counter()
-        await asyncio.gather(*(worker(began_s + seconds, latencies) for _ in range(job.concurrency)))
-        return latencies, time.perf_counter() - began_s
+    for seconds in (WARMUP_S, job.seconds):
+        phase = _Phase(job, seconds)
+        await asyncio.gather(*(worker(phase) for _ in range(job.concurrency)))
+    sample = phase.sample()
+    if not job.with_half_load:
+        return sample
+    latencies_s = await paced(lambda: call(next(numbers)), sample.rate / 2, job)
+    return dataclasses.replace(sample, half_load_p99_ms=1e3 * percentile(sorted(latencies_s), 0.99))
 
-    await phase(WARMUP_S)
-    meter = CpuMeter(job.server_pids)
-    meter.start()
-    own_s = time.process_time()
-    latencies, took_s = await phase(job.seconds)
-    own_s = time.process_time() - own_s
-    cpu = meter.stop()
-    latencies.sort()
-    return Sample(
-        rate=len(latencies) / took_s,
-        server_cpu=cpu,
-        cpu_us=None if cpu is None else 1e6 * (own_s + took_s * cpu / 100) / len(latencies),
-        p50_ms=1e3 * percentile(latencies, 0.5),
-        p99_ms=1e3 * percentile(latencies, 0.99),
-    )
+
+async def paced(call: Callable[[], Awaitable[None]], rate: float, job: Job) -> list[float]:
+    """Makes calls at a fixed rate for `job.seconds`, and returns their latencies in seconds.
+
+    A latency counts from the time at which the call was due. Otherwise a stall would hide the calls that it kept from
+    starting (coordinated omission).
+    """
+    first_s = time.perf_counter()
+    schedule = (first_s + number / rate for number in range(math.ceil(rate * job.seconds)))
+    latencies_s: list[float] = []
+
+    async def worker() -> None:
+        for due_s in schedule:
+            await asyncio.sleep(due_s - time.perf_counter())
+            began_s = min(due_s, time.perf_counter())  # uvloop rounds to milliseconds, so a sleep can end early
+            await call()
+            latencies_s.append(time.perf_counter() - began_s)
+
+    await asyncio.gather(*(worker() for _ in range(job.concurrency)))
+    return latencies_s
+
+
+def drive_blocking(call: Callable[[int], None], job: Job) -> Sample:
+    """Makes one blocking call after another for `job.seconds`, after a short warm-up."""
+    numbers = itertools.count()
+    for seconds in (WARMUP_S, job.seconds):
+        phase = _Phase(job, seconds)
+        while (began_s := time.perf_counter()) < phase.until_s:
+            call(next(numbers))
+            phase.latencies_s.append(time.perf_counter() - began_s)
+    return phase.sample()
 
 
 def time_repeated(once: Callable[[], None], operations: int, job: Job) -> Sample:

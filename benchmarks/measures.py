@@ -27,7 +27,8 @@ class Sample:
         server_cpu: CPU use of the servers and their children, in percent of one core. None without a server.
         cpu_us: CPU time per operation in microseconds, over all processes including the client. Unlike the rate, it
             stays meaningful on a loaded machine. None without a server.
-        p50_ms, p99_ms: latency percentiles, or None if operations are not timed individually.
+        p50_ms, p99_ms, max_ms: latency percentiles, or None if operations are not timed individually.
+        half_load_p99_ms: the 99th percentile of the latency at half of `rate`, or None if it was not measured.
     """
 
     rate: float
@@ -35,6 +36,8 @@ class Sample:
     cpu_us: float | None = None
     p50_ms: float | None = None
     p99_ms: float | None = None
+    max_ms: float | None = None
+    half_load_p99_ms: float | None = None
 
     def __post_init__(self) -> None:
         """Rejects a rate from which no ratio can be computed."""
@@ -93,6 +96,7 @@ class Line:
         cores: the machine's number of CPUs.
         base_cpu_us, subject_cpu_us: the median CPU times; see `Sample.cpu_us`.
         base_p50_ms: the baseline's median latency.
+        base_max_ms, max_ms, base_half_load_p99_ms, half_load_p99_ms: both sides' medians over the rounds; see `Sample`.
         unit: the unit of the rates. None means bytes for a case named `..._bytes`, and otherwise operations per second.
         compiled: whether the subject had compiled cores.
     """
@@ -113,6 +117,10 @@ class Line:
     base_cpu_us: float | None = None
     subject_cpu_us: float | None = None
     base_p50_ms: float | None = None
+    base_max_ms: float | None = None
+    max_ms: float | None = None
+    base_half_load_p99_ms: float | None = None
+    half_load_p99_ms: float | None = None
     unit: str | None = None
     compiled: bool = field(default_factory=is_compiled)
 
@@ -130,6 +138,8 @@ class Line:
             parts.append(f"{self.subject_rate:,.4g} {unit}")
         if self.p50_ms is not None and self.p99_ms is not None:
             parts.append(f"p50 {self.p50_ms:.3g} ms, p99 {self.p99_ms:.3g} ms")
+        if self.half_load_p99_ms is not None:
+            parts.append(f"p99 at half load {self.half_load_p99_ms:.3g} ms")
         if self.server_cpu is not None:
             parts.append(f"server CPU {self.server_cpu:.0f} %")
         if self.base_cpu_us and self.subject_cpu_us:
@@ -166,6 +176,10 @@ def compare(
         base_cpu_us=median_of([sample.cpu_us for sample in base[1]]),
         subject_cpu_us=median_of([sample.cpu_us for sample in ours]),
         base_p50_ms=median_of([sample.p50_ms for sample in base[1]]),
+        base_max_ms=median_of([sample.max_ms for sample in base[1]]),
+        max_ms=median_of([sample.max_ms for sample in ours]),
+        base_half_load_p99_ms=median_of([sample.half_load_p99_ms for sample in base[1]]),
+        half_load_p99_ms=median_of([sample.half_load_p99_ms for sample in ours]),
         server_cpu=median_of([sample.server_cpu for sample in ours]),
         p50_ms=median_of([sample.p50_ms for sample in ours]),
         p99_ms=median_of([sample.p99_ms for sample in ours]),

@@ -5,9 +5,11 @@ The only settings are names, free ports and disabled discovery. Without certific
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 
-from benchmarks.processes import Children, Server
+from benchmarks.processes import READY_TIMEOUT_S, ChildFailed, Children, Server
+from crdtmesh.sdk.sync import Client
 
 
 def start_node(
@@ -42,3 +44,19 @@ def start_node(
     if actors is not None:
         command += ["--actors", actors]
     return children.server(name, [*command, *arguments])
+
+
+def start_cluster(children: Children, nodes: int, *, actors: str | None = None) -> list[Server]:
+    """Starts the nodes `mesh-0`, `mesh-1` and so on, and waits until each knows that all are reachable voters."""
+    servers: list[Server] = []
+    for number in range(nodes):
+        join = [str(server.ready["gossip"]) for server in servers]
+        servers.append(start_node(children, f"mesh-{number}", actors=actors, join=join))
+    deadline_s = time.monotonic() + READY_TIMEOUT_S
+    for server in servers:
+        with Client(str(server.ready["grpc"])) as client:
+            while len((majority := client.status().majority).voters) < nodes or majority.missing:
+                if time.monotonic() > deadline_s:
+                    raise ChildFailed(f"expected {nodes} reachable voters, got {majority}")
+                time.sleep(0.1)
+    return servers

@@ -8,8 +8,8 @@ node returns.
 
 Each system is called through its usual Python client, and is configured to sync before it responds; see
 `benchmarks.systems`. A system that is not installed is skipped with a message. Our side runs a handler for each
-increment, except in the case `redis_state`. The cases for jobs and durable messages are described in
-`benchmarks.queues`.
+increment. Redis is called through Sentinel, which slows its client, so its rates are measured in `benchmarks.key_value`
+instead. The cases for jobs and durable messages are described in `benchmarks.queues`.
 """
 
 from __future__ import annotations
@@ -35,10 +35,8 @@ from benchmarks.queues import cases as queues
 from benchmarks.systems.base import NODES, Cluster, Counters, kill
 
 LEVELS: Final = ("local", "majority")
-STATE: Final = "state"
-"""As `local`, but ours increments a counter by `State.Update`, without a handler."""
-SYSTEMS: Final = {"redis": (*LEVELS, STATE), "nats": ("majority",), "pekko": LEVELS}
-"""The other systems, with the levels of writes that they have."""
+SYSTEMS: Final = {"redis": (), "nats": ("majority",), "pekko": LEVELS}
+"""The other systems, with the levels of writes whose rates are measured."""
 
 COUNTER_CASES: Final = [f"{name}_{kind}" for name, levels in SYSTEMS.items() for kind in (*levels, "seen", "outage")]
 CASES: Final = (*COUNTER_CASES, *queues.CASES)
@@ -97,8 +95,6 @@ def _installed(name: str) -> ModuleType | None:
 
 def _rates(children: Children, options: Options, clusters: dict[ModuleType, Cluster], case: str) -> Iterator[Line]:
     clients = {module: module.__name__.rpartition(".")[2] for module in clusters}
-    if case.endswith(STATE):
-        clients[_module(OURS)] = f"{OURS}_state"
     sides = {
         module.NAME: Side(
             command=("benchmarks.other_systems", clients[module]),

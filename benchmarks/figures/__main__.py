@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import math
 import os
 import shutil
 import subprocess
@@ -15,18 +16,21 @@ import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, TextIO
+from typing import Final, NamedTuple, TextIO
 
 from benchmarks.compiled import LAUNCHER
 from benchmarks.figures import pages, results
-from benchmarks.figures.peers import Missing
 from benchmarks.figures.plan import COMPILED, STEPS, Step
 from benchmarks.harness import Options, progress
+from benchmarks.peers import Missing
 from benchmarks.processes import ROOT
 
 RESULTS: Final = Path("benchmarks/figures/results.jsonl")
 WORK: Final = ROOT / "build" / "figures"
 LOG: Final = WORK / "log"
+
+STEP_TIMEOUT_S: Final = 180.0
+"""More than twice the time of the longest step, so that only a step that hangs is stopped."""
 
 
 class StepFailed(Exception):
@@ -46,7 +50,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         problems = [] if given.render else _measure(given, root / RESULTS)
     except KeyboardInterrupt:
-        progress("interrupted; the same command resumes")
+        progress("interrupted; the same command resumes, and --render writes the pages")
         return 130
     for page in pages.write(root, results.load(root / RESULTS)):
         progress(f"wrote {page.relative_to(ROOT)}")
@@ -65,33 +69,51 @@ def _quick_copy() -> Path:
     return root
 
 
-def _measure(given: argparse.Namespace, path: Path) -> list[str]:
-    """Runs the steps that are due, and returns the reasons why some have no result."""
-    commit, machine = results.commit(), results.machine(given.scratch)
+class Due(NamedTuple):
+    """A step that has to run, with its kind of cores and the versions of its peers."""
+
+    step: Step
+    cores: str
+    versions: dict[str, str]
+
+
+def _due(given: argparse.Namespace, path: Path, commit: str, machine: str) -> tuple[list[Due], list[str]]:
+    """Returns the runs to do, those with plain cores last, and the reasons why other steps cannot run."""
     done = {(run.step, run.cores) for run in results.load(path) if (run.commit, run.machine) == (commit, machine)}
     if given.steps or given.again or commit.endswith(results.MODIFIED):
         done.clear()
     problems: list[str] = []
-    due: list[tuple[Step, str, dict[str, str]]] = []
+    due: list[Due] = []
     for step in STEPS:
-        kinds = [cores for cores in step.cores if (step.name, cores) not in done and given.cores in (None, cores)]
+        kinds = [cores for cores in ([given.cores] if given.cores else step.cores) if (step.name, cores) not in done]
         if kinds and (not given.steps or step.name in given.steps):
             try:
-                due += [(step, cores, {peer.name: peer.version() for peer in step.needs}) for cores in kinds]
+                due += [Due(step, cores, {peer.name: peer.version() for peer in step.needs}) for cores in kinds]
             except Missing as missing:
                 problems.append(f"{step.name}: {missing}")
                 progress(f"skipping {problems[-1]}")
+    return sorted(due, key=lambda each: each.cores != COMPILED), problems
+
+
+def _measure(given: argparse.Namespace, path: Path) -> list[str]:
+    """Runs the steps that are due, and returns the reasons why some have no result."""
+    commit, machine = results.commit(), results.machine(given.scratch)
+    due, problems = _due(given, path, commit, machine)
     if any(cores == COMPILED for _, cores, _ in due) and subprocess.call([sys.executable, LAUNCHER, "-c", ""]):
         return [*problems, "the cores cannot be compiled; install a C compiler, or pass --cores plain"]
     progress(f"commit {commit}: {len(due)} runs to do, with details in {LOG.relative_to(ROOT)}")
     WORK.mkdir(parents=True, exist_ok=True)
     began_s = time.monotonic()
-    with LOG.open("w", encoding="utf-8") as log:
+    with LOG.open("a", encoding="utf-8") as log:
         for number, (step, cores, versions) in enumerate(due, 1):
             step_began_s = time.monotonic()
+            left_s = began_s + given.budget - step_began_s
+            if left_s <= 0:
+                problems.append(f"{step.name}, {cores} cores: the budget is used up; the same command resumes")
+                continue
             progress(f"[{number}/{len(due)}, {_clock(step_began_s - began_s)}] {step.name}, {cores} cores")
             try:
-                lines = _run(step, cores, given, log)
+                lines = _run(step, cores, given, log, min(STEP_TIMEOUT_S, left_s))
             except StepFailed as failure:
                 problems.append(f"{step.name}, {cores} cores: {failure}; see {LOG.relative_to(ROOT)}")
                 progress(f"failed: {problems[-1]}")
@@ -102,18 +124,21 @@ def _measure(given: argparse.Namespace, path: Path) -> list[str]:
     return problems
 
 
-def _run(step: Step, cores: str, given: argparse.Namespace, log: TextIO) -> list[results.Fields]:
+def _run(step: Step, cores: str, given: argparse.Namespace, log: TextIO, timeout_s: float) -> list[results.Fields]:
     arguments = [*step.arguments(is_quick=given.quick), f"--scratch={given.scratch}"]
     command = [sys.executable, "-m", "benchmarks", *arguments, *([] if cores == COMPILED else ["--plain"])]
     # Unlike `subprocess.run`, this does not kill the benchmark at Ctrl-C, so it can stop its servers.
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=log, text=True) as process:
         try:
-            output, _ = process.communicate()
+            output, _ = process.communicate(timeout=timeout_s)
+        except subprocess.TimeoutExpired:
+            process.terminate()
+            raise StepFailed(f"stopped after {timeout_s:.0f} s") from None
         finally:
             process.wait()
     if process.returncode:
         raise StepFailed(f"the benchmark ended with status {process.returncode}")
-    lines: list[results.Fields] = [json.loads(line) for line in output.splitlines()]
+    lines: list[results.Fields] = [json.loads(line) for line in output.splitlines() if line.startswith("{")]
     if absent := set(step.cases) - {line["case"] for line in lines}:
         raise StepFailed(f"no result for {', '.join(sorted(absent))}")
     if any(line["compiled"] != (cores == COMPILED) for line in lines):
@@ -130,7 +155,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("steps", nargs="*", help=f"repeat only these steps: {', '.join(step.name for step in STEPS)}")
     parser.add_argument("--again", action="store_true", help="repeat all steps")
     parser.add_argument("--render", action="store_true", help="only write the pages from the saved results")
-    parser.add_argument("--cores", choices=("compiled", "plain"), help="measure only this kind of cores")
+    parser.add_argument("--cores", choices=("compiled", "plain"), help="measure each step with this kind of cores")
+    parser.add_argument("--budget", type=float, default=math.inf, help="stop this many seconds after the compilation")
     parser.add_argument("--quick", action="store_true", help="check that it works, and write to build/figures/quick")
     parser.add_argument("--scratch", type=Path, default=Options().scratch_parent, help="where data directories go")
     return parser

@@ -11,23 +11,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from benchmarks.figures.plan import COMPILED, JOBS, PLAIN
+from benchmarks.figures.plan import COMPILED, PLAIN
 from benchmarks.figures.results import Fields, Run
 
 PAGES: Final = (Path("docs/measurements.md"), Path("README.md"))
 ABSENT: Final = "not measured"
 
 _BLOCK: Final = re.compile(r"^(<!-- figures: (\w+) -->\n).*?^(?=<!-- end -->$)", re.MULTILINE | re.DOTALL)
-
-
-class Work(NamedTuple):
-    """A comparison: its title, the case and load that identify its line, and the names of both sides."""
-
-    title: str
-    case: str
-    in_flight: int
-    base: str
-    subject: str = "crdtmesh"
 
 
 class Measure(NamedTuple):
@@ -40,41 +30,55 @@ class Measure(NamedTuple):
     is_more_better: bool = False
 
 
-RATE: Final = Measure("Rate", "base_rate", "subject_rate", "/s", is_more_better=True)
-LATENCY: Final = Measure("Median latency", "base_p50_ms", "p50_ms", " ms")
-CPU: Final = Measure("CPU time", "base_cpu_us", "subject_cpu_us", " µs")
-PAUSE: Final = Measure("Longest pause", "base_rate", "subject_rate", " ms")
+RATE: Final = Measure("Operations per second", "base_rate", "subject_rate", "/s", is_more_better=True)
+CPU: Final = Measure("CPU time, µs", "base_cpu_us", "subject_cpu_us", " µs")
+LATENCY: Final = Measure("Median latency, ms", "base_p50_ms", "p50_ms", " ms")
+HALF_LOAD: Final = Measure("p99 at half load, ms", "base_half_load_p99_ms", "half_load_p99_ms", " ms")
+LONGEST: Final = Measure("Longest wait, ms", "base_max_ms", "max_ms", " ms")
+PAUSE: Final = Measure("Pause, s", "base_rate", "subject_rate", " s")
 
-COUNTERS: Final = tuple(
-    Work(f"{title}, {in_flight} in flight", case, in_flight, "Redis")
-    for title, case in (
-        ("Direct increment", "redis_state"),
-        ("Through an actor", "redis_local"),
-        ("Through an actor, on a majority", "redis_majority"),
-    )
-    for in_flight in (64, 1)
-)
-QUEUES: Final = (
-    Work("Jobs, one node, 64 in flight", "dramatiq_jobs", 64, "Dramatiq"),
-    Work("Jobs, three nodes, 64 in flight", "arq_jobs_replicated", 64, "arq"),
-    Work("Jobs, one node, 1 in flight", "arq_jobs", 1, "arq"),
-    Work("Durable messages, one node, 64 in flight", "nats_messages", 64, "NATS JetStream"),
-)
-UPDATES: Final = (
-    Work("Write with a `ttl`", "ttl", 64, "Without `ttl`", "With `ttl`"),
-    Work("Update from Go", "go", 64, "Python", "Go"),
-    Work("Update from TypeScript", "typescript", 64, "Python", "TypeScript"),
-)
-OUTAGE: Final = Work("Longest pause of a client when one of three nodes is killed", "redis_outage", 1, "Redis")
+
+class Table(NamedTuple):
+    """The columns of a table, and the title of each of its cases."""
+
+    measures: tuple[Measure, ...]
+    titles: dict[str, str]
+
+
+TABLES: Final = {
+    "throughput": Table(
+        (RATE, CPU, HALF_LOAD),
+        {
+            "increments": "Increments",
+            "reads": "Reads",
+            "majority_increments": "Increments on a majority",
+            "compare_and_set": "Compare-and-set",
+        },
+    ),
+    "latency": Table((LATENCY, CPU), {"single_increment": "Increment", "blocking_read": "Read, blocking client"}),
+    "locks": Table((RATE, LONGEST), {"locks": "Acquire and release"}),
+    "queues": Table((RATE, CPU, HALF_LOAD), {"dramatiq_jobs": "Jobs", "nats_messages": "Durable messages"}),
+    "failover": Table(
+        (PAUSE,),
+        {
+            "writer_crash": "Single-writer actors, after a crash",
+            "writer_silence": "Single-writer actors, after a node falls silent",
+            "job_crash": "A running job, until it restarts after a crash",
+            "client_silence": "A client, after its own node falls silent",
+        },
+    ),
+}
+# Chosen by what users compare, and not by who is ahead. Each row shows all clients of its peer.
 HEADLINES: Final = (
-    (COUNTERS[0]._replace(title="Increments on three nodes, 64 in flight"), RATE),
-    (COUNTERS[1]._replace(title="Latency of one increment"), LATENCY),
-    (COUNTERS[4]._replace(title="Increments through an actor, acknowledged by a majority"), RATE),
-    (QUEUES[0]._replace(title="CPU time of a job"), CPU),
-    (QUEUES[2]._replace(title="Latency of one job, from submission to result"), LATENCY),
-    (QUEUES[3]._replace(title="CPU time of a durable message"), CPU),
-    (OUTAGE, PAUSE),
+    ("Increments on three nodes", "increments", RATE),
+    ("Reads", "reads", RATE),
+    ("Compare-and-set on three nodes", "compare_and_set", RATE),
+    ("CPU time of a job", "dramatiq_jobs", CPU),
+    ("Pause of single-writer actors after a crash", "writer_crash", PAUSE),
+    ("Pause of single-writer actors after a node falls silent", "writer_silence", PAUSE),
 )
+
+_PEER_NAMES: Final = {"dramatiq": "Dramatiq", "nats": "NATS JetStream", None: "none"}
 
 
 def write(root: Path, runs: Sequence[Run]) -> list[Path]:
@@ -89,20 +93,21 @@ def rendered(text: str, runs: Sequence[Run]) -> str:
     """Returns the text of a page with its blocks filled in."""
     blocks = {
         "setup": _setup(runs),
-        "counters": _comparisons(runs, COUNTERS),
-        "queues": _comparisons(runs, QUEUES),
-        "updates": _comparisons(runs, UPDATES, (RATE, CPU)),
-        "outage": _table(("System", "Longest pause of a client", "Acknowledged increments lost"), _outage(runs)),
+        **{name: _comparisons(runs, table) for name, table in TABLES.items()},
         "scale": _table(("Measurement", "Result"), _singles(runs)),
-        "headlines": _table(("Measurement", "Peer", "crdtmesh, compiled", "crdtmesh, plain"), _headlines(runs)),
+        "headlines": _table(("Measurement", "crdtmesh", "Peer (crdtmesh's ratio)"), _headlines(runs)),
     }
     return _BLOCK.sub(lambda found: f"{found[1]}\n{blocks[found[2]]}\n\n", text)
 
 
 def number(value: float) -> str:
     """Formats a figure with three significant digits, without an exponent."""
-    rounded = float(f"{value:.3g}")
+    rounded = _rounded(value)
     return f"{rounded:,.0f}" if abs(rounded) >= 100 else f"{rounded:g}"
+
+
+def _rounded(value: float) -> float:
+    return float(f"{value:.3g}")
 
 
 def _setup(runs: Sequence[Run]) -> str:
@@ -122,43 +127,34 @@ def _lines(runs: Sequence[Run], case: str, cores: str = COMPILED) -> list[Fields
     return [line for run in runs if run.cores == cores for line in run.lines if line["case"] == case]
 
 
-def _line(runs: Sequence[Run], work: Work, cores: str) -> Fields:
-    return next((line for line in _lines(runs, work.case, cores) if line["concurrency"] == work.in_flight), {})
+def _peer(line: Fields) -> str:
+    return _PEER_NAMES.get(line["base"], str(line["base"]))
 
 
-def _base(line: Fields, measure: Measure) -> str:
-    value = line.get(measure.base_field)
-    return ABSENT if value is None else number(value) + measure.unit
+def _ratio(line: Fields, measure: Measure) -> str:
+    """Formats the ratio of the two figures as they are printed. Above 1 means that crdtmesh is ahead."""
+    ours, theirs = _rounded(line[measure.subject_field]), _rounded(line[measure.base_field])
+    ratio = ours / theirs if measure.is_more_better else theirs / ours
+    return f"×{ratio:.{2 if ratio < 10 else 1}f}"
 
 
-def _subject(line: Fields, measure: Measure) -> str:
-    """Formats our figure with its ratio to the base of the same run. A ratio above 1 means that we are ahead."""
-    base, value = line.get(measure.base_field), line.get(measure.subject_field)
-    if not base or not value:
-        return ABSENT if value is None else number(value) + measure.unit
-    ratio = value / base if measure.is_more_better else base / value
-    return f"{number(value)}{measure.unit} (×{ratio:.{2 if ratio < 10 else 0}f})"
+def _cell(line: Fields, measure: Measure) -> str:
+    """Formats both figures and their ratio. The cell is empty if the measure does not apply to the peer."""
+    ours, theirs = line.get(measure.subject_field), line.get(measure.base_field)
+    if ours and theirs:
+        return f"{number(ours)} vs {number(theirs)} ({_ratio(line, measure)})"
+    return number(ours) if ours and line["base"] is None else ""
 
 
-def _comparisons(runs: Sequence[Run], works: Sequence[Work], measures: Sequence[Measure] = (RATE, LATENCY, CPU)) -> str:
+def _comparisons(runs: Sequence[Run], table: Table) -> str:
     rows = []
-    for work in works:
-        lines = {cores: _line(runs, work, cores) for cores in (COMPILED, PLAIN)}
-        rows.append([work.title, work.base, *(_base(lines[COMPILED] or lines[PLAIN], each) for each in measures), ""])
-        for cores, line in lines.items():
-            spread = "×{min:.2f} to ×{max:.2f}".format(**line["ratio"]) if line.get("ratio") else ""
-            rows.append(["", f"{work.subject}, {cores}", *(_subject(line, each) for each in measures), spread])
-    return _table(("Work", "Side", *(each.title for each in measures), "Rate in single rounds"), rows)
-
-
-def _outage(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
-    lines = _lines(runs, OUTAGE.case)
-    for name, field in (("Redis with Sentinel", "base_rate"), ("crdtmesh", "subject_rate")):
-        if lines:
-            pause, lost = lines
-            yield name, f"{number(pause[field])} ms", f"{lost[field]:,.0f}"
-        else:
-            yield name, ABSENT, ABSENT
+    for case, title in table.titles.items():
+        if not _lines(runs, case):
+            rows.append([title, "", *[ABSENT] * len(table.measures)])
+        for cores, label in ((COMPILED, title), (PLAIN, f"{title}, plain cores")):
+            for position, line in enumerate(_lines(runs, case, cores)):
+                rows.append(["" if position else label, _peer(line), *(_cell(line, each) for each in table.measures)])
+    return _table(("Work", "Peer", *(each.title for each in table.measures)), rows)
 
 
 def _singles(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
@@ -170,16 +166,17 @@ def _singles(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
         ("Keys that an empty node fetches from a peer, including its start", "join", "subject_rate", "/s"),
     ):
         yield title, next((number(line[field]) + unit for line in _lines(runs, case)), ABSENT)
-    for title, unit in (("CPU use of an idle node", "% of a core"), ("Memory for each job on each node", "kB")):
-        nodes = [line["subject_rate"] for line in _lines(runs, "waiting_jobs") if line["unit"].startswith(unit)]
-        yield f"{title}, with {JOBS:,} waiting jobs", f"{number(max(nodes))} {unit}" if nodes else ABSENT
 
 
 def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
-    for work, measure in HEADLINES:
-        compiled, plain = _line(runs, work, COMPILED), _line(runs, work, PLAIN)
-        peer = f"{work.base}: {_base(compiled or plain, measure)}"
-        yield work.title, peer, _subject(compiled, measure), _subject(plain, measure)
+    for title, case, measure in HEADLINES:
+        lines = _lines(runs, case)
+        ours = number(lines[0][measure.subject_field]) + measure.unit if lines else ABSENT
+        theirs = [
+            f"{_peer(line)}: {number(line[measure.base_field])}{measure.unit} ({_ratio(line, measure)})"
+            for line in lines
+        ]
+        yield title, ours, "<br>".join(theirs)
 
 
 def _table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

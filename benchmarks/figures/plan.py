@@ -1,16 +1,15 @@
-"""The benchmarks that `make figures` runs, in order. Together they have to stay within 12 minutes on two cores."""
+"""The benchmarks that `make figures` runs, in order. Together they have to stay within 14 minutes on two cores."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import Final
 
-from benchmarks.figures import peers
+from benchmarks import key_value, peers
 
 COMPILED: Final = "compiled"
 PLAIN: Final = "plain"
 KEYS: Final = 200_000
-JOBS: Final = 100_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,29 +30,40 @@ class Step:
     bench: str
     cases: tuple[str, ...]
     needs: tuple[peers.Peer, ...] = ()
-    cores: tuple[str, ...] = (COMPILED, PLAIN)
+    cores: tuple[str, ...] = (COMPILED,)
     pairs: int = 3
-    seconds: float = 0.6
+    seconds: float = 2.0
 
     def arguments(self, *, is_quick: bool) -> list[str]:
         """Returns the arguments of `python -m benchmarks`. A quick run only shows that the step works."""
-        pairs, seconds, keys, jobs = (1, 0.2, 1_000, 1_000) if is_quick else (self.pairs, self.seconds, KEYS, JOBS)
-        sizes = (f"--pairs={pairs}", f"--seconds={seconds}", f"--keys={keys}", f"--jobs={jobs}")
+        pairs, seconds, keys = (1, 0.2, 1_000) if is_quick else (self.pairs, self.seconds, KEYS)
+        sizes = (f"--pairs={pairs}", f"--seconds={seconds}", f"--keys={keys}")
         return [self.bench, *(f"--case={case}" for case in self.cases), *sizes, "--json"]
 
 
-_ONCE: Final = (COMPILED,)
+def _key_value(case: str, cores: tuple[str, ...] = (COMPILED,)) -> Step:
+    return Step(case, "key_value", (case,), key_value.COMPARISONS[case].needs, cores)
 
+
+def _failover(case: str, needs: tuple[peers.Peer, ...] = ()) -> Step:
+    return Step(case, "failover", (case,), needs)
+
+
+# The most important come first, because a run with a budget may not reach the last steps.
 STEPS: Final = (
-    Step("counters", "other_systems", ("redis_state", "redis_local", "redis_majority"), peers.REDIS),
-    Step("dramatiq", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ),
-    Step("arq", "other_systems", ("arq_jobs", "arq_jobs_replicated"), peers.ARQ),
+    _key_value("increments", (COMPILED, PLAIN)),
+    _key_value("reads"),
+    _key_value("compare_and_set"),
+    Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ),
+    _failover("writer_crash", peers.ETCD),
+    _failover("writer_silence", peers.ETCD),
+    _failover("job_crash"),
+    _failover("client_silence"),
     Step("messages", "other_systems", ("nats_messages",), peers.NATS),
-    Step("ttl", "states", ("ttl",)),
-    # Node.js needs longer samples, because it compiles its client while it runs.
-    Step("sdks", "sdks", ("go", "typescript"), (*peers.GO, *peers.NODE), seconds=1.2),
-    Step("convergence", "convergence", ("three",), cores=_ONCE),
-    Step("outage", "other_systems", ("redis_outage",), peers.REDIS, _ONCE, pairs=1),
-    Step("scale", "scale", ("restart", "restart_memory_bytes", "join"), cores=_ONCE, pairs=1),
-    Step("growth", "growth", ("waiting_jobs",), cores=_ONCE, seconds=0.7),
+    _key_value("blocking_read"),
+    _key_value("locks"),
+    _key_value("single_increment"),
+    _key_value("majority_increments"),
+    Step("convergence", "convergence", ("three",), seconds=0.6),
+    Step("scale", "scale", ("restart", "restart_memory_bytes", "join"), pairs=1, seconds=0.6),
 )

@@ -3,6 +3,8 @@
 arq polls for jobs and for results, by default every 500 ms, which would limit its rate to that of its sleeps. So it
 polls every millisecond if one job is in flight. With many jobs in flight it polls every 50 ms, which costs it less CPU
 time for each job.
+
+arq needs redis-py 5, so it is not in the extra `bench`. Install it with `pip install arq`.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from arq.worker import Worker
 from benchmarks.load import Job, announce, drive, payload, run_client, run_loop, verify
 from benchmarks.measures import Sample
 from benchmarks.processes import Children, Server
-from benchmarks.queues.redis_servers import start_redis
+from benchmarks.systems.redis_servers import start_redis
 
 
 def start(children: Children, nodes: int, in_flight: int) -> tuple[list[Server], str]:

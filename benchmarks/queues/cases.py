@@ -50,7 +50,7 @@ def _is_installed(name: str, case: Case) -> bool:
     try:
         importlib.import_module(f"{__package__}.{case.peer}")
     except ImportError as error:
-        progress(f"{name} is left out: {error}; pip install '.[bench]'")
+        progress(f"{name} is left out: {error}; see docs/measurements.md for what to install")
         return False
     if shutil.which(case.program) is None:
         progress(f"{name} is left out: {case.program} not found")
@@ -61,4 +61,4 @@ def _is_installed(name: str, case: Case) -> bool:
 def _side(children: Children, system: str, case: Case) -> Side:
     module = f"{__package__}.{system}"
     servers, address = importlib.import_module(module).start(children, case.nodes, case.in_flight)
-    return Side(command=(module,), servers=servers, address=address, case=case.work)
+    return Side(command=(module,), servers=servers, address=address, case=case.work, with_half_load=case.in_flight > 1)

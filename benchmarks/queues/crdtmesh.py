@@ -8,7 +8,7 @@ from benchmarks.actors import ECHOES, SYSTEM_NAME
 from benchmarks.load import Job, drive, payload, run_client, verify
 from benchmarks.local_call import host_ready
 from benchmarks.measures import Sample
-from benchmarks.nodes import start_node
+from benchmarks.nodes import start_cluster
 from benchmarks.processes import Children, Server
 from benchmarks.queues.round_trips import Received, drive_messages
 from crdtmesh.sdk import Client
@@ -16,10 +16,7 @@ from crdtmesh.sdk import Client
 
 def start(children: Children, nodes: int, _in_flight: int) -> tuple[list[Server], str]:
     """Starts the nodes, and returns them with the address of the first."""
-    servers: list[Server] = []
-    for number in range(nodes):
-        join = [str(server.ready["gossip"]) for server in servers]
-        servers.append(start_node(children, f"mesh-{number}", actors="benchmarks.actors:system", join=join))
+    servers = start_cluster(children, nodes, actors="benchmarks.actors:system")
     return servers, str(servers[0].ready["grpc"])
 
 

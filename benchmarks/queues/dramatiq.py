@@ -19,7 +19,7 @@ from dramatiq.results.backends import RedisBackend
 from benchmarks.load import Job, drive, payload, run_client, verify
 from benchmarks.measures import Sample
 from benchmarks.processes import Children, Server
-from benchmarks.queues.redis_servers import start_redis
+from benchmarks.systems.redis_servers import start_redis
 
 _ADDRESS: Final = "BENCHMARKS_REDIS"
 """The variable that gives the worker processes the address of Redis."""

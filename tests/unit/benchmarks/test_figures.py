@@ -8,17 +8,17 @@ import pytest
 
 from benchmarks.figures import __main__ as figures
 from benchmarks.figures import pages, results
-from benchmarks.figures.peers import Missing, Peer
 from benchmarks.figures.plan import STEPS, Step
 from benchmarks.measures import Sample, compare
+from benchmarks.peers import Missing, Peer
 from benchmarks.processes import ROOT
 
 JOBS = compare(
     bench="other_systems",
     case="dramatiq_jobs",
     concurrency=64,
-    base=("dramatiq", [Sample(rate=2000, cpu_us=400, p50_ms=30)]),
-    subject=("crdtmesh", [Sample(rate=12345, cpu_us=800, p50_ms=7.5)]),
+    base=("dramatiq", [Sample(rate=2000, cpu_us=400, half_load_p99_ms=30)]),
+    subject=("crdtmesh", [Sample(rate=12345, cpu_us=800, half_load_p99_ms=7.5)]),
 )
 RUN = results.Run("dramatiq", "compiled", "abc", "a machine", {"dramatiq": "2.0"}, 1.0, [json.loads(JOBS.to_json())])
 
@@ -27,12 +27,27 @@ def block(name, runs):
     return pages.rendered(f"<!-- figures: {name} -->\nold\n<!-- end -->\n", runs)
 
 
-def test_ratio_above_one_means_ahead_for_rates_and_for_times():
+def test_ratio_follows_from_the_printed_figures_and_is_above_one_if_ahead():
     table = block("queues", [RUN])
 
-    assert "| Dramatiq | 2,000/s | 30 ms | 400 µs |" in table
-    assert "| crdtmesh, compiled | 12,300/s (×6.17) | 7.5 ms (×4.00) | 800 µs (×0.50) |" in table
-    assert "| crdtmesh, plain | not measured |" in table
+    assert "| Jobs | Dramatiq | 12,300 vs 2,000 (×6.15) | 800 vs 400 (×0.50) | 7.5 vs 30 (×4.00) |" in table
+    assert "| Durable messages |  | not measured |" in table
+
+
+def test_plain_cores_are_shown_beside_the_peer_of_their_own_run():
+    plain = dataclasses.replace(RUN, cores="plain", lines=[RUN.lines[0] | {"base_rate": 1000, "subject_rate": 500}])
+
+    assert "| Jobs, plain cores | Dramatiq | 500 vs 1,000 (×0.50) |" in block("queues", [RUN, plain])
+
+
+def test_headline_shows_every_client_of_the_peer():
+    lines = [
+        RUN.lines[0] | {"case": "reads", "base": base, "base_rate": rate} for base, rate in (("a", 6150), ("b", 24600))
+    ]
+
+    table = block("headlines", [dataclasses.replace(RUN, lines=lines)])
+
+    assert "| Reads | 12,300/s | a: 6,150/s (×2.00)<br>b: 24,600/s (×0.50) |" in table
 
 
 def test_run_of_another_commit_is_named():
@@ -47,16 +62,17 @@ def test_rendering_replaces_only_the_blocks(page):
     text = (ROOT / page).read_text()
     once = pages.rendered(text, [RUN])
 
-    assert "400 µs" in once
+    assert "(×0.50)" in once
     assert once == pages.rendered(once, [RUN])
     assert text.partition("<!--")[0] == once.partition("<!--")[0]
     assert text.rpartition("-->")[2] == once.rpartition("-->")[2]
 
 
 def test_every_comparison_on_the_pages_has_a_step():
-    works = (*pages.COUNTERS, *pages.QUEUES, *pages.UPDATES, pages.OUTAGE)
+    cases = {case for table in pages.TABLES.values() for case in table.titles}
 
-    assert {work.case for work in works} <= {case for step in STEPS for case in step.cases}
+    assert {case for _, case, _ in pages.HEADLINES} <= cases
+    assert cases <= {case for step in STEPS for case in step.cases}
 
 
 def test_old_peer_is_refused_with_its_remedy():
@@ -64,11 +80,32 @@ def test_old_peer_is_refused_with_its_remedy():
         Peer("pytest", "upgrade it", oldest=(9999,)).version()
 
 
-def test_second_run_measures_only_what_is_missing_or_named(tmp_path, monkeypatch, capsys):
+@pytest.fixture
+def checkout(tmp_path, monkeypatch):
     for page in pages.PAGES:
         (tmp_path / page).parent.mkdir(exist_ok=True)
         shutil.copy(ROOT / page, tmp_path / page)
     (tmp_path / figures.RESULTS).parent.mkdir(parents=True)
+    for name, value in {"ROOT": tmp_path, "WORK": tmp_path, "LOG": tmp_path / "log"}.items():
+        monkeypatch.setattr(figures, name, value)
+    return tmp_path
+
+
+def test_failed_step_does_not_stop_the_others(checkout, monkeypatch):
+    def run(step, *_):
+        if step.name == "first":
+            raise figures.StepFailed("stopped after 180 s")
+        return RUN.lines
+
+    monkeypatch.setattr(figures, "STEPS", [Step("first", "", ()), Step("second", "", ())])
+    monkeypatch.setattr(figures, "_run", run)
+
+    assert 1 == figures.main(["--cores=plain"])
+    assert ["second"] == [run.step for run in results.load(checkout / figures.RESULTS)]
+    assert "12,300 vs 2,000" in (checkout / pages.PAGES[0]).read_text()
+
+
+def test_second_run_measures_only_what_is_missing_or_named(checkout, monkeypatch, capsys):
     absent = Peer("no-such-server", "build it", "--version")
     steps = [Step("first", "", ()), Step("second", "", ()), Step("third", "", (), (absent,))]
     ran, commit = [], ["abc"]
@@ -79,8 +116,7 @@ def test_second_run_measures_only_what_is_missing_or_named(tmp_path, monkeypatch
             raise KeyboardInterrupt
         return RUN.lines
 
-    for name, value in {"ROOT": tmp_path, "WORK": tmp_path, "LOG": tmp_path / "log", "STEPS": steps}.items():
-        monkeypatch.setattr(figures, name, value)
+    monkeypatch.setattr(figures, "STEPS", steps)
     monkeypatch.setattr(figures, "_run", run)
     monkeypatch.setattr(results, "commit", lambda: commit[0])
 
@@ -92,4 +128,4 @@ def test_second_run_measures_only_what_is_missing_or_named(tmp_path, monkeypatch
     figures.main(["--cores=plain"])
 
     assert ["first", "second", "second", "first", "first", "second"] == ran
-    assert "at commit def" in (tmp_path / pages.PAGES[0]).read_text()
+    assert "at commit def" in (checkout / pages.PAGES[0]).read_text()

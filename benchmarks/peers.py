@@ -1,4 +1,4 @@
-"""The other systems and tools that the figures need: whether each is installed, in which version, and how to get it."""
+"""The other systems that the benchmarks need: whether each is installed, in which version, and how to get it."""
 
 from __future__ import annotations
 
@@ -6,10 +6,14 @@ import importlib.metadata
 import re
 import shutil
 import subprocess
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from benchmarks.harness import progress
+
 _EXTRA: Final = "pip install '.[bench]'"
+_PROGRAMS: Final = "put it on PATH; 'Repeating the measurements' in docs/measurements.md says how to get it"
 
 
 class Missing(Exception):
@@ -51,13 +55,25 @@ class Peer:
         return found[0] if found else None
 
 
-REDIS: Final = (Peer("redis-server", "apt install redis-server", "--version"), Peer("redis", _EXTRA))
-# JetStream has counters since 2.12.
-NATS: Final = (
-    Peer("nats-server", "go install github.com/nats-io/nats-server/v2@v2.12, and add it to PATH", "-v", (2, 12)),
-    Peer("nats-py", _EXTRA),
+def are_installed(needs: Iterable[Peer], part: str) -> bool:
+    """Returns whether all peers are installed. If not, prints why the named part of a benchmark is left out."""
+    try:
+        for peer in needs:
+            peer.version()
+    except Missing as missing:
+        progress(f"{part} is left out: {missing}")
+        return False
+    return True
+
+
+# Redis has WAITAOF since 7.2.
+REDIS: Final = (
+    Peer("redis-server", _PROGRAMS, "--version", (7, 2)),
+    Peer("redis", _EXTRA, oldest=(8,)),
+    Peer("hiredis", _EXTRA),
+    Peer("valkey-glide", _EXTRA),
 )
+ETCD: Final = (Peer("etcd", _PROGRAMS, "--version", (3, 4)), Peer("aetcd", _EXTRA), Peer("etcd-client-py", _EXTRA))
+# JetStream has counters since 2.12.
+NATS: Final = (Peer("nats-server", _PROGRAMS, "-v", (2, 12)), Peer("nats-py", _EXTRA))
 DRAMATIQ: Final = (*REDIS, Peer("dramatiq", _EXTRA))
-ARQ: Final = (*REDIS, Peer("arq", _EXTRA))
-GO: Final = (Peer("go", "see https://go.dev/doc/install", "version"),)
-NODE: Final = (Peer("node", "see https://nodejs.org/en/download", "--version"),)

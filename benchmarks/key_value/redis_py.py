@@ -1,0 +1,40 @@
+"""redis-py with the hiredis parser. It uses one connection for each command in flight."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+
+import redis
+import redis.asyncio
+
+from benchmarks.key_value import workloads
+from benchmarks.load import Job, run_client
+from benchmarks.measures import Sample
+
+
+async def client(job: Job) -> Sample:
+    """Runs the workload of `job.case`."""
+    if job.case == "blocking_read":
+        return await asyncio.to_thread(_blocking_reads, job)
+    async with redis.asyncio.from_url(f"redis://{job.address}") as primary:
+        if job.case == "reads":
+            return await workloads.reads(primary.incr, primary.get, job)
+        if job.case == "majority_increments":
+            return await workloads.increments(functools.partial(_increment_on_two_disks, primary), job)
+        return await workloads.increments(primary.incr, job)
+
+
+def _blocking_reads(job: Job) -> Sample:
+    with redis.from_url(f"redis://{job.address}") as primary:
+        return workloads.blocking_reads(primary.incr, primary.get, job)
+
+
+async def _increment_on_two_disks(primary: redis.asyncio.Redis, key: str) -> int:
+    pipeline = primary.pipeline(transaction=False)
+    count, _ = await pipeline.incr(key).waitaof(num_local=1, num_replicas=1, timeout=0).execute()
+    return int(count)
+
+
+if __name__ == "__main__":
+    run_client(client)
