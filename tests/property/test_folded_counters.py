@@ -7,12 +7,15 @@ what `replication.ended_runs.succession` establishes.
 import contextlib
 import random
 import tracemalloc
+from itertools import pairwise
 
 import pytest
 
 from crdtmesh.crdts import BOUNDED_COUNTER, G_COUNTER, PN_COUNTER, Operation, ReplicaTable, State
 from crdtmesh.crdts.core.base import Predecessors
-from crdtmesh.crdts.counters import counter_bounded
+from crdtmesh.crdts.counters import bounded_folding, counter_bounded
+from crdtmesh.crdts.counters.bounded_folding import fold_rows
+from crdtmesh.crdts.counters.bounded_rows import RECEIVERS_MAX, Claims, Sums, balances, claim_on
 from crdtmesh.crdts.errors import InsufficientRights
 
 
@@ -44,7 +47,8 @@ class Machine:
 
     def reclaim(self) -> None:
         for run in self.runs[:-1]:
-            if BOUNDED_COUNTER.held(self.store, run):
+            store = self.store
+            if BOUNDED_COUNTER.held(store, run) or run in BOUNDED_COUNTER.reusable_accounts(store, self.runs[-1]):
                 self.apply("reclaim", run.hex())
 
 
@@ -53,12 +57,14 @@ def machines_of(data_type, rng: random.Random) -> list[Machine]:
     return [Machine(data_type, table, rng) for _ in range(3)]
 
 
-@pytest.mark.parametrize("seed", range(18))
+@pytest.mark.parametrize("seed", range(24))
 def test_bounded_counter_never_oversells_and_ends_with_one_row_for_each_machine(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if seed >= 12:
         monkeypatch.setattr(counter_bounded, "_REUSED_RECEIVERS_MIN", 1)
+    if seed >= 18:
+        monkeypatch.setattr(bounded_folding, "_FOLDED_TRANSFERS_MAX", 8)
     rng = random.Random(seed)
     machines = machines_of(BOUNDED_COUNTER, rng)
     owned = dict.fromkeys(machines, 0)
@@ -89,6 +95,7 @@ def test_bounded_counter_never_oversells_and_ends_with_one_row_for_each_machine(
         assert BOUNDED_COUNTER.rights(dict(one.store)) == BOUNDED_COUNTER.rights(one.store)
         assert BOUNDED_COUNTER.value(dict(one.store)) == one.state.value
         assert held <= owned[one]
+    monkeypatch.undo()
     for machine in machines * 4:
         machine.reclaim()
         machine.apply("increment", 1)
@@ -170,3 +177,51 @@ def test_giver_stops_gaining_receivers_while_a_crashing_peer_cannot_fold() -> No
         machine.confirm(machines)
     assert {giver.runs[-1].hex(): 2, peer.runs[-1].hex(): 82} == giver.state.value["rights"]
     assert 2 == len(giver.store)
+
+
+def ended_rows(runs: list[bytes]) -> list[Sums]:
+    """Returns the rows of runs that each spent 1 and reclaimed the run before."""
+    return [(run, 0, 1, ((claim_on(before), 1),) if before else ()) for before, run in pairwise([b"", *runs])]
+
+
+def rights_of(rows: list[Sums]) -> dict[bytes, int]:
+    return {run: held for run, held in balances(rows, Claims(rows)).items() if held}
+
+
+@pytest.mark.parametrize("is_mutual", [False, True], ids=["one giver", "both restart and give"])
+def test_512_runs_that_received_rights_are_folded_in_batches(is_mutual: bool) -> None:
+    rng = random.Random(1)
+    tills, givers = ([rng.randbytes(16) for _ in range(count)] for count in (513, 513 if is_mutual else 1))
+    if is_mutual:
+        pairs = zip(ended_rows(tills) + ended_rows(givers), givers + tills, strict=True)
+        rows = [(run, 2, spent, (*claims, (peer, 2))) for (run, _, spent, claims), peer in pairs]
+    else:
+        rows = [*ended_rows(tills), (givers[0], 2_000, 0, tuple((run, 2) for run in tills))]
+    rights = rights_of(rows)
+    for *earlier, run in (tills, givers) * 5:
+        [own] = [row for row in rows if row[0] == run]
+        rows.remove(own)
+        own, folded = fold_rows(own, rows, frozenset(earlier))
+        rows = [own, *[row for row in rows if row[0] not in folded]]
+        assert rights == rights_of(rows)
+        assert len(own[3]) < RECEIVERS_MAX
+    assert 2 == len(rows)
+    assert 4 >= max(len(transfers) for *_, transfers in rows)
+
+
+def stores_after_a_snapshot(before: int, on_original: int, on_snapshot: int) -> tuple[dict, dict]:
+    """Returns the stores of a running machine and of its restarted snapshot, after these increments."""
+    original, resumed, _ = machines_of(G_COUNTER, random.Random(1))
+    original.apply("increment", before)
+    resumed.state.join(original.state)
+    resumed.runs = original.runs.copy()
+    original.apply("increment", on_original)
+    resumed.restart()
+    resumed.confirm([])
+    resumed.apply("increment", on_snapshot)
+    return original.store, resumed.store
+
+
+def test_stores_do_not_determine_the_count_if_a_folded_run_continues() -> None:
+    # No join could return both 10 and 9. This is the reason for the limit on disk snapshots in the guarantees.
+    assert stores_after_a_snapshot(5, 3, 2) == stores_after_a_snapshot(6, 2, 1)

@@ -13,13 +13,16 @@ then drops the other aliases:
 The giver must not merge them into r3. By then r4 may have folded r3 without an alias, and the 7 would seem unspent.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from crdtmesh.crdts.counters.bounded_rows import RECEIVERS_MAX, SUM_MAX, Claims, Sums, balances, claim_on
 
 _ANCHOR_RANK: Final = SUM_MAX
 _ALIAS_RANK: Final = SUM_MAX - 1
+
+# Folding does not grow a row beyond this many transfers, which leaves space for new receivers and claims.
+_FOLDED_TRANSFERS_MAX: Final = RECEIVERS_MAX - 128
 
 
 def has_aliases(rows: Collection[Sums]) -> bool:
@@ -34,34 +37,89 @@ def has_aliases(rows: Collection[Sums]) -> bool:
 def fold_rows(own: Sums, others: Collection[Sums], predecessors: frozenset[bytes]) -> tuple[Sums, set[bytes]]:
     """Returns a replica's row after folding, and the ids whose rows it includes.
 
-    Nothing is folded if the row would come near a limit, so that folding never makes an update fail.
+    If the row would come near a limit, only a batch of the predecessors is folded, so that folding never makes an
+    update fail. Later updates fold the rest, once the givers have merged their transfers to this batch.
     """
     own_id = own[0]
-    claims = Claims([own, *others])
+    rows = [own, *others]
+    claims = Claims(rows)
     if claims.holder(own_id) != own_id:
         return own, set()
-    merged = _merged_ids(own_id, [own, *others], claims, predecessors)
+    foldable = _foldable_runs(own_id, rows, claims, predecessors)
+    for batch in _batches(foldable, claims):
+        merged = _merged_ids(own_id, batch, claims)
+        row = _merged_row(own, others, claims, merged, predecessors)
+        if _fits(row, own):
+            return row, merged.intersection([each[0] for each in others])
+    return own, set()
+
+
+def _foldable_runs(own_id: bytes, rows: list[Sums], claims: Claims, predecessors: frozenset[bytes]) -> list[bytes]:
+    """Returns the predecessors whose rights this replica has reclaimed, or that have none left."""
+    rights = balances(rows, claims)
+    found: list[bytes] = []
+    for run in sorted(predecessors.intersection([*rights, *claims.winners])):
+        holder = claims.holder(run)
+        if holder == own_id or (holder in predecessors and not rights.get(holder)):
+            found.append(run)
+    return found
+
+
+def _batches(runs: list[bytes], claims: Claims) -> Iterator[list[bytes]]:
+    """Yields all runs, then half of them, and so on until none is left."""
+    yield runs
+    # An alias is folded with the row that has it. A row with an anchor comes first, because givers need the anchor to
+    # merge transfers. The rest follows the chain of claims, because each gap in it costs an alias and a claim.
+    anchored = {heir for rank, heir in claims.winners.values() if rank == _ANCHOR_RANK}
+    depths = _claim_depths(claims)
+    batch = [run for run in runs if claims.rank(run) < _ALIAS_RANK]
+    batch.sort(key=lambda run: (run not in anchored, depths.get(run, 0)))
+    while batch:
+        batch = batch[: len(batch) // 2]
+        yield batch
+
+
+def _claim_depths(claims: Claims) -> dict[bytes, int]:
+    """Returns the number of claims between each reclaimed replica and the holder of its rights."""
+    claimed_by: dict[bytes, list[bytes]] = {}
+    for gone, (_, heir) in claims.winners.items():
+        claimed_by.setdefault(heir, []).append(gone)
+    depths = {heir: 0 for heir in claimed_by if heir not in claims.winners}
+    pending = list(depths)
+    while pending:
+        heir = pending.pop()
+        for gone in claimed_by.get(heir, []):
+            depths[gone] = depths[heir] + 1
+            pending.append(gone)
+    return depths
+
+
+def _merged_ids(own_id: bytes, batch: list[bytes], claims: Claims) -> set[bytes]:
+    """Returns the ids that the folded row stands for: its own, the batch with its holders, and their aliases."""
+    merged = {own_id, *batch, *[claims.holder(run) for run in batch]}
+    return merged | {gone for gone, (rank, heir) in claims.winners.items() if rank >= _ALIAS_RANK and heir in merged}
+
+
+def _merged_row(
+    own: Sums, others: Collection[Sums], claims: Claims, merged: set[bytes], predecessors: frozenset[bytes]
+) -> Sums:
+    """Returns the row that replaces the rows of the merged ids."""
+    own_id = own[0]
     rows = [own, *[row for row in others if row[0] in merged]]
     transfers = _merged_transfers(rows, claims, merged)
     named = {receiver for row in others if row[0] not in merged for receiver, _ in row[3]}
     transfers.update(_aliases(merged - {own_id}, named, claims, predecessors))
     created = sum([row[1] for row in rows])
     spent = sum([row[2] for row in rows])
-    given = sum([amount for amount in transfers.values() if amount < _ALIAS_RANK])
-    if not 0 < max(created, spent, given) <= SUM_MAX // 2 or len(transfers) >= RECEIVERS_MAX:
-        return own, set()
-    return (own_id, created, spent, tuple(sorted(transfers.items()))), {row[0] for row in rows[1:]}
+    return own_id, created, spent, tuple(sorted(transfers.items()))
 
 
-def _merged_ids(own_id: bytes, rows: list[Sums], claims: Claims, predecessors: frozenset[bytes]) -> set[bytes]:
-    """Returns the ids that the folded row stands for: its own, those of the predecessors to fold, and their aliases."""
-    rights = balances(rows, claims)
-    merged = {own_id}
-    for run in predecessors.intersection([*rights, *claims.winners]):
-        holder = claims.holder(run)
-        if holder == own_id or (holder in predecessors and not rights.get(holder)):
-            merged.add(run)
-    return merged | {gone for gone, (rank, heir) in claims.winners.items() if rank >= _ALIAS_RANK and heir in merged}
+def _fits(folded: Sums, before: Sums) -> bool:
+    """Returns whether a folded row counts something, and leaves enough space for further updates."""
+    _, created, spent, transfers = folded
+    given = sum([amount for _, amount in transfers if amount < _ALIAS_RANK])
+    has_space = len(transfers) <= max(_FOLDED_TRANSFERS_MAX, len(before[3]))
+    return has_space and 0 < max(created, spent, given) <= SUM_MAX // 2
 
 
 def _merged_transfers(rows: list[Sums], claims: Claims, merged: set[bytes]) -> dict[bytes, int]:

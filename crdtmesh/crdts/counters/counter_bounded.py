@@ -183,7 +183,7 @@ class BoundedCounter(DotFunType[Sums]):
             return 0
         _require_present(claims, own_id)
         held = self.rights(store).get(gone, 0)
-        if held == 0:
+        if held == 0 and gone not in self.reusable_accounts(store, own_id):
             raise InvalidOperation(
                 f"{self.name}.reclaim expected a replica that holds rights, {gone.hex()} holds {held}; value lists them"
             )
@@ -225,6 +225,22 @@ class BoundedCounter(DotFunType[Sums]):
     def holder(self, store: BoundedStore, replica_id: bytes) -> bytes:
         """Returns the replica that has reclaimed the rights of this replica, or else that replica itself."""
         return Claims(slots(store).values()).holder(replica_id)
+
+    def reusable_accounts(self, store: BoundedStore, replica_id: bytes) -> set[bytes]:
+        """Returns the holders of the receivers in large rows that cannot credit this replica without growing.
+
+        A node reclaims one of its earlier runs among them, even without rights, so that the giver can reuse a receiver.
+        """
+        large = [row for row in store.values() if len(row[3]) >= _REUSED_RECEIVERS_MIN]
+        if not large:
+            return set()
+        claims = Claims(slots(store).values())
+        found: set[bytes] = set()
+        for _, _, _, transfers in large:
+            holders = {claims.holder(run) for run in _reusable_receivers(dict(transfers))}
+            if replica_id not in holders:
+                found |= holders
+        return found
 
     def held(self, store: BoundedStore, replica_id: bytes) -> int:
         """Returns the rights of one replica. Unlike `rights`, it does not visit all rows of a large store."""
@@ -350,10 +366,14 @@ def _with_transfer(store: BoundedStore, transfers: Transfers, receiver: bytes, a
     given = dict(transfers)
     if receiver not in given and len(given) >= _REUSED_RECEIVERS_MIN:
         claims = Claims(slots(store).values())
-        # A run that this row also claims may be one of its aliases, whose amount folding resets.
-        reusable = [run for run in given if claims.holder(run) == receiver and claim_on(run) not in given]
+        reusable = [run for run in _reusable_receivers(given) if claims.holder(run) == receiver]
         receiver = min(reusable, default=receiver)
     return _with(transfers, receiver, given.get(receiver, 0) + amount)
+
+
+def _reusable_receivers(given: dict[bytes, int]) -> list[bytes]:
+    """Returns a row's receivers, except those that it also claims. They may be aliases, whose amount folding resets."""
+    return [run for run in given if claim_on(run) not in given]
 
 
 def _with(transfers: Transfers, receiver: bytes, given: int) -> Transfers:
