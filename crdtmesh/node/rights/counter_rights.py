@@ -7,7 +7,7 @@ stock of 10 and stops. Without the transfer, the other nodes read 10 but reject 
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from crdtmesh.common.entry_keys import key_text
@@ -95,18 +95,43 @@ async def first_answer(engine: Engine, peers: Iterable[str], key: EntryKey) -> t
 
 def held(replica: Replica, replica_ids: set[str]) -> dict[str, dict[EntryKey, int]]:
     """Returns the rights that each of these replica ids holds, by counter. Ids without rights are omitted."""
-    counters = (key for system in replica.systems() for key in replica.keys(system, type_name=BOUNDED_COUNTER.name))
-    return held_in(replica, counters, replica_ids)
+    return held_in(replica, _counters(replica), replica_ids)
 
 
-def held_in(replica: Replica, counters: Iterable[EntryKey], replica_ids: set[str]) -> dict[str, dict[EntryKey, int]]:
+def reclaimable(replica: Replica, earlier: Sequence[str]) -> dict[str, dict[EntryKey, int]]:
+    """Returns the rights of the earlier runs (oldest first) that a starting node reclaims, by counter.
+
+    A run without rights is included if a giver with many receivers could credit it instead of adding the current run.
+    Otherwise that giver would reach its limit of receivers while an absent member delays folding.
+    """
+    found: dict[str, dict[EntryKey, int]] = {}
+    runs = set(earlier)
+    for key in _counters(replica):
+        for run, amounts in held_in(replica, [key], runs).items():
+            found.setdefault(run, {}).update(amounts)
+        view = replica.read(key)
+        accounts = set() if view is None else BOUNDED_COUNTER.reusable_accounts(view.store, replica.replica_id)
+        if reusable := runs.intersection(account.hex() for account in accounts):
+            newest = max(reusable, key=earlier.index)
+            found.setdefault(newest, {}).setdefault(key, 0)
+    return found
+
+
+def _counters(replica: Replica) -> Iterator[EntryKey]:
+    return (key for system in replica.systems() for key in replica.keys(system, type_name=BOUNDED_COUNTER.name))
+
+
+def held_in(
+    replica: Replica, counters: Iterable[EntryKey], replica_ids: Iterable[str]
+) -> dict[str, dict[EntryKey, int]]:
     """Returns the rights that each of these replica ids holds in these counters. Ids without rights are omitted."""
     found: dict[str, dict[EntryKey, int]] = {}
+    runs = set(replica_ids)
     for key in counters:
         view = replica.read(key)
         value = None if view is None else view.value()
         rights = value["rights"] if isinstance(value, dict) else {}
-        for replica_id in replica_ids.intersection(rights):
+        for replica_id in runs.intersection(rights):
             if rights[replica_id] > 0:
                 found.setdefault(replica_id, {})[key] = rights[replica_id]
     return found

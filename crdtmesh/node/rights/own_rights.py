@@ -27,12 +27,13 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
-from crdtmesh.engine.ports import CommitLost
+from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.node.background import start_task
-from crdtmesh.node.rights.counter_rights import held, held_in
+from crdtmesh.node.rights.counter_rights import held, held_in, reclaimable
 from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS, NodeFiles
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
+from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Update
@@ -145,7 +146,7 @@ class OwnRights:
         self._earlier = earlier
         self._engine = engine
         self._wanted = asyncio.Event()
-        rights = held(engine.replica, set(earlier))
+        rights = reclaimable(engine.replica, earlier)
         engine.woken().await_rights(key for counters in rights.values() for key in counters)
         self._counters = {key: gone for gone, counters in rights.items() for key in counters}
         self._changed: set[EntryKey] = set()
@@ -176,7 +177,7 @@ class OwnRights:
         await self._wanted.wait()
         calls = PendingCalls(self._engine)
         with contextlib.suppress(CommitLost):  # a disk failure is logged elsewhere
-            await self._keep_taking_back(calls, partial(held, self._engine.replica))
+            await self._keep_taking_back(calls, partial(reclaimable, self._engine.replica))
         self._nothing_awaited()
         self._tasks.append(start_task(self._take_late_transfers(calls), name="late rights"))
         with contextlib.suppress(NotAgreed, CommitLost):  # the next update of each counter folds them too
@@ -194,12 +195,12 @@ class OwnRights:
                     await self._keep_taking_back(calls, partial(held_in, self._engine.replica, batch))
                     await asyncio.sleep(0)
 
-    async def _keep_taking_back(self, calls: PendingCalls, rights_of: Callable[[set[str]], _Rights]) -> None:
+    async def _keep_taking_back(self, calls: PendingCalls, rights_of: Callable[[Sequence[str]], _Rights]) -> None:
         """Reclaims the counter rights of earlier processes once this node has caught up and a majority responds."""
         while True:
             if self._engine.replica.is_reconciled:
                 with contextlib.suppress(NotAgreed):
-                    _, lost = await _take(self._engine, calls, self._earlier, rights_of(set(self._earlier)))
+                    _, lost = await _take(self._engine, calls, self._earlier, rights_of(self._earlier))
                     self._earlier = [run for run in self._earlier if run not in lost]
                     return
             await asyncio.sleep(_RETRY_S)
@@ -254,6 +255,9 @@ async def _take(engine: Engine, calls: PendingCalls, earlier: Sequence[str], rig
         won.add(gone)
     counters = [key for gone in earlier if gone in won for key in rights.get(gone, ())]
     await _reclaim(calls, [(key, _accounts(engine.replica, key, won - {own})) for key in dict.fromkeys(counters)])
+    # An empty account needs a separate update, because the counter refuses the claim if no giver needs it any more.
+    empty = [(key, [gone]) for gone in rights if gone in won for key, amount in rights[gone].items() if not amount]
+    await _reclaim(calls, empty)
     logs.event(_LOG, logging.INFO, "rights.taken_back", counters=len(counters))
     return len(counters), lost
 
@@ -290,7 +294,7 @@ async def _heir_of(engine: Engine, calls: PendingCalls, gone: str) -> str:
     """
     heir = engine.replica.replica_id.hex()
     separate = EntryKey(MESH_SYSTEM, f"{_PREFIX}{gone}", OPAQUE_TYPE)
-    if engine.runtime.gate.older or engine.replica.read(separate) is not None:
+    if engine.runtime.gate.older or await _exists(engine, separate):
         heir = await _compare_and_set(calls, separate, "", heir)
     shared = EntryKey(MESH_SYSTEM, f"{_PREFIX}{int(gone, 16) % _REGISTERS}", OPAQUE_TYPE)
     stored = ""
@@ -301,6 +305,15 @@ async def _heir_of(engine: Engine, calls: PendingCalls, gone: str) -> str:
                 return claim.removeprefix(f"{gone}:")
         extended = " ".join([*claims, f"{gone}:{heir}"][-_CLAIMS_PER_REGISTER_MAX:])
         stored = await _compare_and_set(calls, shared, stored, extended)
+
+
+async def _exists(engine: Engine, register: EntryKey) -> bool:
+    """Returns whether a register was written. It asks a majority, because the write may not have arrived here yet."""
+    try:
+        await engine.requests.read_at(register, MAJORITY, timeout_ns=_TIMEOUT_MS * 1_000_000)
+    except LevelUnreached as error:
+        raise NotAgreed(str(error)) from error
+    return engine.replica.read(register) is not None
 
 
 async def _compare_and_set(calls: PendingCalls, key: EntryKey, expected: str, text: str) -> str:

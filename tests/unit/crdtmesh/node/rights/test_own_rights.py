@@ -10,15 +10,18 @@ from pathlib import Path
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.counters import counter_bounded
 from crdtmesh.crdts.errors import InsufficientRights
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
+from crdtmesh.node.rights.counter_rights import reclaimable
 from crdtmesh.node.rights.own_rights import NotAgreed, OwnRights, begin_run, forget_run, take_back
 from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.persistence.node_files import RUNS, NodeFiles
-from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
+from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, voters_key
+from crdtmesh.replication.options import SECOND_NS
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.messages import STATE_CHANGED
+from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from tests.unit.crdtmesh.node.rights.test_counter_rights import KEY, change, engines
 
 FIRST, SECOND = "f1" * 16, "f2" * 16
@@ -250,3 +253,90 @@ async def test_run_that_another_copy_has_won_is_not_claimed_again(caplog: pytest
         await has_rights(engine, count)
     assert 10 == engine.replica.read(KEY).value()["rights"][FIRST]
     assert 1 == caplog.text.count("rights.claimed_elsewhere")
+
+
+class Partition:
+    """Delivers messages at once, except those of the isolated node, which are lost."""
+
+    isolated = ""
+
+    def __call__(self, link: tuple[str, str], arrive: Callable[[], None]) -> None:
+        if self.isolated not in link:
+            asyncio.get_running_loop().call_soon(arrive)
+
+
+async def three_voters(partition: Partition) -> dict[str, Engine]:
+    nodes = engines("a", "b", "c", deliver=partition)
+    for name, engine in nodes.items():
+        enlist(engine, name)
+        await counted(engine)
+    await asyncio.sleep(0.05)
+    for engine in nodes.values():
+        await engine.requests.read_at(KEY, MAJORITY, timeout_ns=30 * SECOND_NS)
+        await counted(engine)
+    return nodes
+
+
+async def test_claim_of_the_previous_release_is_respected_before_it_has_arrived() -> None:
+    partition = Partition()
+    nodes = await three_voters(partition)
+    leave_behind(nodes["a"], FIRST, 10)
+    await has_rights(nodes["b"], 0)
+    partition.isolated = "a"
+    for name in "bc":
+        nodes[name].peer_down("a")
+    assert await claim_as_the_previous_release(nodes["b"])
+    partition.isolated = ""
+    for name in "bc":
+        nodes[name].peer_up("a")
+    assert 0 == await take(nodes["a"], [FIRST])
+
+
+async def test_original_stops_selling_once_it_learns_that_its_clone_has_the_rights() -> None:
+    # To the majority, a partitioned original looks like a crashed run, and its clone like the next run.
+    partition = Partition()
+    original, clone, other = (await three_voters(partition)).values()
+    change(original, KEY, "increment", 10)
+    original.wake()
+    await has_rights(clone, 0)
+    partition.isolated = "a"
+    for engine in (clone, other):
+        engine.peer_down("a")
+    assert 1 == await take(clone, [original.replica.replica_id.hex()])
+    change(original, KEY, "decrement", 3)
+    change(clone, KEY, "decrement", 10)
+    partition.isolated = ""
+    for engine in (clone, other):
+        engine.peer_up("a")
+    await original.requests.read_at(KEY, MAJORITY, timeout_ns=30 * SECOND_NS)
+    assert {clone.replica.replica_id.hex(): -3} == original.replica.read(KEY).value()["rights"]
+    with pytest.raises(InsufficientRights, match="has reclaimed"):
+        change(original, KEY, "decrement", 1)
+
+
+async def test_full_giver_serves_a_node_whose_earlier_run_has_no_rights_left(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(counter_bounded, "RECEIVERS_MAX", 64)
+    giver, till = engines("a", "b").values()
+    enlist(giver, "a", "b")
+    ended = till.replica.replica_id.hex()
+    receivers = [ended, *[f"{number:032x}" for number in range(1, 64)]]
+    change(giver, KEY, "increment", 5_000)
+    giver.replica.update(KEY, [Operation("transfer", (run, 1)) for run in receivers], ticket=None, wall_ms=1_000)
+    giver.wake()
+    await has_rights(till, 1)
+    change(till, KEY, "decrement", 1)
+    till.replica.renew_replica_id(bytes.fromhex(SECOND))
+    asks(till, [ended])
+    reply = await PendingCalls(till).update(Update(KEY, [Operation("decrement", (4,))]))
+    assert not isinstance(reply, CallFailure)
+    assert 4_995 == till.replica.read(KEY).value()["value"]
+
+
+async def test_run_without_rights_is_not_reclaimed_while_rows_are_small() -> None:
+    engine = engines("a")["a"]
+    enlist(engine, "a")
+    change(engine, KEY, "increment", 1)
+    change(engine, KEY, "decrement", 1)
+    ended = engine.replica.replica_id.hex()
+    engine.replica.renew_replica_id(bytes.fromhex(SECOND))
+    assert {} == reclaimable(engine.replica, [ended])
