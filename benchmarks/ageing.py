@@ -3,6 +3,9 @@
 The replicas share one process, with disks in memory, so the times are CPU time of the cores alone. To save hours, a
 start takes a new replica id and new links without loading the store again. Each run updates the first counter and nine
 of the others. The rates of requests are comparable between the two meshes, so a ratio below 1 is the cost of age.
+
+The early starts all happen at one node, before the others join. That saves the messages, and leaves as many replica
+ids, dot ranges, steps of the bases and totals as starts at three nodes do.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from benchmarks.processes import Children
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.rights.own_rights import RUNS_MAX
 from crdtmesh.persistence.base import StateRows
+from crdtmesh.replication.ended_runs.claims import CONFIRMATIONS_KEY
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
@@ -34,6 +38,9 @@ STOCK: Final = EntryKey("shop", "stock", "BoundedCounter")
 _INCREMENT: Final = Operation("increment")
 _REQUESTS_PER_SAMPLE: Final = 200
 _JOIN_STEPS_MAX: Final = 6_000
+
+# Enough for each node's claim to list as many predecessors as it ever will.
+_LINKED_STARTS: Final = 512 * len(NODES)
 
 
 class TimedMesh(RestartingMesh):
@@ -54,26 +61,56 @@ class TimedMesh(RestartingMesh):
         self.longest_s = max(self.longest_s, time.process_time() - began_s)
 
 
-def aged(starts: int) -> TimedMesh:
-    """Returns a mesh whose nodes have started this many times, and have then all updated every counter."""
-    mesh = TimedMesh(1, ReplicationOptions())
-    for name in NODES:
-        mesh.join(name)
-    for start in range(starts):
-        name = NODES[start % len(NODES)]
-        replica, disk = mesh.replicas[name], mesh.disks[name]
-        mesh.isolate(name)
-        replica.renew_replica_id(mesh.rng.randbytes(16))
-        replica.succession.begin(disk.runs)
-        disk.runs = [*disk.runs, replica.replica_id][-RUNS_MAX:]
+def _restart(mesh: RestartingMesh, name: str) -> None:
+    """Gives a node a new run, which updates some counters once it may fold them."""
+    replica, disk = mesh.replicas[name], mesh.disks[name]
+    mesh.isolate(name)
+    replica.renew_replica_id(mesh.rng.randbytes(16))
+    replica.succession.begin(disk.runs)
+    disk.runs = [*disk.runs, replica.replica_id][-RUNS_MAX:]
+    if len(mesh.replicas) > 1:
         mesh.link(name)
         mesh.wait(100, 100, 5_000)
-        for key in (COUNTERS[0], *mesh.rng.sample(COUNTERS, 9)):
-            replica.update(key, [_INCREMENT], ticket=None, wall_ms=mesh.wall_ms)
-        replica.update(STOCK, [_INCREMENT, Operation("decrement")], ticket=None, wall_ms=mesh.wall_ms)
-        mesh.flush(name)
-        mesh.drain()
-        if start % 1_000 == 999:
+    else:
+        # Beside peers, the links would cause these steps of the bases, and the run would confirm the peers' claims.
+        replica._bases.begin()
+        replica.update(CONFIRMATIONS_KEY, [Operation("put", (name, b""))], ticket=None, wall_ms=mesh.wall_ms)
+        mesh.wait(5_200)
+    for key in (COUNTERS[0], *mesh.rng.sample(COUNTERS, 9)):
+        replica.update(key, [_INCREMENT], ticket=None, wall_ms=mesh.wall_ms)
+    replica.update(STOCK, [_INCREMENT, Operation("decrement")], ticket=None, wall_ms=mesh.wall_ms)
+    mesh.flush(name)
+    mesh.drain()
+
+
+def _join(mesh: RestartingMesh, name: str) -> None:
+    """Adds a node, and waits until it has caught up."""
+    expected = mesh.replicas["a"].digest("shop")
+    mesh.join(name)
+    for _ in range(_JOIN_STEPS_MAX):
+        if mesh.replicas[name].is_reconciled and mesh.replicas[name].digest("shop") == expected:
+            return
+        mesh.wait(100)
+    raise RuntimeError("the new node did not catch up")
+
+
+def aged(starts: int, *, linked_starts: int = _LINKED_STARTS) -> TimedMesh:
+    """Returns a mesh whose nodes have started this many times, and have then all updated every counter.
+
+    The first node is alone until only `linked_starts` remain.
+    """
+    mesh = TimedMesh(1, ReplicationOptions())
+    lone_starts = max(0, starts - linked_starts)
+    mesh.join(NODES[0])
+    for start in range(lone_starts):
+        _restart(mesh, NODES[0])
+        if start % 5_000 == 4_999:
+            progress(f"{start + 1} of {starts} starts")
+    for name in NODES[1:]:
+        _join(mesh, name)
+    for start in range(lone_starts, starts):
+        _restart(mesh, NODES[start % len(NODES)])
+        if start % 500 == 499:
             progress(f"{start + 1} of {starts} starts")
     mesh.heal()
     for name in NODES:
@@ -130,14 +167,9 @@ def _footprint(mesh: TimedMesh) -> dict[str, float]:
     mesh.start("c")
     found["start_ms"] = (time.process_time() - began_s) * 1_000
     mesh.heal()
-    expected = mesh.replicas["a"].digest("shop")
     began_s = time.process_time()
-    mesh.join("d")
-    for _ in range(_JOIN_STEPS_MAX):
-        if mesh.replicas["d"].is_reconciled and mesh.replicas["d"].digest("shop") == expected:
-            return found | {"join_ms": (time.process_time() - began_s) * 1_000, "stall_ms": mesh.longest_s * 1_000}
-        mesh.wait(100)
-    raise RuntimeError("the new node did not catch up")
+    _join(mesh, "d")
+    return found | {"join_ms": (time.process_time() - began_s) * 1_000, "stall_ms": mesh.longest_s * 1_000}
 
 
 def _line(case: str, new: list[Sample], old: list[Sample], unit: str | None = None) -> Line:
