@@ -56,15 +56,9 @@ from crdtmesh.replication.state.entry import EntryView, Snapshot
 from crdtmesh.replication.state.entry_sizes import value_length_of
 from crdtmesh.replication.state.events import covers
 from crdtmesh.replication.state.expiry import Expiry
+from crdtmesh.replication.state.keyspace import checked_system, require_name, shard_number
 from crdtmesh.replication.state.recent_changes import EntryChange
-from crdtmesh.replication.state.systems import (
-    Systems,
-    SystemSummary,
-    checked_system,
-    require_name,
-    require_replica_id,
-    shard_number,
-)
+from crdtmesh.replication.state.systems import Systems, SystemSummary, require_replica_id
 from crdtmesh.replication.stored_events import StoredEvents
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 from crdtmesh.replication.transfer.transfer import Transfer

@@ -32,9 +32,9 @@ from crdtmesh.replication.state.entry_sizes import require_room
 from crdtmesh.replication.state.events import EntryName, Event
 from crdtmesh.replication.state.expiry import INSIDE_MS, NO_EXPIRY_MS, Expiry, checked_ttl, expiry_key, writing
 from crdtmesh.replication.state.id_clock import IdClock
+from crdtmesh.replication.state.keyspace import require_batch, require_name
 from crdtmesh.replication.state.operation_sizes import size_of
 from crdtmesh.replication.state.shard import Change, Shard
-from crdtmesh.replication.state.systems import require_batch, require_name
 from crdtmesh.replication.state.untouched_entries import UntouchedEntries
 from crdtmesh.replication.update import Part, Update, UpdateResult, require_size
 

@@ -23,8 +23,9 @@ from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import SECOND_NS
 from crdtmesh.replication.quorum.voter_lists import VoterLists
 from crdtmesh.replication.state.base_tree import ROOT, decode_step, encode_step, step_name
+from crdtmesh.replication.state.keyspace import checked_system
 from crdtmesh.replication.state.shard import Shard
-from crdtmesh.replication.state.systems import System, checked_system
+from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import Timer
 
 # Time between checks for ended runs.

@@ -11,7 +11,8 @@ from crdtmesh.replication.agreement.registers import value_of
 from crdtmesh.replication.outputs import EntryKey, Explanation, Intervals, Writer
 from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.replication.state.events import AnyType
-from crdtmesh.replication.state.systems import Systems, shard_number
+from crdtmesh.replication.state.keyspace import shard_number
+from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.state.unknown_types import canonical
 
 # Limit on the dot ranges reported per replica id and set of dots (live, applied, known). Enough to show the gaps.

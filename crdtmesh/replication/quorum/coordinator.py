@@ -52,8 +52,8 @@ from crdtmesh.replication.quorum.voter_selection import VoterSelection
 from crdtmesh.replication.quorum.write_back import applied_at, stale_peers
 from crdtmesh.replication.quorum.writes import QuorumWrites
 from crdtmesh.replication.state.events import EntryName
+from crdtmesh.replication.state.keyspace import shard_number
 from crdtmesh.replication.state.shard import Shard
-from crdtmesh.replication.state.systems import shard_number
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 # Delay before a read is repeated after the voter list has changed. The change takes about 30 ms to reach all voters.

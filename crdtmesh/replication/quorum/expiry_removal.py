@@ -11,7 +11,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.expiry_polls import Polls
 from crdtmesh.replication.quorum.voter_lists import VoterLists
 from crdtmesh.replication.state.expiry import GRACE_MS, TAKEOVER_MS, Expiry
-from crdtmesh.replication.state.systems import shard_number
+from crdtmesh.replication.state.keyspace import shard_number
 from crdtmesh.replication.updates import Updates
 
 # Limit on the expired entries that one tick handles. A removal takes about 20 µs.

@@ -19,8 +19,9 @@ from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.catch_up_targets import CatchUpTargets
 from crdtmesh.replication.quorum.voter_registrations import LIST_KEY, VoterRegistrations
+from crdtmesh.replication.state.keyspace import shard_number
 from crdtmesh.replication.state.shard import Shard
-from crdtmesh.replication.state.systems import System, shard_number
+from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep
 
 

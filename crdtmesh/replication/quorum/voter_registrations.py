@@ -23,7 +23,8 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.stores import dots_of
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
-from crdtmesh.replication.state.systems import Systems, shard_number
+from crdtmesh.replication.state.keyspace import shard_number
+from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.updates import Updates
 

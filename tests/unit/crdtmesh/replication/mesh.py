@@ -30,9 +30,9 @@ from crdtmesh.replication.push.compression import Compressor
 from crdtmesh.replication.push.fragments import WHOLE
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.events import Event as ReplicatedEvent
+from crdtmesh.replication.state.keyspace import shard_number
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.stability import prefixes
-from crdtmesh.replication.state.systems import shard_number
 from crdtmesh.replication.update import UpdateResult
 
 E = TypeVar("E", bound=Event)

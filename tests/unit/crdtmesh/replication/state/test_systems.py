@@ -9,7 +9,7 @@ from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import SYSTEMS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.systems import co_located, shard_number
+from crdtmesh.replication.state.keyspace import co_located, shard_number
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove
 
