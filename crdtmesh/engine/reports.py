@@ -22,6 +22,7 @@ from crdtmesh.runtime.events import (
     Event,
     OffersChanged,
     OneWayCallFailed,
+    PeerLost,
     StateConflict,
     TurnAbandoned,
 )
@@ -88,6 +89,10 @@ class Reports:
         elif isinstance(event, TurnAbandoned):
             if self._limit():
                 logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message)
+        elif isinstance(event, PeerLost):
+            if self._limit():
+                reason = "refused" if event.is_refused else "silent"
+                logs.event(_LOG, logging.INFO, "peer.lost", peer=event.peer, reason=reason)
         elif isinstance(event, StateConflict):
             self._counters.conflicts += event.losers
             if self._limit():

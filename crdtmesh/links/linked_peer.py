@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import dataclass
 
+from crdtmesh.common.silence import Silence
 from crdtmesh.links.options import PeerAddress
 from crdtmesh.links.peering import Backoff
 from crdtmesh.links.tcp import Connection
@@ -19,6 +20,7 @@ class LinkedPeer:
     link: Connection | None = None
     link_since_ns: int = 0
     heard_ns: int = 0  # when the previous link last received data
+    silence: Silence | None = None  # None while the peer responds, and before its first link
     dial: Connection | None = None
     dial_task: asyncio.Task[None] | None = None
     retry: asyncio.TimerHandle | None = None

@@ -1,6 +1,7 @@
 """The link manager: maintains one link to each peer. It listens, dials, and redials after a failure.
 
-This module is only glue: the rules are in `peering`, and the protocol is in `session`.
+This module is only glue: the rules are in `peering`, and the protocol is in `session`. It is long because it has a
+method for each event of a connection.
 
 The node passes its peers from membership to `set_peers`, and gets callbacks when a link goes up or down and when a
 message arrives. The `peer` of every callback is the name that the handshake established for that connection, never a
@@ -16,6 +17,7 @@ from dataclasses import replace
 from typing import Final
 
 from crdtmesh.common.networks import address_failure
+from crdtmesh.common.silence import Silence
 from crdtmesh.links.counters import LinkCounters
 from crdtmesh.links.dialling import dial
 from crdtmesh.links.errors import CloseReason
@@ -47,7 +49,7 @@ class LinkManager:
         greeter: gives the capabilities for hellos, and decides whether a peer can have a link yet; set before `start`.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the callbacks, by name
         self,
         options: LinkOptions,
         identity: LinkIdentity,
@@ -56,6 +58,7 @@ class LinkManager:
         on_up: Callable[[str, bytes], None],
         on_down: Callable[[str, CloseReason], None],
         on_message: Callable[[str, Channel, bytes], None],
+        on_silence: Callable[[str, Silence | None], None] | None = None,
         security: LinkSecurity | None = None,
         clock_ns: Callable[[], int] = time.monotonic_ns,
     ) -> None:
@@ -66,6 +69,8 @@ class LinkManager:
             on_up: called when a link to a peer is established.
             on_down: called when a link is lost. Messages in flight may be lost.
             on_message: called for each received message.
+            on_silence: called when a peer that had a link stops responding, and with None when it responds again or is
+                forgotten.
             security: encryption and proof of identity; plain TCP when None.
         """
         self.counters = LinkCounters()
@@ -75,6 +80,7 @@ class LinkManager:
         self._on_up = on_up
         self._on_down = on_down
         self._on_message = on_message
+        self._on_silence = on_silence
         self._security: LinkSecurity = PlainLinks() if security is None else security
         self.greeter: Greeter = PlainGreeter()
         self._clock_ns = clock_ns
@@ -262,6 +268,7 @@ class LinkManager:
         record.link = connection
         record.link_since_ns = self._clock_ns()
         self._log.write(logging.INFO, "link.up", peer=peer.node, is_dialled_by_us=connection.session.dials)
+        self._set_silence(record, None)
         self._call(connection, self._on_up, peer.node, peer.start_id)
 
     def messages_received(self, connection: Connection, channel: Channel, payloads: list[bytes]) -> None:
@@ -276,6 +283,12 @@ class LinkManager:
                 on_message(name, channel, payload)
         except Exception:  # last resort for errors in the node's message handling
             self._callback_failed(connection)
+
+    def silence_changed(self, connection: Connection, *, is_silent: bool) -> None:
+        """Reports that a linked peer has left a ping unanswered, or responds again."""
+        record = self._peers.get(connection.peer_name or "")
+        if record is not None and record.link is connection:
+            self._set_silence(record, Silence(connection.session.heard_ns) if is_silent else None)
 
     def closed(self, connection: Connection, closed: Closed) -> None:
         """Forget the connection, notify the node, and redial if the other node is still a peer."""
@@ -326,6 +339,7 @@ class LinkManager:
         # Delete the record only after `on_down`, which may still query this peer or may have replaced the record.
         if self._peers.get(name) is record:
             del self._peers[name]
+        self._set_silence(record, None)
 
     def _link_down(self, record: LinkedPeer, reason: CloseReason) -> None:
         link = record.link
@@ -334,7 +348,14 @@ class LinkManager:
         if self._clock_ns() - record.link_since_ns >= _STABLE_NS:
             record.backoff.reset()
         self._log.write(logging.INFO, "link.down", peer=record.name, reason=str(reason))
+        self._set_silence(record, record.silence or Silence(self._clock_ns()))
         self._call(link, self._on_down, record.name, reason)
+
+    def _set_silence(self, record: LinkedPeer, silence: Silence | None) -> None:
+        if silence != record.silence:
+            record.silence = silence
+            if self._on_silence is not None and not self._is_closing:
+                self._on_silence(record.name, silence)
 
     # --- accepted connections
 
@@ -390,8 +411,10 @@ class LinkManager:
             record.retry = loop.call_later(delay_s, self._start_dial, record)
 
     def _dial_later(self, record: LinkedPeer) -> None:
+        # Both sides redial a broken link promptly, because a refusal is the first sign of a crash.
+        is_prompt = record.is_lower or (record.silence is not None and not record.backoff.has_failed)
         delay_s = record.backoff.next_delay_s()
-        self._schedule_dial(record, delay_s if record.is_lower else delay_s + self._options.dial_delay_s)
+        self._schedule_dial(record, delay_s if is_prompt else delay_s + self._options.dial_delay_s)
 
     def _start_dial(self, record: LinkedPeer) -> None:
         record.retry = None
@@ -424,6 +447,8 @@ class LinkManager:
             if record.dial is connection:
                 record.dial = None
                 record.trouble = address_failure(error) or f"no answer in {self._options.connect_timeout_s:.0f} s"
+                if record.silence is not None and isinstance(error, ConnectionRefusedError):
+                    self._set_silence(record, record.silence._replace(is_refused=True))
                 self._dial_later(record)
                 self._judge_waiting()
 

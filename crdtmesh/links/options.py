@@ -65,7 +65,8 @@ class LinkOptions:
             bytes. A full queue rejects messages. It must hold the largest message.
         repair_queue_size_bytes_max: the same limit for the channel REPAIR, where all parts of a large replication
             message are queued at once. It must be at least `replication.options.MESSAGE_BYTES_MAX`.
-        keepalive_interval_s: a ping is sent after this long without data from the peer.
+        keepalive_interval_s: a ping is sent after this long without data from the peer. If another interval passes
+            without data, the peer is reported as silent, which can move its actors.
         idle_timeout_s: the link is closed after this long without data from the peer. It must allow for two pings. It
             detects dead *connections*; membership detects dead nodes faster.
         handshake_timeout_s: time from dialling or accepting a connection until the peer must be admitted. It must
@@ -84,7 +85,7 @@ class LinkOptions:
     window_size_bytes: int = 1 << 20
     queue_size_bytes_max: int = 16 << 20
     repair_queue_size_bytes_max: int = 104 << 20
-    keepalive_interval_s: float = 3.0
+    keepalive_interval_s: float = 1.0
     idle_timeout_s: float = 10.0
     handshake_timeout_s: float = 5.0
     drain_timeout_s: float = 2.0

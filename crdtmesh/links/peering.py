@@ -72,6 +72,11 @@ class Backoff:
         self._failures = 0
 
     @property
+    def has_failed(self) -> bool:
+        """Whether a dial has failed since the last stable link."""
+        return self._failures > 0
+
+    @property
     def has_failed_often(self) -> bool:
         """Whether enough dials have failed to rule out a peer that is merely starting."""
         return self._failures >= _FAILURES_OFTEN

@@ -67,6 +67,7 @@ from crdtmesh.links.states import (
     LinkStatus,
     MessagesReceived,
     Signal,
+    SilenceChanged,
     State,
 )
 
@@ -113,6 +114,7 @@ class LinkSession:
         self._credit_due = [0, 0, 0, 0]
         self._answers_due = False
         self._messages_due = False  # whether a queue may have something to write
+        self._is_silent = False
         self._ping_token = 0
         self._ping_sent_ns: int | None = None
         self._events: list[Event] = []
@@ -141,6 +143,8 @@ class LinkSession:
         if self.state is State.CLOSED:
             return
         self.heard_ns = now_ns
+        if self._is_silent:
+            self._set_silent(is_silent=False)
         counters = self.counters
         counters.bytes_in += len(data)
         decoder = self._decoder
@@ -168,6 +172,8 @@ class LinkSession:
                 detail = f"nothing heard for {silent_ns / _SECOND_NS:.1f} s; idle_timeout_s decides"
                 self._end(CloseReason.IDLE_TIMEOUT, detail, says_goodbye=True)
             elif now_ns >= self._ping_due_ns():
+                # Only an unanswered ping counts. Mere silence may mean that the whole machine was suspended.
+                self._set_silent(is_silent=self._ping_sent_ns is not None and self._ping_sent_ns > self.heard_ns)
                 self._ping_token = (self._ping_token + 1) & 0xFFFFFFFF
                 self._ping_sent_ns = now_ns
                 self._protocol_frames.append(self._encoder.ping(self._ping_token))
@@ -395,6 +401,11 @@ class LinkSession:
     def _say_hello(self) -> None:
         hello = hello_of(self.local, window_size_bytes=self._options.window_size_bytes)
         self._protocol_frames.append(self._encoder.hello(hello))
+
+    def _set_silent(self, *, is_silent: bool) -> None:
+        if is_silent != self._is_silent:
+            self._is_silent = is_silent
+            self._events.append(SilenceChanged(is_silent))
 
     def _ping_due_ns(self) -> int:
         # One ping per interval of silence, however often `tick` is called.

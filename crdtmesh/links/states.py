@@ -102,6 +102,13 @@ class MessagesReceived:
 
 
 @dataclass(frozen=True, slots=True)
+class SilenceChanged:
+    """The peer has sent nothing for a keepalive interval after a ping (`is_silent`), or has sent something again."""
+
+    is_silent: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Closed:
     """Last event of every session.
 
@@ -118,7 +125,7 @@ class Closed:
     by_peer: bool
 
 
-Event = HelloReceived | Established | MessagesReceived | Closed
+Event = HelloReceived | Established | MessagesReceived | SilenceChanged | Closed
 
 
 @dataclass(frozen=True, slots=True)

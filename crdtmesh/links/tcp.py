@@ -18,7 +18,7 @@ from crdtmesh.links.errors import TlsFailed
 from crdtmesh.links.frames import BATCH_SIZE_BYTES_MAX, Channel
 from crdtmesh.links.options import LinkIdentity
 from crdtmesh.links.session import LinkSession
-from crdtmesh.links.states import Closed, Established, HelloReceived, MessagesReceived, State
+from crdtmesh.links.states import Closed, Established, Event, HelloReceived, MessagesReceived, SilenceChanged, State
 
 if TYPE_CHECKING:
     from crdtmesh.links.tls import TlsChannel
@@ -47,6 +47,9 @@ class ConnectionOwner(Protocol):
 
     def messages_received(self, connection: Connection, channel: Channel, payloads: list[bytes]) -> None:
         """Called with the received messages of one channel, in order."""
+
+    def silence_changed(self, connection: Connection, *, is_silent: bool) -> None:
+        """Called when the peer has left a ping unanswered, and when it sends something again."""
 
     def closed(self, connection: Connection, closed: Closed) -> None:
         """The session ended; nothing more is received or sent."""
@@ -190,7 +193,7 @@ class Connection(asyncio.Protocol):
             self._owner.secured(self)
         return plain
 
-    def _deliver(self, event: HelloReceived | Established | MessagesReceived | Closed) -> None:
+    def _deliver(self, event: Event) -> None:
         match event:
             case MessagesReceived(channel, payloads):
                 self._owner.messages_received(self, channel, payloads)
@@ -199,6 +202,8 @@ class Connection(asyncio.Protocol):
             case Established(peer):
                 self._set_timer()
                 self._owner.established(self, peer)
+            case SilenceChanged(is_silent):
+                self._owner.silence_changed(self, is_silent=is_silent)
             case Closed():
                 # Notify the owner first, so that it redials even if closing the transport fails.
                 self._owner.closed(self, event)

@@ -459,6 +459,7 @@ class Node:
             on_up=lambda peer, _: self._engine.peer_up(peer),
             on_down=self._link_down,
             on_message=self._engine.peer_message,
+            on_silence=lambda peer, silence: self._engine.woken().peer_silent(peer, silence),
             security=self._security.links,
         )
         self._trust = Trust(self._security, is_member=lambda name: name in self._voters.enrolled())

@@ -17,6 +17,13 @@ class PeerRejected(NamedTuple):
     reason: str
 
 
+class PeerLost(NamedTuple):
+    """A majority has lost a peer, so its actors move. The peer refuses connections (`is_refused`), or is silent."""
+
+    peer: str
+    is_refused: bool
+
+
 class StateConflict(NamedTuple):
     """Nodes wrote an actor's opaque state concurrently. One value won, and the others were saved for inspection.
 
@@ -64,4 +71,4 @@ class OneWayCallFailed(NamedTuple):
     failure: CallFailure
 
 
-Event = OffersChanged | DefinitionsConflict | TurnAbandoned | PeerRejected | StateConflict | OneWayCallFailed
+Event = OffersChanged | DefinitionsConflict | TurnAbandoned | PeerRejected | PeerLost | StateConflict | OneWayCallFailed

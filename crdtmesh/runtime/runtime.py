@@ -8,6 +8,7 @@ because it has one method for each input and query of the engine.
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 
+from crdtmesh.common.silence import Silence
 from crdtmesh.crdts.core.base import Touched
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.outputs import CommitFailed, Committed, EntryKey, LevelTimeout, ReadAt, TicketEvent
@@ -456,6 +457,10 @@ class Runtime:
             caller.out = None
         self._router.place_again(unsent, now_ns=self._kernel.now_ns)
 
+    def peer_silent(self, peer: str, silence: Silence | None) -> None:
+        """Records that a peer does not respond, or with None that this has ended; see `failure_detector`."""
+        self._links.detector.silence_changed(peer, silence)
+
     def peer_message(self, peer: str, payload: bytes) -> None:
         """Handles a batch of calls or replies from a peer. A malformed message emits `PeerRejected`."""
         try:
@@ -707,9 +712,10 @@ class Runtime:
             self._lifecycle.abandon_overdue(now_ns=now_ns)
         if now_ns >= self._kernel.timers.due_ns:
             self._timed_tasks.run_due(now_ns)
-            if self._links.has_changed:
-                self._links.has_changed = False
+            if self._links.has_changed or self._links.detector.has_changed:
+                self._links.has_changed = self._links.detector.has_changed = False
                 self._placement_changed()
+                self._router.hurry(now_ns=now_ns)
         if wall_ms >= scheduler.due_ms:
             scheduler.tick(now_ns=now_ns)
 

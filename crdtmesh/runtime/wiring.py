@@ -228,6 +228,7 @@ class Parts:
                 TimedTask.REPEAT: (self.reproposals.tick, self.reproposals.next_ns),
                 TimedTask.RELAY: (self.stranded.tick, self.stranded.next_ns),
                 TimedTask.LINKS: (self.links.tick, self.links.next_ns),
+                TimedTask.DETECT: (self.links.detector.tick, self.links.detector.next_ns),
                 TimedTask.SHARE: (self.shared_calls.tick, lambda: None),
             },
         )

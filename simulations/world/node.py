@@ -287,6 +287,7 @@ class SimulatedNode:
             on_up=self._link_up,
             on_down=self._link_down,
             on_message=self._message,
+            on_silence=lambda peer, silence: self.engine.woken().peer_silent(peer, silence),
             clock_ns=clock.monotonic_ns,
         )
         self.links.greeter = self._bootstrapper

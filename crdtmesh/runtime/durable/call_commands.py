@@ -14,7 +14,7 @@ from crdtmesh.crdts.core import values
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable import partial_links, witnesses
+from crdtmesh.runtime.durable import failure_detector, partial_links, witnesses
 from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.call_list import (
     EVERYTHING,
@@ -125,6 +125,10 @@ class CallCommands:
             node = request.removeprefix(witnesses.REQUEST)
             self._replies.reply(turn, "", self._links.witnesses.respond(turn.caller.peer or "", node))
             self._links.check_soon()
+            return
+        if request.startswith(failure_detector.REQUEST):
+            assert turn.caller is not None
+            self._replies.reply(turn, "", self._links.detector.respond(turn.caller.peer or "", turn.call[4]))
             return
         if request == partial_links.REQUEST:
             self._replies.reply(turn, "", self._links.report())

@@ -8,7 +8,7 @@ members change. The register changes in three ways:
                catches up with a majority and with the previous owner, so that it repeats no completed task.
     transfer   the owner writes the name of the proposed node, once it has nothing in flight.
     takeover   the proposed node replaces an owner that it considers dead, if a majority has no link to it
-               (`witnesses`).
+               (`witnesses`), or an owner that has crashed (`failure_detector`).
 
 An actor whose opaque state is written under ballots needs no register: its activation's ballot fences other nodes, and
 the state remembers which tasks it has applied (`turns.task_pins`).
@@ -197,7 +197,7 @@ class Ownership:
             # an actor uses no ballots, and a register names its queue's owner. Check that register, because it may
             # still name this node, which must then transfer the queue.
             queue = _recorded_queue(queue.actor)
-        if queue.needs_majority and self._awaits_announcements():
+        if queue.needs_majority and (self._awaits_announcements() or self._awaits_expiry(queue.actor)):
             return Permit.NONE
         if queue.needs_majority:
             return Permit.ALL if self._proposed(queue.actor, queue.actor) == self._node else Permit.NONE
@@ -258,6 +258,18 @@ class Ownership:
             return False
         return bool(lease.voters.union(self._routes.reachable).difference(offers.live, offers.read_only, (self._node,)))
 
+    def _awaits_expiry(self, actor: ActorAddress) -> bool:
+        """Whether an actor has moved here from a lost node that may still have a lease, and so start its tasks."""
+        verdicts = self._offers.verdicts
+        if not verdicts.lost:
+            return False
+        leased = (verdicts.lost - verdicts.expired).intersection(self._offers.displaced(actor))
+        return not self._kernel.placement.owns(actor, sorted(leased))
+
+    def _is_unable(self, node: str) -> bool:
+        """Whether a node that gossip lists as alive has crashed, or is linked to too few voters."""
+        return node in self._offers.minority or node in self._offers.verdicts.crashed
+
     def _holds(self, queue: Queue, *, is_busy: bool) -> bool:
         """Whether this node owns a queue and may start its tasks. If not, starts any change of owner that is due."""
         name, record, proposed = queue.name, self._record(queue.name), self._proposed(queue.hashed, queue.actor)
@@ -297,13 +309,13 @@ class Ownership:
     def _may_replace(self, owner: str) -> bool:
         """Whether this node may replace a queue's owner.
 
-        It may if the owner's disk has failed, if it is linked to too few voters, or if it is considered dead and a
+        It may if the owner's disk has failed, if `_is_unable` holds for it, or if it is considered dead and a
         majority has no link to it. The result is always False just after this node has regained its majority, because
         its member list may be outdated.
         """
         if not self._kernel.lease.may_take_over:
             return False
-        if owner in self._offers.read_only or owner in self._offers.minority:
+        if owner in self._offers.read_only or self._is_unable(owner):
             return True
         return not self._offers.is_live(owner) and self._witnesses.is_missing(owner)
 
@@ -319,7 +331,7 @@ class Ownership:
             peers = [peer for peer in (previous, *self._stand_ins) if self._is_working(peer)]
             if holding.catch_up_ns + PREVIOUS_WAIT_NS <= self._kernel.now_ns:
                 peers = [peer for peer in peers if lease.can_catch_up_with(peer)]
-            is_live = self._offers.is_live(previous) and previous not in self._offers.minority
+            is_live = self._offers.is_live(previous) and not self._is_unable(previous)
             if is_live and self._kernel.now_ns < self._written[name][0] + PREVIOUS_WAIT_NS:
                 peers.append(previous)
             if not (lease.has_caught_up(holding.catch_up) and lease.has_caught_up_with(holding.catch_up, peers)):

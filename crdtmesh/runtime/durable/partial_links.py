@@ -15,7 +15,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from crdtmesh.replication.quorum.lease import GRACE_NS
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.failure_detector import FailureDetector
 from crdtmesh.runtime.durable.witnesses import ASK_NS, VALID_NS, Witnesses
 from crdtmesh.runtime.messages import CALLS
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
@@ -39,6 +39,7 @@ class PartialLinks:
     """Finds the minority nodes, or the majority that this node reaches only through a peer.
 
     Attributes:
+        detector: finds the nodes that a majority has just lost, before they count as minority nodes or as dead.
         has_changed: `tick` has changed which nodes offer which actors. The runtime resets it.
     """
 
@@ -51,6 +52,7 @@ class PartialLinks:
         self._workflows = workflows
         self._routes = routes
         self.witnesses = witnesses
+        self.detector = FailureDetector(kernel, instances, workflows, routes)
         self.has_changed = False
         self._lacking_since_ns: dict[str, int] = {}
         self._reports: dict[str, _Report] = {}
@@ -71,7 +73,7 @@ class PartialLinks:
             lacking = []
         self._lacking_since_ns = {node: self._lacking_since_ns.get(node, now_ns) for node in lacking}
         minority = frozenset(node for node in lacking if self._lacking_since_ns[node] + GRACE_NS <= now_ns)
-        hosted = frozenset(offer.address for offer in self._hosts.offers()) if minority else frozenset[ActorAddress]()
+        hosted = frozenset(offer.address for offer in self._hosts.offers())
         self.has_changed |= self._offers.set_minority(minority, hosted)
 
     def next_ns(self) -> int | None:

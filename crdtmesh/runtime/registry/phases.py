@@ -117,6 +117,8 @@ class TimedTask(enum.IntEnum):
     """Looks for outbox calls that a failed node has left in a state (`durable.stranded_outboxes`)."""
     LINKS = enum.auto()
     """Looks for live nodes that are linked to too few voters (`durable.partial_links`)."""
+    DETECT = enum.auto()
+    """Asks the peers whether they miss the same nodes (`durable.failure_detector`)."""
     SHARE = enum.auto()
     """Records that a majority has this node's delayed calls (`durable.shared_calls`)."""
     RIGHTS = enum.auto()

@@ -7,7 +7,7 @@ import difflib
 import unicodedata
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import Channel, Kind
@@ -18,12 +18,27 @@ from crdtmesh.runtime.messages import ActorOffer, Offers
 NAMES_COMPARED_MAX: Final = 512
 
 
+class Verdicts(NamedTuple):
+    """The nodes that a majority has lost, although gossip lists them as alive; see `durable.failure_detector`.
+
+    Attributes:
+        lost: all of these nodes.
+        expired: the lost nodes whose lease has ended.
+        crashed: the expired nodes whose port refuses connections.
+    """
+
+    lost: frozenset[str]
+    expired: frozenset[str]
+    crashed: frozenset[str]
+
+
 class RemoteOffers:
     """The actors that other nodes have announced that they can run (their *offers*).
 
     Attributes:
         read_only: live nodes whose disk has failed. They offer no actors and cannot complete any work.
         minority: live nodes that are linked to too few voters. Their offers count only if no other node has the actor.
+        verdicts: the live nodes that a majority has lost. Their offers count like those of `minority`.
         ever_offered: whether the last announcement of any node, live or not, offers an actor.
     """
 
@@ -37,6 +52,8 @@ class RemoteOffers:
         self._by_node: Mapping[str, Offers] = {}
         self._hosted_here: frozenset[ActorAddress] = frozenset()
         self.minority: frozenset[str] = frozenset()
+        self.verdicts = Verdicts(frozenset(), frozenset(), frozenset())
+        self._displaced: dict[ActorAddress, dict[str, ActorOffer]] = {}
         self.read_only: Collection[str] = ()
         self.ever_offered: Callable[[ActorAddress], bool] = lambda _: False
 
@@ -46,11 +63,14 @@ class RemoteOffers:
         nodes: dict[ActorAddress, list[str]] = {}
         self._offers, self._by_actor, self._consumers = {}, {}, {}
         replaceable = set(self._hosted_here)
-        if self.minority:
-            replaceable.update(offer.address for node in self._live - self.minority for offer in offers[node])
+        self._displaced = {}
+        avoided = self.minority | self.verdicts.lost
+        if avoided:
+            replaceable.update(offer.address for node in self._live - avoided for offer in offers[node])
         for node in sorted(offers):
             for offer in offers[node]:
-                if node in self.minority and offer.address in replaceable:
+                if node in avoided and offer.address in replaceable:
+                    self._displaced.setdefault(offer.address, {})[node] = offer
                     continue
                 nodes.setdefault(offer.address, []).append(node)
                 self._offers.setdefault(offer.address, offer)
@@ -66,11 +86,24 @@ class RemoteOffers:
 
     def set_minority(self, nodes: frozenset[str], hosted_here: frozenset[ActorAddress]) -> bool:
         """Sets `minority`, and the actors that this node can run in its place. Returns whether either has changed."""
-        if nodes == self.minority and hosted_here == self._hosted_here:
+        return self._avoid(nodes, self.verdicts, hosted_here)
+
+    def set_verdicts(self, verdicts: Verdicts, hosted_here: frozenset[ActorAddress]) -> bool:
+        """Sets `verdicts`, and the actors that this node can run. Returns whether either has changed."""
+        return self._avoid(self.minority, verdicts, hosted_here)
+
+    def _avoid(self, minority: frozenset[str], verdicts: Verdicts, hosted_here: frozenset[ActorAddress]) -> bool:
+        if not (minority or verdicts.lost):
+            hosted_here = frozenset()
+        if minority == self.minority and verdicts == self.verdicts and hosted_here == self._hosted_here:
             return False
-        self.minority, self._hosted_here = nodes, hosted_here
+        self.minority, self.verdicts, self._hosted_here = minority, verdicts, hosted_here
         self.replace(self._by_node)
         return True
+
+    def displaced(self, address: ActorAddress) -> Mapping[str, ActorOffer]:
+        """Returns the offers of an actor that do not count, because their nodes are lost or in a minority."""
+        return self._displaced.get(declared_as(address), {})
 
     def nodes(self, address: ActorAddress) -> tuple[str, ...]:
         """Returns the sorted names of the other live nodes that host an actor or, for an instance, its template."""

@@ -4,7 +4,7 @@ A peer never forwards a call that it received. If a link goes down, the calls th
 outcome `unknown`, and the runtime places the unsent calls again.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from crdtmesh.common.call_metadata import CALLER_METADATA
@@ -94,6 +94,16 @@ class PeerCalls:
             self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, message)
         peer.sent.clear()
         return peer.caller, [turn for turn in peer.unsent if turn.phase is TurnPhase.QUEUED]
+
+    def abandon(self, name: str, is_abandoned: Callable[[Turn], bool]) -> None:
+        """Fails some of the calls in flight to a silent peer with `peer_lost`, so that their callers can retry."""
+        peer = self._peers.get(name)
+        if peer is None:
+            return
+        message = f"a majority has lost contact with {name}; the call may have had its effect there"
+        for turn in [turn for turn in peer.sent.values() if is_abandoned(turn)]:
+            self.cancel(turn)
+            self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, message)
 
     def route(self, turn: Turn, peer: Peer) -> None:
         """Queues a call to be sent to a peer. Fails the call if the queue is full or the call is too large."""

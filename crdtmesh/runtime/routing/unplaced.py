@@ -32,8 +32,8 @@ The backoff saves CPU time when thousands of calls wait for the same node.
 PLACE_WAIT_NS: Final = 30_000_000_000
 """How long a call waits for a host or peer that can run it.
 
-A failed node's actors move only once it is declared dead, which usually takes 5 seconds, or 25 if no member confirms
-the suspicion. Callers can set a shorter deadline.
+A failed node's actors move at the latest when it is declared dead, which takes 25 seconds if no member confirms the
+suspicion. Callers can set a shorter deadline.
 """
 
 RIGHTS_AWAITED: Final = "this node is about to take back rights of the counter that its last run held; try again"

@@ -202,7 +202,9 @@ class JobAgreement:
             return None if job.is_claimed else job._replace(is_local=False)
         if not self._failover.is_orphan(job):
             return None
-        run = Run(lost_count=job.run.lost_count)  # the owner's failure is not counted as a crash by the job
+        if job.run.is_running and not job.is_suspect and self._failover.has_crashed(job.node):
+            job = job._replace(crashes=job.crashes + 1)
+        run = Run(lost_count=job.run.lost_count)  # a takeover never brings a job closer to being a dead letter
         return job._replace(node=self._here, run=run, is_claimed=False, is_local=False, is_placed=False)
 
     def answered(self, event: TicketEvent) -> None:

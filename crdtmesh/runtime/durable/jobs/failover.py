@@ -19,7 +19,8 @@ from crdtmesh.runtime.routing.peers import PeerCalls
 MISSING_NS: Final = 5_000_000_000
 """How long a job's owner must have been both unreachable and missing from the members before it counts as failed.
 
-An ordinary restart takes less, so it causes no takeover. The same wait applies to an owner whose disk has failed.
+An orderly restart takes less, so it causes no takeover. The same wait applies to an owner whose disk has failed. Most
+jobs of a crashed owner wait only for its lease to expire (`Failover.is_orphan`).
 """
 
 
@@ -29,6 +30,7 @@ class Failover:
     Attributes:
         failed: the owners that have failed. This node may take over their jobs. If it is the only reachable one of
             exactly two voters, it may instead run their jobs without becoming their owner.
+        crashed: the owners that have crashed, and whose lease has expired (`failure_detector`).
     """
 
     def __init__(
@@ -45,6 +47,7 @@ class Failover:
         self._missing_since: dict[str, int] = {}
         self._voters: frozenset[str] = frozenset()
         self.failed: frozenset[str] = frozenset()
+        self.crashed: frozenset[str] = frozenset()
 
     def is_missing(self, node: str) -> bool:
         """Whether a node cannot finish its jobs, because it is gone, lacks links to a majority, or has no disk."""
@@ -65,7 +68,13 @@ class Failover:
         missing = [node for node in self._store.index.owners if node != self._here and self.is_missing(node)]
         self._missing_since = {node: self._missing_since.get(node, now_ns) for node in missing}
         self.failed = frozenset(node for node in missing if self._has_failed(node))
-        return self.failed - before
+        crashed_before = self.crashed
+        self.crashed = frozenset(node for node in self._store.index.owners if self.has_crashed(node))
+        return (self.failed - before) | (self.crashed - crashed_before)
+
+    def has_crashed(self, node: str) -> bool:
+        """Whether a node refuses connections, its lease has expired, and this node may act on that."""
+        return node in self._offers.verdicts.crashed and self._lease.may_take_over
 
     def _has_failed(self, node: str) -> bool:
         since_ns = self._missing_since.get(node)
@@ -80,7 +89,14 @@ class Failover:
         return self._lease.may_take_over and since_ns + MISSING_NS <= self._kernel.now_ns
 
     def is_orphan(self, job: Job) -> bool:
-        """Whether the owner of a job has failed. An owner that has recovered is removed from `failed`."""
+        """Whether the owner of a job has failed. An owner that has recovered is removed from `failed`.
+
+        After a crash, two kinds of job give their owner the time to restart. A local job may have an outcome on the
+        owner's disk alone. A suspect may have caused the crash, which only its restarted owner counts against it, so
+        it would otherwise crash one node after another forever.
+        """
+        if self.has_crashed(job.node) and not (job.is_local or job.is_suspect):
+            return True
         if job.node in self.failed and not self._has_failed(job.node):
             # The owner is back. Remove it, so that `update` reports its next failure and its jobs are examined again
             # then.

@@ -205,7 +205,7 @@ class Jobs:
     def owners_changed(self) -> None:
         """Handles a change of hosts or nodes, which may let queued jobs start, or make this node take over jobs."""
         self._failover.update()
-        self._review_jobs_of(self._failover.failed)
+        self._review_jobs_of(self._failover.failed | self._failover.crashed)
         self._woken.update(dict.fromkeys(self._ready.kinds))
         self._arm()
 

@@ -32,7 +32,7 @@ def test_every_other_address_is_beyond_loopback(bind: str) -> None:
         ({"message_size_bytes_max": 10}, "message_size_bytes_max"),
         ({"window_size_bytes": 10}, "window_size_bytes"),
         ({"queue_size_bytes_max": 8 << 20}, "queue_size_bytes_max"),
-        ({"idle_timeout_s": 4}, "keepalive_interval_s"),
+        ({"idle_timeout_s": 1.5}, "keepalive_interval_s"),
         ({"handshake_timeout_s": 3}, "connect_timeout_s"),
         ({"backoff_max_s": 0.01}, "backoff_min_s"),
         ({"drain_timeout_s": 0}, "drain_timeout_s"),

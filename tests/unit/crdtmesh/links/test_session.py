@@ -13,7 +13,7 @@ from crdtmesh.links.frames import Channel, FrameEncoder, Hello
 from crdtmesh.links.handshake import MAGIC
 from crdtmesh.links.options import LinkIdentity, LinkOptions
 from crdtmesh.links.session import LinkSession
-from crdtmesh.links.states import TRANSITIONS, Closed, Established, HelloReceived, State
+from crdtmesh.links.states import TRANSITIONS, Closed, Established, HelloReceived, SilenceChanged, State
 
 if TYPE_CHECKING:
     from tests.unit.crdtmesh.links.conftest import MakePair
@@ -207,7 +207,7 @@ def test_idle_link_stays_up_for_an_hour_and_measures_the_round_trip(make_pair: M
     assert (State.UP, State.UP) == (pair.dialler.state, pair.acceptor.state)
     assert 0 == pair.dialler.round_trip_ns
     # Each side sends at most one ping per idle interval, so the traffic depends only on time.
-    assert pair.dialler.counters.frames_out <= 2 * 3600 / 3 + 2
+    assert pair.dialler.counters.frames_out <= 2 * 3600 / LinkOptions().keepalive_interval_s + 2
 
 
 def test_dead_peer_is_noticed_at_the_idle_timeout(make_pair: MakePair) -> None:
@@ -217,6 +217,24 @@ def test_dead_peer_is_noticed_at_the_idle_timeout(make_pair: MakePair) -> None:
     pair.advance(0.2, connected=False)
     closed = pair.closed(pair.dialler)
     assert (CloseReason.IDLE_TIMEOUT, True) == (closed.reason, closed.was_up)
+
+
+def test_peer_is_silent_from_an_unanswered_ping_until_its_next_byte(make_pair: MakePair) -> None:
+    session = make_pair().dialler
+    session.tick(now_ns=1_000_000_000)
+    session.tick(now_ns=1_999_000_000)
+    assert [] == session.take_events()
+    session.tick(now_ns=2_000_000_000)
+    session.tick(now_ns=3_000_000_000)
+    assert [SilenceChanged(True)] == session.take_events()
+    session.receive(ENCODER.pong(1)[:1], now_ns=3_500_000_000)
+    assert [SilenceChanged(False)] == session.take_events()
+
+
+def test_peer_is_not_silent_after_this_process_was_suspended(make_pair: MakePair) -> None:
+    session = make_pair().dialler
+    session.tick(now_ns=8_000_000_000)
+    assert [] == session.take_events()
 
 
 def test_partial_large_message_keeps_the_link_alive(make_pair: MakePair) -> None:

@@ -1,0 +1,215 @@
+"""Quorum failure detector: finds the nodes that a majority has lost, seconds before gossip declares them dead.
+
+A node *misses* a peer whose port refuses connections, or that has been silent for `SILENT_NS`. It then polls its other
+peers for the nodes that they miss. There are three verdicts, each of which includes the one before it:
+
+    lost       A majority of the voters misses the node. Its actors move, which ballots make safe.
+    expired    That majority has heard nothing from it for a whole lease, so its lease has ended. The durable calls and
+               messages of its single-writer actors may start elsewhere. A refusal alone does not allow this, because
+               a firewall refuses connections too.
+    crashed    Its port refuses this node. Its jobs and queues are taken over. A silent node keeps them until gossip
+               declares it dead, because it may only be stalled, and a long job is expensive to repeat.
+
+A healthy mesh sends no polls. The detector waits for the `FeatureGate`, because a node of version 0.2.0 would decline
+the calls of a moved actor.
+"""
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Final, NamedTuple
+
+from crdtmesh.common.silence import Silence
+from crdtmesh.replication.quorum.lease import FRESH_NS
+from crdtmesh.runtime.definition import StateKind
+from crdtmesh.runtime.durable.witnesses import VALID_NS
+from crdtmesh.runtime.events import PeerLost
+from crdtmesh.runtime.messages import CALLS
+from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TimedTask
+from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.registry.remote_offers import Verdicts
+from crdtmesh.runtime.routing.peers import MS_NS, PeerCalls
+
+REQUEST: Final = "misses\x1f"
+"""The prefix of a poll and of its response. Both continue with the nodes that their sender misses."""
+
+SILENT_NS: Final = FRESH_NS
+"""The silence after which a peer is missed.
+
+A node with a host renews its lease twice per second, so it may pause for 1.5 s without losing its actors.
+"""
+
+EXPIRY_NS: Final = FRESH_NS + FRESH_NS // 8
+"""The silence after which a peer's lease has ended, even if the two clocks' rates differ by an eighth."""
+
+POLL_NS: Final = 500_000_000
+
+# Enough for a silence of three centuries, in milliseconds.
+_DIGITS_MAX: Final = 13
+
+
+class _Report(NamedTuple):
+    """A peer has heard nothing from each node between `since_ns[node]` and `asked_ns`, by this node's clock.
+
+    The start is counted back from the response's arrival, and the end is the time of the request. A delay of either
+    message therefore only shortens the interval.
+    """
+
+    since_ns: dict[str, int]
+    asked_ns: int
+
+
+class FailureDetector:
+    """Keeps `RemoteOffers.verdicts` up to date.
+
+    Attributes:
+        has_changed: `tick` has changed a verdict. The runtime resets it.
+    """
+
+    def __init__(self, kernel: Kernel, instances: Instances, workflows: WorkflowRunner, routes: PeerCalls) -> None:
+        self._kernel = kernel
+        self._hosts = instances.hosts
+        self._offers = instances.remote_offers
+        self._workflows = workflows
+        self._routes = routes
+        self.has_changed = False
+        self._silences: dict[str, Silence] = {}
+        self._reports: dict[str, _Report] = {}
+        self._polled: set[str] = set()  # the peers whose response is awaited
+        self._poll_ns = 0
+        self._missed_at_poll: set[str] = set()
+
+    def silence_changed(self, peer: str, silence: Silence | None) -> None:
+        """Records that a peer does not respond, or with None that it responds again or is no longer a member."""
+        if silence is None:
+            self._silences.pop(peer, None)
+        else:
+            self._silences[peer] = silence
+        self._check_now()
+
+    def respond(self, peer: str, request: bytes) -> bytes:
+        """Returns the response to a poll, and polls the sender in turn if the nodes that it misses have changed.
+
+        The request itself is no evidence, because it may have waited in a partition for any length of time.
+        """
+        known = self._reports[peer].since_ns if peer in self._reports else {}
+        if decode_silences(request).keys() != known.keys():
+            self._poll(peer)
+        return self._own_report()
+
+    def tick(self, *, now_ns: int) -> None:
+        """Polls the peers if that is due, and updates the verdicts. Complexity: O(peers * missed nodes)."""
+        self._reports = {peer: each for peer, each in self._reports.items() if now_ns < each.asked_ns + VALID_NS}
+        missed = self._missed()
+        is_news = set(missed) != self._missed_at_poll
+        if is_news or self._poll_ns <= now_ns:
+            self._poll_ns, self._missed_at_poll = now_ns + POLL_NS, set(missed)
+            for peer in sorted(self._routes.reachable if missed or is_news else self._reports):
+                self._poll(peer)
+        self._apply(self._judge({**self._reports, self._kernel.placement.node: _Report(missed, now_ns)}))
+
+    def next_ns(self) -> int | None:
+        """Returns when to call `tick` next; None while all peers respond to each other."""
+        if not (self._silences or self._reports):
+            return None
+        deadlines = [silence.since_ns + SILENT_NS for silence in self._silences.values()]
+        return min([self._poll_ns, *[at_ns for at_ns in deadlines if at_ns > self._kernel.now_ns]])
+
+    # --- polling
+
+    def _missed(self) -> dict[str, int]:
+        """Returns the peers that this node misses, each with the start of its silence."""
+        if not self._kernel.gate.is_open:
+            return {}
+        return {
+            peer: silence.since_ns
+            for peer, silence in self._silences.items()
+            if silence.is_refused or silence.since_ns + SILENT_NS <= self._kernel.now_ns
+        }
+
+    def _own_report(self) -> bytes:
+        now_ns = self._kernel.now_ns
+        return encode_silences({peer: (now_ns - since_ns) // MS_NS for peer, since_ns in self._missed().items()})
+
+    def _poll(self, peer: str) -> None:
+        if peer in self._polled or peer in self._silences or peer not in self._routes.reachable:
+            return
+        self._polled.add(peer)
+        now_ns = self._kernel.now_ns
+        read = partial(self._reported, peer, now_ns)
+        self._workflows.query(
+            peer, CALLS, read, payload=self._own_report(), timeout_ms=VALID_NS // MS_NS, now_ns=now_ns
+        )
+
+    def _reported(self, peer: str, asked_ns: int, response: bytes) -> None:
+        self._polled.discard(peer)
+        now_ns = self._kernel.now_ns
+        since_ns = {node: now_ns - silent_ms * MS_NS for node, silent_ms in decode_silences(response).items()}
+        if since_ns:
+            self._reports[peer] = _Report(since_ns, asked_ns)
+        else:
+            self._reports.pop(peer, None)
+        self._check_now()
+
+    def _check_now(self) -> None:
+        self._kernel.timers.arm_by(TimedTask.DETECT, self._kernel.now_ns)
+
+    # --- verdicts
+
+    def _judge(self, reports: Mapping[str, _Report]) -> Verdicts:
+        lease = self._kernel.replica.lease
+        by_node: dict[str, list[_Report]] = {}
+        for voter in lease.voters.intersection(reports):
+            for node in self._offers.live.intersection(reports[voter].since_ns):
+                by_node.setdefault(node, []).append(reports[voter])
+        lost = frozenset(node for node, found in by_node.items() if self._is_majority(len(found)))
+        expired = frozenset(node for node in lost if self._has_expired(node, by_node[node]))
+        return Verdicts(lost, expired, frozenset(node for node in expired if self._refuses(node)))
+
+    def _is_majority(self, count: int) -> bool:
+        return count >= self._kernel.replica.lease.majority
+
+    def _has_expired(self, node: str, reports: list[_Report]) -> bool:
+        """Whether a majority heard nothing from a node during one and the same `EXPIRY_NS`.
+
+        Any two majorities share a voter, so the node cannot have renewed its lease in that time.
+        """
+        start_ns = min(report.asked_ns for report in reports) - EXPIRY_NS
+        return self._is_majority(sum(report.since_ns[node] <= start_ns for report in reports))
+
+    def _refuses(self, node: str) -> bool:
+        return node in self._silences and self._silences[node].is_refused
+
+    def _apply(self, verdicts: Verdicts) -> None:
+        before = self._offers.verdicts
+        if not (verdicts.lost or before.lost):
+            return
+        hosted = frozenset(offer.address for offer in self._hosts.offers())
+        self.has_changed |= self._offers.set_verdicts(verdicts, hosted)
+        for node in sorted(verdicts.lost - before.lost):
+            self._kernel.emit(PeerLost(node, self._refuses(node)))
+            self._routes.abandon(node, partial(self._has_moved, node))
+
+    def _has_moved(self, node: str, turn: Turn) -> bool:
+        """Whether a caller waits for a single-writer actor that has left a node. Its state deduplicates a retry."""
+        _, actor, *_, extra = turn.call
+        if turn.is_one_way or (extra is not None and extra.is_kept):
+            return False
+        offer = self._offers.displaced(actor).get(node)
+        return offer is not None and offer.state is StateKind.OPAQUE and not offer.is_available
+
+
+def encode_silences(silent_ms: Mapping[str, int]) -> bytes:
+    """Encodes for how many milliseconds each missed node has been silent."""
+    return (REQUEST + "\x1f".join(f"{silent_ms[node]} {node}" for node in sorted(silent_ms))).encode()
+
+
+def decode_silences(payload: bytes) -> dict[str, int]:
+    """Reverses `encode_silences`. Anything malformed is skipped, so that it counts against no node."""
+    text = payload.decode(errors="replace")
+    if not text.startswith(REQUEST):
+        return {}
+    items = [item.partition(" ") for item in text.removeprefix(REQUEST).split("\x1f")]
+    return {node: int(digits) for digits, _, node in items if digits.isdecimal() and len(digits) <= _DIGITS_MAX}
