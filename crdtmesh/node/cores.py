@@ -8,6 +8,7 @@ import time
 from typing import Final
 
 from crdtmesh.config.settings import NodeConfig
+from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.engine.engine import wall_clock_ms
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSH_BATCH_NS, ReplicationOptions
 from crdtmesh.replication.replica import Replica
@@ -41,6 +42,11 @@ def make_replica(config: NodeConfig) -> Replica:
     )
 
 
+def encode_state(type_name: str, value: PlainValue) -> bytes:
+    """Encodes a state as a `crdtmesh.v1.Value`, for the replies that the runtime makes itself."""
+    return values.value_from_plain(type_name, value).SerializeToString()
+
+
 def make_runtime(config: NodeConfig, replica: Replica, *, placement_key: bytes, awaits_host: bool) -> Runtime:
     """Returns the actor runtime for a loaded replica."""
     return Runtime(
@@ -51,6 +57,6 @@ def make_runtime(config: NodeConfig, replica: Replica, *, placement_key: bytes, 
         ),
         placement=Placement(config.name, placement_key),
         replica=replica,
-        encode_state=lambda name, value: values.value_from_plain(name, value).SerializeToString(),
+        encode_state=encode_state,
         now_ns=time.monotonic_ns(),
     )

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import re
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -117,7 +116,7 @@ class KeptCallsServicer:
         self, request: kept_calls_pb2.ScheduleRequest, context: Context
     ) -> kept_calls_pb2.ScheduleResponse:
         """Creates or replaces a cron schedule for a call."""
-        wall_ms = time.time_ns() // 1_000_000
+        wall_ms = self._engine.agreed_ms()
         asked = invocation_from(request.call, system=self._system, wall_ms=wall_ms, is_exact=True)
         instances = self._engine.runtime.instances
         await self._spawn.host_awaited(instances.spawned(asked.actor, asked.templates))

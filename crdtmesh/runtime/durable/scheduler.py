@@ -362,6 +362,13 @@ class Scheduler:
             times.append(self._kernel.now_ns + min(max(0, at_ms - self._kernel.agreed_ms), _WAIT_MS_MAX) * MS_NS)
         return min([time_ns for time_ns in times if time_ns is not None], default=None)
 
+    def next_work_ns(self) -> int:
+        """Returns when the next task, retry or timer is due, or NEVER_NS. Periodic checks do not count."""
+        times = [self._timers.next_ns(), self.schedules.next_ns(), self._dispatcher.attempts.next_ns()]
+        if (at_ms := self.schedules.next_ms()) is not None:
+            times.append(self._kernel.now_ns + (at_ms - self._kernel.agreed_ms) * MS_NS)
+        return min([time_ns for time_ns in times if time_ns is not None], default=NEVER_NS)
+
     def _arm(self) -> None:
         """Sets the time of the next `tick`, because something may be due earlier than before."""
         self._update_due_ms()

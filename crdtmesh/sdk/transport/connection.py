@@ -24,6 +24,7 @@ from crdtmesh.common.text_files import UnreadableText, decode, saved_path, saved
 from crdtmesh.identity.names import SERVER_NAME
 from crdtmesh.identity.tokens import token_in
 from crdtmesh.sdk.errors import Forbidden, NotConnected, NotTrusted
+from crdtmesh.sdk.transport import in_process
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc
@@ -244,6 +245,8 @@ async def open_channel(address: str, *, timeout_s: float) -> Any:
         NotConnected: no node responds at the address. The subclass `NotTrusted` means that retrying won't help.
         Forbidden: the node rejects this client's credentials.
     """
+    if (channel := in_process.channel_to(address)) is not None:
+        return channel
     check_process()
     _Process.has_opened = True
     # gRPC reads this at startup. Its fork handlers do not work with its asyncio API, and crash some forked processes.
