@@ -37,6 +37,7 @@ from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.aliases import ALIASES
 from crdtmesh.runtime.registry.hosts import check_types
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import CallTuple
 from crdtmesh.runtime.registry.renames import RenamePlan
@@ -428,6 +429,11 @@ class Runtime:
         """Returns the `count` oldest calls in flight, and the total number in flight."""
         return open_calls(self._kernel.live.values(), count, now_ns=self._kernel.now_ns)
 
+    def running_turns(self) -> list[tuple[ActorAddress, str]]:
+        """Returns the actor and action of each turn that a host or a peer has not answered. Complexity: O(calls)."""
+        calls = [turn.call for turn in self._kernel.live.values() if turn.phase is TurnPhase.DISPATCHED]
+        return [(actor, action) for _, actor, action, *_ in calls]
+
     def topics(self) -> Sequence[Topic]:
         """Returns the topics that this node's clients subscribe to, sorted. `OffersChanged` reports changes."""
         return self._subscribers.topics()
@@ -725,6 +731,13 @@ class Runtime:
             return self._kernel.now_ns
         due_ns = min(self._kernel.timers.due_ns, self._turns.deadlines.next_ns(), self._turns.overdue.next_ns())
         return None if due_ns == NEVER_NS else due_ns
+
+    def next_work_ns(self) -> int:
+        """Returns when the next task, retry, timer or timeout is due, or NEVER_NS. The time may be early.
+
+        Unlike `next_deadline_ns`, it leaves out periodic checks, so that the test kit can skip idle days.
+        """
+        return min(self._scheduler.next_work_ns(), self.jobs.next_work_ns(), self._turns.deadlines.next_ns())
 
     def take_outgoing(self) -> Outgoing:
         """Returns and clears the pending output for hosts, callers, peers and subscribers.

@@ -468,6 +468,11 @@ class Jobs:
             next_ns = min(next_ns, now_ns + min(CHECK_NS, max(0, due_ms - self._kernel.agreed_ms) * MS_NS))
         return None if next_ns == NEVER_NS else next_ns
 
+    def next_work_ns(self) -> int:
+        """Returns when the next delayed job or retry is due, or NEVER_NS. Periodic checks do not count."""
+        due_ms = self._index.next_due_ms
+        return NEVER_NS if due_ms is None else self._kernel.now_ns + (due_ms - self._kernel.agreed_ms) * MS_NS
+
     def _arm(self) -> None:
         if (next_ns := self.next_ns()) is not None:
             self._kernel.timers.arm_by(TimedTask.JOBS, next_ns)
