@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import sqlite3
+from collections.abc import Sequence
 from typing import Final
 
 _INTEGER_MAX: Final = (1 << 63) - 1
@@ -35,6 +36,18 @@ def scalar_cell(value: str | float | bytes | None) -> str | float | bytes | None
     if isinstance(value, float) and not math.isfinite(value):
         return str(value)
     return value
+
+
+def distinct(head: Sequence[str]) -> list[str]:
+    """Returns column names for JSON keys. Repeated names are numbered as SQLite does in a subquery: `name:1`."""
+    names: dict[str, None] = {}
+    for name in head:
+        key, number = name, 0
+        while key in names or (number and key in head):
+            number += 1
+            key = f"{name}:{number}"
+        names[key] = None
+    return list(names)
 
 
 def only_reads(action: int, name: str | None, *_: str | None) -> int:

@@ -25,13 +25,23 @@ class WatchEnded(Exception):
 
 
 class WatchStream:
-    """The stream from which one client (the reader) takes the batches of changes of its watch."""
+    """The stream from which one client (the reader) takes the batches of changes of its watch.
+
+    Attributes:
+        messages: the number of messages sent to the reader. The endpoint counts them, because it omits some batches.
+    """
 
     def __init__(self, streams: WatchStreams, watch: Watch) -> None:
         self._streams = streams
-        self._watch = watch
+        self.watch = watch
         self._woken = asyncio.Event()
         self._ended: WatchEnded | None = None
+        self.messages = 0
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the reader is connected and can get further batches."""
+        return self._ended is None and self.watch.end is None and self._streams.is_attached(self)
 
     async def next(self) -> tuple[WatchBatch, str]:
         """Waits for the next batch of changes and its resume token. Returns the same batch until `done` is called.
@@ -39,7 +49,7 @@ class WatchStream:
         Raises:
             WatchEnded: no more batches will come.
         """
-        watch = self._watch
+        watch = self.watch
         while True:
             while self._ended is None and watch.end is None and not watch.queue:
                 self._woken.clear()
@@ -62,7 +72,7 @@ class WatchStream:
             WatchEnded: the watch has ended, or another reader has resumed it.
         """
         self._check()
-        self._streams.advance(self._watch)
+        self._streams.advance(self.watch)
 
     def skip(self, version: int) -> None:
         """Keeps the watch from echoing an entry version back to the client that wrote it.
@@ -70,11 +80,11 @@ class WatchStream:
         Use it only on a watch of a single entry, and only after the client has received that entry. For a Yjs document,
         the client's next event still includes the suppressed change.
         """
-        self._watch.own.add(version)
+        self.watch.own.add(version)
 
     def close(self) -> None:
         """Detaches the reader. It can resume later with the token of the last batch that it received."""
-        self._streams.closed(self, self._watch)
+        self._streams.closed(self, self.watch)
 
     def wake(self) -> None:
         """Wakes the reader, because a batch is ready or the watch has ended."""
@@ -88,8 +98,8 @@ class WatchStream:
     def _check(self) -> None:
         if self._ended is not None:
             raise self._ended
-        if self._watch.end is not None:
-            raise WatchEnded(self._watch.end, self._watch.detail)
+        if self.watch.end is not None:
+            raise WatchEnded(self.watch.end, self.watch.detail)
 
 
 class WatchStreams:
@@ -112,7 +122,7 @@ class WatchStreams:
         self.watches = watches
         self._barrier = barrier
         self._wake = wake
-        self._clock_ns = clock_ns
+        self.clock_ns = clock_ns
         self._streams: dict[int, WatchStream] = {}
         self._is_closed = False
 
@@ -125,7 +135,7 @@ class WatchStreams:
         if self._is_closed:
             raise WatchEnded("draining", "the node is shutting down")
         watch = self.watches.open(
-            selection, interval_ns=interval_ns, token=token, now_ns=self._clock_ns(), is_early=is_early
+            selection, interval_ns=interval_ns, token=token, now_ns=self.clock_ns(), is_early=is_early
         )
         former = self._streams.get(watch.number)
         if former is not None:
@@ -133,6 +143,15 @@ class WatchStreams:
         stream = self._streams[watch.number] = WatchStream(self, watch)
         self._wake()
         return stream
+
+    def stream_of(self, token: str) -> WatchStream | None:
+        """Returns the stream of the watch that issued a resume token, or None if it has no reader."""
+        watch = self.watches.find(token)
+        return None if watch is None else self._streams.get(watch.number)
+
+    def is_attached(self, stream: WatchStream) -> bool:
+        """Whether a stream is the current stream of its watch."""
+        return self._streams.get(stream.watch.number) is stream
 
     @property
     def readers(self) -> int:
@@ -154,15 +173,15 @@ class WatchStreams:
 
     def closed(self, stream: WatchStream, watch: Watch) -> None:
         """Suspends a watch whose reader has disconnected, unless another reader has already resumed it."""
-        if self._streams.get(watch.number) is stream:
+        if self.is_attached(stream):
             del self._streams[watch.number]
-            self.watches.park(watch, now_ns=self._clock_ns())
+            self.watches.park(watch, now_ns=self.clock_ns())
             self._wake()
 
     def changed(self, key: EntryKey, *, version: int = 0, is_expired: bool = False, is_local: bool = True) -> None:
         """Notifies the watches that an entry has changed in memory or has expired; see `Watches.changed`."""
         if len(self.watches):
-            now_ns = self._clock_ns()
+            now_ns = self.clock_ns()
             self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)
 
     def work(self, now_ns: int) -> None:

@@ -14,11 +14,11 @@ from typing import Any, Final
 
 from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.mirror.tables import CALLS, EVENTS, Tables
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.kept_calls import KeptCall
 from crdtmesh.sdk.entries.history import history_pages
 from crdtmesh.sdk.entries.json_values import payload_json, shown
+from crdtmesh.sdk.entries.tables import CALLS, EVENTS, Tables
 from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, NodeDraining, NotConnected, PeerLost
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import payloads

@@ -18,9 +18,9 @@ from typing import Any, Final, TypeVar
 
 from crdtmesh.common.entry_keys import page_token, split_entry_key
 from crdtmesh.mirror.journals import AWAY, PAUSE_S, Journals
-from crdtmesh.mirror.tables import Entry, Tables, is_locked
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
+from crdtmesh.sdk.entries.tables import Entry, Tables, is_locked
 from crdtmesh.sdk.errors import LimitReached
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     )
     from crdtmesh.sdk.client.jobs import Job, JobStatus, JobStep
     from crdtmesh.sdk.client.kept_calls import KeptCall
+    from crdtmesh.sdk.client.live_copy import LiveCopy
     from crdtmesh.sdk.client.subscriptions import ChannelMessage
     from crdtmesh.sdk.client.tickets import TicketTerms
     from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent
@@ -166,6 +167,7 @@ __all__ = [
     "LWWMap",
     "LWWRegister",
     "LimitReached",
+    "LiveCopy",
     "Lock",
     "LockLost",
     "LockTaken",
@@ -276,6 +278,7 @@ _MODULES: Final = {
     "KeptCall": "client.kept_calls",
     "ChannelMessage": "client.subscriptions",
     "TicketTerms": "client.tickets",
+    "LiveCopy": "client.live_copy",
     "MapChange": "client.watch",
     "SetChange": "client.watch",
     "WatchEvent": "client.watch",

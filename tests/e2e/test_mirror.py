@@ -19,9 +19,9 @@ import pytest
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.mirror import mirror
-from crdtmesh.mirror.tables import Tables
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
+from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.errors import CallError, LimitReached
 from tests.e2e.cli import crdtmesh, eventually, start_python
 from tests.e2e.conftest import Nodes

@@ -40,7 +40,7 @@ async def command(
     crdtmesh mirror shop/ shop.sqlite --follow
     """
     from crdtmesh.mirror.mirror import when_unlocked
-    from crdtmesh.mirror.tables import CALLS, EVENTS, NoMirror, require_mirror
+    from crdtmesh.sdk.entries.tables import CALLS, EVENTS, NoMirror, require_mirror
 
     def waiting() -> None:
         echo(f"waiting for another program to release its lock on {file}", err=True)
@@ -88,7 +88,7 @@ def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journal
     """
     from crdtmesh.mirror.journals import AWAY
     from crdtmesh.mirror.mirror import LOOK_INTERVAL_S, Mirror
-    from crdtmesh.mirror.tables import Tables
+    from crdtmesh.sdk.entries.tables import Tables
     from crdtmesh.sdk.errors import CallError
 
     classes: dict[str, Any] = {}

@@ -20,13 +20,13 @@ import click
 from crdtmesh.cli.state.mirror import mirror_of
 from crdtmesh.cli.support.client import client_command, fail
 from crdtmesh.cli.support.tables import echo, table_lines
-from crdtmesh.common.sqlite_values import only_reads
+from crdtmesh.common.sqlite_values import distinct, only_reads
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.sdk.entries.json_values import plain_json, shown
 
 if TYPE_CHECKING:
-    from crdtmesh.mirror.tables import Tables
     from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.entries.tables import Tables
 
 # Where a spreadsheet may see the beginning of a formula: at the start of a cell, and after a character at which it
 # splits cells if it expects another delimiter than the comma. Some accept full-width signs, and skip leading spaces.
@@ -63,7 +63,7 @@ async def command(client: Client, *, output: str, prefix: str, query: str) -> No
 
     crdtmesh sql shop/ "select name, total from cart where total > 10"
     """
-    from crdtmesh.mirror.tables import JOURNALS
+    from crdtmesh.sdk.entries.tables import JOURNALS
 
     journals = [name for name in JOURNALS if re.search(rf"\b{name}\b", query, re.IGNORECASE)]
     with contextlib.closing(sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)) as database:
@@ -158,18 +158,6 @@ def _hints(tables: Tables, query: str) -> list[str]:
         for table, field, column in tables.renamed_fields
         if names(table) and names(str(field)) and not names(column)
     ]
-
-
-def distinct(head: Sequence[str]) -> list[str]:
-    """Returns column names for JSON keys. Repeated names are numbered as SQLite does in a subquery: `name:1`."""
-    names: dict[str, None] = {}
-    for name in head:
-        key, number = name, 0
-        while key in names or (number and key in head):
-            number += 1
-            key = f"{name}:{number}"
-        names[key] = None
-    return list(names)
 
 
 def csv_text(head: Sequence[str], rows: Sequence[Sequence[Any]], *, is_terminal: bool) -> str:

@@ -19,11 +19,12 @@ from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.grpc_api.linearizable_registers import SwapRequest, confirmed_page, read_confirmed, swap_of, swapped
 from crdtmesh.edge.grpc_api.offloaded_values import add_entries, is_large, read_into
-from crdtmesh.edge.grpc_api.watch import watch
+from crdtmesh.edge.grpc_api.watch import stored_prefix, watch
 from crdtmesh.edge.private_entries import is_private, refuse_private
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
+from crdtmesh.engine.watch_flush import flush_watch
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.levels import MESH_SYSTEM, Level
 from crdtmesh.replication.options import KEY_BYTES_MAX, OFFLOAD_BYTES_MIN
@@ -129,6 +130,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         after = _page_of(request.page_token)
         level = level_from_proto(request.level, request.level_options)
         system = request.system or self._system
+        request.prefix = stored_prefix(self._engine, system, request.prefix)
         asked = None if level is None or level.is_local else level
         timeout_ms = timeout_ms_of(context) or TIMEOUT_DEFAULT_MS
         if asked is not None:
@@ -318,6 +320,17 @@ class StateServicer(state_pb2_grpc.StateServicer):
     async def Watch(self, request: state_pb2.WatchStateRequest, context: Context) -> None:  # noqa: N802
         """Streams a snapshot and then changes, until the client disconnects."""
         await watch(self._engine, request, context, system=self._system)
+
+    async def FlushWatch(  # noqa: N802
+        self, request: state_pb2.FlushWatchRequest, context: Context
+    ) -> state_pb2.FlushWatchResponse:
+        """Waits until an open watch has sent all writes that this node and its reachable peers have now."""
+        try:
+            async with asyncio.timeout((timeout_ms_of(context) or TIMEOUT_DEFAULT_MS) / 1_000):
+                messages = await flush_watch(self._engine, request.resume_token)
+        except TimeoutError:
+            raise Failed(ErrorCode.TIMEOUT, "the watch has not caught up in time") from None
+        return state_pb2.FlushWatchResponse(found=messages is not None, messages=messages)
 
     def _types_of(self, system: str, key: str) -> list[EntryView]:
         replica = self._engine.replica

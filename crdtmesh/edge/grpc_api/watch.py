@@ -32,8 +32,8 @@ async def watch(engine: Engine, request: state_pb2.WatchStateRequest, context: C
     aliases = engine.runtime.instances.aliases
     if request.key:
         request.key = aliases.key(request.system or system, request.key)
-    elif INSTANCE_SEPARATOR in request.prefix:  # the instances of a template
-        request.prefix = aliases.key(request.system or system, request.prefix)
+    elif request.prefix:
+        request.prefix = stored_prefix(engine, request.system or system, request.prefix)
     selection = _selection(request, system)
     interval_ms = request.interval_ms if request.HasField("interval_ms") else INTERVAL_MS_DEFAULT
     stream = engine.watches.open(selection, interval_ns=interval_ms * _MS_NS, token=request.resume_token)
@@ -42,6 +42,11 @@ async def watch(engine: Engine, request: state_pb2.WatchStateRequest, context: C
     finally:
         # gRPC cancels the call when its client disconnects.
         stream.close()
+
+
+def stored_prefix(engine: Engine, system: str, prefix: str) -> str:
+    """Returns a key prefix as it is stored. The instances of a renamed template are stored under its first name."""
+    return engine.runtime.instances.aliases.key(system, prefix) if INSTANCE_SEPARATOR in prefix else prefix
 
 
 async def _serve(stream: WatchStream, context: Context) -> None:
@@ -55,6 +60,7 @@ async def _serve(stream: WatchStream, context: Context) -> None:
         message = await asyncio.to_thread(_batch_to_proto, batch, token) if is_large else _batch_to_proto(batch, token)
         if message.changes or batch.begins or batch.completes or not batch.events:
             await context.write(message)
+            stream.messages += 1
         stream.done()
 
 

@@ -185,6 +185,10 @@ class Lease:
         """Whether this node has all events that each of these peers had when the round began."""
         return all(self._reached.get(peer, 0) >= round_number for peer in peers if peer != self._kernel.node)
 
+    def linked_peers(self) -> list[str]:
+        """Returns the peers to which this node has a link."""
+        return list(self._kernel.outbox.peers)
+
     def awaited_peers(self) -> list[str]:
         """Returns the peers that have listed events for a catch-up round which this node still lacks."""
         return [peer for peer, (_, targets) in self._pulls.items() if targets.are_awaited]

@@ -188,6 +188,7 @@ class Watch:
         end: why the watch has ended; None while it is running.
         detail: a human-readable explanation of `end`.
         held_bytes: approximate memory use.
+        reads: the number of keys that were taken from `snapshot` and `dirty`.
     """
 
     def __init__(
@@ -213,6 +214,7 @@ class Watch:
         self.end: WatchEnd | None = None
         self.detail = ""
         self.held_bytes = 0
+        self.reads = 0
         self._seq = 0
         self._kept_bytes = 0
         self._free_ns = 0
@@ -254,6 +256,24 @@ class Watch:
         The watch's interval does not apply during a snapshot, or to changes that did not fit in the last batch.
         """
         return self._free_ns if self.is_complete and not self._is_truncated else 0
+
+    @property
+    def last_seq(self) -> int:
+        """The sequence number of the last batch that was built."""
+        return self._seq
+
+    def has_delivered(self, seq: int) -> bool:
+        """Whether the reader has taken a batch that was built, and all batches before it."""
+        waiting = self.queue[0] if self.queue else self.committing
+        return waiting is None or waiting.seq > seq
+
+    def hurry(self) -> int:
+        """Makes pending changes due at once. Returns the value of `reads` at which all of them are in batches.
+
+        Keys are read in the order in which they became dirty, so later changes do not postpone that point.
+        """
+        self._free_ns = 0
+        return self.reads + len(self.snapshot) + len(self.dirty)
 
     def mark(self, key: EntryKey, now_ns: int, *, is_expired: bool = False) -> None:
         """Marks an entry as changed or expired, so that the next batch reports it.

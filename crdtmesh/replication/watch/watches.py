@@ -165,6 +165,11 @@ class Watches:
         """Returns the token with which a reader can resume after this batch."""
         return f"{self._run}.{watch.number}.{batch.seq}"
 
+    def find(self, token: str) -> Watch | None:
+        """Returns the watch that issued a resume token, if it exists. Raises `WatchRefused` for a malformed token."""
+        run, number, _ = _parse_token(token)
+        return self._watches.get(number) if run == self._run else None
+
     def advance(self, watch: Watch) -> bool:
         """Records that the reader took the first queued batch. Returns True if another batch is waiting to be built."""
         held = watch.held_bytes
@@ -275,19 +280,16 @@ class Watches:
     # --- internals
 
     def _resume(self, token: str, selection: Selection, interval_ns: int) -> Watch | SnapshotReason:
-        run, _, rest = token.partition(".")
-        number, _, seq = rest.partition(".")
-        if not (run.isalnum() and number.isdecimal() and seq.isdecimal() and len(rest) <= 40):
-            raise WatchRefused("resume_token is malformed; start without it", is_limit=False)
+        run, number, seq = _parse_token(token)
         if run != self._run:
             return SnapshotReason.OTHER_NODE
-        watch = self._watches.get(int(number))
+        watch = self._watches.get(number)
         if watch is None:
             return SnapshotReason.EXPIRED
         if watch.selection != selection:
             return SnapshotReason.OTHER_SELECTION
         held = watch.held_bytes
-        is_known = watch.rewind(int(seq))
+        is_known = watch.rewind(seq)
         self.held_bytes += watch.held_bytes - held
         if not is_known:
             return SnapshotReason.EXPIRED
@@ -345,6 +347,7 @@ class Watches:
         if not watch.is_complete and not watch.snapshot and not watch.shown and selection.key is not None:
             key = EntryKey(selection.system, selection.key, selection.type_name)
             events.append(WatchEvent(WatchKind.ABSENT, key))
+        watch.reads += reads
         watch.taken(events, size_bytes, now_ns)
         self.held_bytes += watch.held_bytes - before
         if self.held_bytes > self._options.held_bytes_max and not self._evict_parked(self._options.watches_max):
@@ -439,6 +442,15 @@ class Watches:
                 del self._by_key[selection.system, selection.key]
         self.held_bytes -= watch.held_bytes
         watch.held_bytes = 0
+
+
+def _parse_token(token: str) -> tuple[str, int, int]:
+    """Returns the node's run, the watch's number and the batch's `seq`. Raises `WatchRefused` if malformed."""
+    run, _, rest = token.partition(".")
+    number, _, seq = rest.partition(".")
+    if not (run.isalnum() and number.isdecimal() and seq.isdecimal() and len(rest) <= 40):
+        raise WatchRefused("resume_token is malformed; start without it", is_limit=False)
+    return run, int(number), int(seq)
 
 
 def _size(event: WatchEvent) -> int:

@@ -36,6 +36,7 @@ from crdtmesh.sdk.client.cluster import (
 from crdtmesh.sdk.client.instances import instances_of
 from crdtmesh.sdk.client.jobs import Job, persistent
 from crdtmesh.sdk.client.kept_calls import KeptCallMethods
+from crdtmesh.sdk.client.live_copy import LiveCopy
 from crdtmesh.sdk.client.store_levels import require_stored
 from crdtmesh.sdk.client.subscriptions import ChannelMessage, consumed, subscribed
 from crdtmesh.sdk.client.tickets import TicketTerms, ticket_for
@@ -444,6 +445,30 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             return state_pb2_grpc.StateStub(await nodes.channel(failure)).Watch(request)
 
         return watch_events(open_call, request)
+
+    def live(
+        self, system: str, prefix: str = "", *, parent: str = "", type_name: str = "", of: type[AnswerT] = ANY_CLASS
+    ) -> LiveCopy[AnswerT, Mode]:
+        """Returns a local copy of some entries. Entering it loads them, and a watch keeps them current until it exits.
+
+            async with client.live("shop", parent="order") as orders:
+                late = orders.sql('SELECT * FROM "order" WHERE status = ?', "open")
+                one = orders.get("42")
+
+        Args:
+            system: the actor system.
+            prefix: copy only the keys with this prefix.
+            parent: copy only the states of this template's instances; the prefix then applies to their names.
+            type_name: copy only entries of this type; empty for all.
+            of: the class of the values, such as the dataclass of the template's state.
+
+        Raises:
+            CallError: on entering; `LimitReached` if more than 100,000 entries are selected.
+        """
+        request = watch_request(
+            system, None, prefix=entry_key(prefix, parent), type_name=type_name, interval_ms=None, token="", latest=True
+        )
+        return LiveCopy(self._stream, self._run, request, parent=parent, of=of, timeout_s=self.timeout)
 
     @stream
     async def history(

@@ -1,1 +1,1 @@
-"""Client-side support for entries of replicated state: values, swaps, sessions, histories and recent changes."""
+"""Client-side support for entries of replicated state: values, swaps, sessions, histories, changes and SQL tables."""

@@ -1633,6 +1633,105 @@ func (x *KeyDifference) GetNewValue() *Data {
 	return nil
 }
 
+type FlushWatchRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Any token that the watch has sent.
+	ResumeToken   string `protobuf:"bytes,1,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FlushWatchRequest) Reset() {
+	*x = FlushWatchRequest{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FlushWatchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FlushWatchRequest) ProtoMessage() {}
+
+func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FlushWatchRequest.ProtoReflect.Descriptor instead.
+func (*FlushWatchRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *FlushWatchRequest) GetResumeToken() string {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return ""
+}
+
+type FlushWatchResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the watch has no open call on this node.
+	Found bool `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
+	// The reader has the writes once it has read this many messages from that call.
+	Messages      uint64 `protobuf:"varint,2,opt,name=messages,proto3" json:"messages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FlushWatchResponse) Reset() {
+	*x = FlushWatchResponse{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FlushWatchResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FlushWatchResponse) ProtoMessage() {}
+
+func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FlushWatchResponse.ProtoReflect.Descriptor instead.
+func (*FlushWatchResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *FlushWatchResponse) GetFound() bool {
+	if x != nil {
+		return x.Found
+	}
+	return false
+}
+
+func (x *FlushWatchResponse) GetMessages() uint64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
 var File_crdtmesh_v1_state_proto protoreflect.FileDescriptor
 
 const file_crdtmesh_v1_state_proto_rawDesc = "" +
@@ -1758,13 +1857,18 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\rKeyDifference\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
 	"\told_value\x18\x02 \x01(\v2\x11.crdtmesh.v1.DataR\boldValue\x12.\n" +
-	"\tnew_value\x18\x03 \x01(\v2\x11.crdtmesh.v1.DataR\bnewValue*\x84\x01\n" +
+	"\tnew_value\x18\x03 \x01(\v2\x11.crdtmesh.v1.DataR\bnewValue\"6\n" +
+	"\x11FlushWatchRequest\x12!\n" +
+	"\fresume_token\x18\x01 \x01(\tR\vresumeToken\"F\n" +
+	"\x12FlushWatchResponse\x12\x14\n" +
+	"\x05found\x18\x01 \x01(\bR\x05found\x12\x1a\n" +
+	"\bmessages\x18\x02 \x01(\x04R\bmessages*\x84\x01\n" +
 	"\x0eSnapshotReason\x12\x11\n" +
 	"\rSNAPSHOT_NONE\x10\x00\x12\x12\n" +
 	"\x0eSNAPSHOT_FIRST\x10\x01\x12\x17\n" +
 	"\x13SNAPSHOT_OTHER_NODE\x10\x02\x12\x14\n" +
 	"\x10SNAPSHOT_EXPIRED\x10\x03\x12\x1c\n" +
-	"\x18SNAPSHOT_OTHER_SELECTION\x10\x042\x84\x04\n" +
+	"\x18SNAPSHOT_OTHER_SELECTION\x10\x042\xd3\x04\n" +
 	"\x05State\x12B\n" +
 	"\x03Get\x12\x1c.crdtmesh.v1.GetStateRequest\x1a\x1d.crdtmesh.v1.GetStateResponse\x12E\n" +
 	"\x04List\x12\x1d.crdtmesh.v1.ListStateRequest\x1a\x1e.crdtmesh.v1.ListStateResponse\x12K\n" +
@@ -1772,7 +1876,9 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x06Delete\x12\x1f.crdtmesh.v1.DeleteStateRequest\x1a .crdtmesh.v1.DeleteStateResponse\x12M\n" +
 	"\rCompareAndSet\x12!.crdtmesh.v1.CompareAndSetRequest\x1a\x19.crdtmesh.v1.SwapResponse\x12;\n" +
 	"\x04Swap\x12\x18.crdtmesh.v1.SwapRequest\x1a\x19.crdtmesh.v1.SwapResponse\x12J\n" +
-	"\x05Watch\x12\x1e.crdtmesh.v1.WatchStateRequest\x1a\x1f.crdtmesh.v1.WatchStateResponse0\x01b\x06proto3"
+	"\x05Watch\x12\x1e.crdtmesh.v1.WatchStateRequest\x1a\x1f.crdtmesh.v1.WatchStateResponse0\x01\x12M\n" +
+	"\n" +
+	"FlushWatch\x12\x1e.crdtmesh.v1.FlushWatchRequest\x1a\x1f.crdtmesh.v1.FlushWatchResponseb\x06proto3"
 
 var (
 	file_crdtmesh_v1_state_proto_rawDescOnce sync.Once
@@ -1787,7 +1893,7 @@ func file_crdtmesh_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_crdtmesh_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(SnapshotReason)(0),          // 0: crdtmesh.v1.SnapshotReason
 	(StateChange_Kind)(0),        // 1: crdtmesh.v1.StateChange.Kind
@@ -1811,55 +1917,57 @@ var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(*SetDifference)(nil),        // 19: crdtmesh.v1.SetDifference
 	(*MapDifference)(nil),        // 20: crdtmesh.v1.MapDifference
 	(*KeyDifference)(nil),        // 21: crdtmesh.v1.KeyDifference
-	(Level)(0),                   // 22: crdtmesh.v1.Level
-	(*LevelOptions)(nil),         // 23: crdtmesh.v1.LevelOptions
-	(*Value)(nil),                // 24: crdtmesh.v1.Value
-	(*Mutations)(nil),            // 25: crdtmesh.v1.Mutations
-	(*Data)(nil),                 // 26: crdtmesh.v1.Data
+	(*FlushWatchRequest)(nil),    // 22: crdtmesh.v1.FlushWatchRequest
+	(*FlushWatchResponse)(nil),   // 23: crdtmesh.v1.FlushWatchResponse
+	(Level)(0),                   // 24: crdtmesh.v1.Level
+	(*LevelOptions)(nil),         // 25: crdtmesh.v1.LevelOptions
+	(*Value)(nil),                // 26: crdtmesh.v1.Value
+	(*Mutations)(nil),            // 27: crdtmesh.v1.Mutations
+	(*Data)(nil),                 // 28: crdtmesh.v1.Data
 }
 var file_crdtmesh_v1_state_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.GetStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	22, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
-	23, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	24, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
+	25, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	2,  // 3: crdtmesh.v1.GetStateResponse.key:type_name -> crdtmesh.v1.StateKey
-	24, // 4: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
-	22, // 5: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
-	23, // 6: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	26, // 4: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
+	24, // 5: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
+	25, // 6: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	7,  // 7: crdtmesh.v1.ListStateResponse.entries:type_name -> crdtmesh.v1.StateEntry
 	2,  // 8: crdtmesh.v1.StateEntry.key:type_name -> crdtmesh.v1.StateKey
-	24, // 9: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
+	26, // 9: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
 	2,  // 10: crdtmesh.v1.EntryUpdate.key:type_name -> crdtmesh.v1.StateKey
-	25, // 11: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	27, // 11: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
 	2,  // 12: crdtmesh.v1.UpdateStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	25, // 13: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
-	22, // 14: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
-	23, // 15: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	27, // 13: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
+	24, // 14: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
+	25, // 15: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	8,  // 16: crdtmesh.v1.UpdateStateRequest.others:type_name -> crdtmesh.v1.EntryUpdate
-	24, // 17: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
-	24, // 18: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
+	26, // 17: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
+	26, // 18: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
 	2,  // 19: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	22, // 20: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
-	23, // 21: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	24, // 20: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
+	25, // 21: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	2,  // 22: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
-	26, // 23: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
-	26, // 24: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
+	28, // 23: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
+	28, // 24: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
 	2,  // 25: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
-	26, // 26: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
-	26, // 27: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
-	26, // 28: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
+	28, // 26: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
+	28, // 27: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
+	28, // 28: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
 	0,  // 29: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
 	18, // 30: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
 	1,  // 31: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
 	2,  // 32: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
-	24, // 33: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
-	24, // 34: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
+	26, // 33: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
+	26, // 34: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
 	19, // 35: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
 	20, // 36: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
-	26, // 37: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
-	26, // 38: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
+	28, // 37: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
+	28, // 38: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
 	21, // 39: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
-	26, // 40: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
-	26, // 41: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
+	28, // 40: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
+	28, // 41: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
 	3,  // 42: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
 	5,  // 43: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
 	9,  // 44: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
@@ -1867,15 +1975,17 @@ var file_crdtmesh_v1_state_proto_depIdxs = []int32{
 	13, // 46: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
 	14, // 47: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
 	16, // 48: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
-	4,  // 49: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
-	6,  // 50: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
-	10, // 51: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
-	12, // 52: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
-	15, // 53: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
-	15, // 54: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
-	17, // 55: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
-	49, // [49:56] is the sub-list for method output_type
-	42, // [42:49] is the sub-list for method input_type
+	22, // 49: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
+	4,  // 50: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
+	6,  // 51: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
+	10, // 52: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
+	12, // 53: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
+	15, // 54: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
+	15, // 55: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
+	17, // 56: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
+	23, // 57: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
+	50, // [50:58] is the sub-list for method output_type
+	42, // [42:50] is the sub-list for method input_type
 	42, // [42:42] is the sub-list for extension type_name
 	42, // [42:42] is the sub-list for extension extendee
 	0,  // [0:42] is the sub-list for field type_name
@@ -1901,7 +2011,7 @@ func file_crdtmesh_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_state_proto_rawDesc), len(file_crdtmesh_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -10,7 +10,7 @@ import pytest
 
 from crdtmesh.cli.state.mirror import mirror_of
 from crdtmesh.mirror import mirror
-from crdtmesh.mirror.tables import Tables
+from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.errors import LimitReached, NotConnected
 
 

@@ -282,3 +282,17 @@ class KeyDifference(_message.Message):
     old_value: _values_pb2.Data
     new_value: _values_pb2.Data
     def __init__(self, key: _Optional[str] = ..., old_value: _Optional[_Union[_values_pb2.Data, _Mapping]] = ..., new_value: _Optional[_Union[_values_pb2.Data, _Mapping]] = ...) -> None: ...
+
+class FlushWatchRequest(_message.Message):
+    __slots__ = ("resume_token",)
+    RESUME_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    resume_token: str
+    def __init__(self, resume_token: _Optional[str] = ...) -> None: ...
+
+class FlushWatchResponse(_message.Message):
+    __slots__ = ("found", "messages")
+    FOUND_FIELD_NUMBER: _ClassVar[int]
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    found: bool
+    messages: int
+    def __init__(self, found: _Optional[bool] = ..., messages: _Optional[int] = ...) -> None: ...

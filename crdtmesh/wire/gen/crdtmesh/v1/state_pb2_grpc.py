@@ -69,6 +69,11 @@ class StateStub:
                 request_serializer=crdtmesh_dot_v1_dot_state__pb2.WatchStateRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_state__pb2.WatchStateResponse.FromString,
                 _registered_method=True)
+        self.FlushWatch = channel.unary_unary(
+                '/crdtmesh.v1.State/FlushWatch',
+                request_serializer=crdtmesh_dot_v1_dot_state__pb2.FlushWatchRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_state__pb2.FlushWatchResponse.FromString,
+                _registered_method=True)
 
 
 class StateServicer:
@@ -132,6 +137,13 @@ class StateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FlushWatch(self, request, context):
+        """Waits until an open watch has sent all writes that this node and its reachable peers have now. Needs version 0.3.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_StateServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -169,6 +181,11 @@ def add_StateServicer_to_server(servicer, server):
                     servicer.Watch,
                     request_deserializer=crdtmesh_dot_v1_dot_state__pb2.WatchStateRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_state__pb2.WatchStateResponse.SerializeToString,
+            ),
+            'FlushWatch': grpc.unary_unary_rpc_method_handler(
+                    servicer.FlushWatch,
+                    request_deserializer=crdtmesh_dot_v1_dot_state__pb2.FlushWatchRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_state__pb2.FlushWatchResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -360,6 +377,33 @@ class State:
             '/crdtmesh.v1.State/Watch',
             crdtmesh_dot_v1_dot_state__pb2.WatchStateRequest.SerializeToString,
             crdtmesh_dot_v1_dot_state__pb2.WatchStateResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FlushWatch(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.State/FlushWatch',
+            crdtmesh_dot_v1_dot_state__pb2.FlushWatchRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_state__pb2.FlushWatchResponse.FromString,
             options,
             channel_credentials,
             insecure,

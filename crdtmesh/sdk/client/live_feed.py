@@ -1,0 +1,202 @@
+"""The watch behind a live copy. It stores the entries that the node sends, and outlasts outages.
+
+Each connection starts with a snapshot instead of resuming, because a resumed watch does not say when it has caught up.
+The snapshot updates the entries in place, so readers never find the copy empty in between.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import threading
+from collections.abc import Callable
+from typing import Any, Final
+
+from crdtmesh.common.entry_keys import entry_key, split_entry_key
+from crdtmesh.sdk.entries.live_tables import DELETED, LiveTables
+from crdtmesh.sdk.entries.read_values import readable
+from crdtmesh.sdk.entries.tables import Entry
+from crdtmesh.sdk.errors import (
+    CallError,
+    CallTimeout,
+    ConnectionLost,
+    InvalidRequest,
+    NodeDraining,
+    NotConnected,
+    NotTrusted,
+)
+from crdtmesh.sdk.transport.node_stream import NodeStream
+from crdtmesh.sdk.transport.resuming import Dialer, Resumed
+from crdtmesh.wire import values
+from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, state_pb2_grpc
+
+REFUSED_PAUSE_S: Final = 15.0
+"""Pause before a refused watch is opened again. It is long because an attempt may cost the node a whole snapshot."""
+
+# Pause before a flush is repeated, so that the watch can notice the broken connection first.
+_FLUSH_PAUSE_S: Final = 0.05
+
+
+class LiveFeed:
+    """Keeps a dict and SQL tables equal to the entries that a watch selects. It runs on the client's event loop.
+
+    Attributes:
+        entries: the values by name and data type. An inner dict is replaced and never changed, so other threads can
+            look up a name without a lock.
+        lock: held while a message is applied to `entries`.
+        is_connected: the current call has delivered its whole snapshot.
+        failure: why the entries are not being updated, unless that is only an outage.
+        version: grows whenever one of the other attributes changes.
+    """
+
+    def __init__(self, nodes: NodeStream, request: state_pb2.WatchStateRequest, parent: str, timeout_s: float) -> None:
+        self.entries: dict[str, dict[str, Any]] = {}
+        self.lock = threading.Lock()
+        self.tables = LiveTables(parent)
+        self.is_connected = False
+        self.failure: Exception | None = None
+        self.version = 0
+        self._nodes = nodes
+        self._dialer = Dialer(nodes, timeout_s=timeout_s, patience_s=math.inf)
+        self._request = request
+        self._parent = parent
+        self._timeout_s = timeout_s
+        self._changed = asyncio.Event()
+        # The number of calls so far, and the message count and last resume token of the current call.
+        self._calls = 0
+        self._messages = 0
+        self._token = ""
+        # Entries from before the current snapshot that it has not reported yet.
+        self._unconfirmed: set[Entry] = set()
+        self._task = asyncio.create_task(self._follow())
+
+    async def until(self, condition: Callable[[], bool]) -> None:
+        """Waits until a condition on the attributes holds. Raises `failure` if there is one."""
+        self.check()
+        while not condition():
+            await self._changed.wait()
+            self.check()
+
+    def check(self) -> None:
+        """Raises `failure` if there is one."""
+        if (failure := self.failure) is not None:
+            raise failure.with_traceback(None)
+
+    async def loaded(self) -> None:
+        """Waits for the first snapshot. The timeout applies to each message, because a large snapshot has many."""
+        now_s = asyncio.get_running_loop().time
+        await self._nodes.connected(now_s() + self._timeout_s)
+        self.check()
+        while not self.is_connected:
+            try:
+                await asyncio.wait_for(self._changed.wait(), self._timeout_s)
+            except TimeoutError:
+                raise CallTimeout(
+                    f"the node sent no entries for {self._timeout_s:g} s", outcome="not_applied"
+                ) from None
+            self.check()
+
+    async def sync(self, deadline: float) -> None:
+        """Waits until all writes that the node and its peers have now are in the entries; see `LiveCopy.sync`."""
+        try:
+            async with asyncio.timeout_at(deadline):
+                while not await self._flush(deadline):  # noqa: ASYNC110 - retries a request
+                    await asyncio.sleep(_FLUSH_PAUSE_S)
+        except TimeoutError:
+            cause = "has not caught up" if self.is_connected else "has not reconnected"
+            raise CallTimeout(f"the live copy {cause} in time", outcome="not_applied") from None
+
+    async def close(self) -> None:
+        """Ends the watch, and frees the tables."""
+        self._task.cancel()
+        self._fail(NotConnected("the live copy was closed", outcome="not_applied"))
+        self.tables.close()
+        await asyncio.wait({self._task})
+
+    async def _flush(self, deadline: float) -> bool:
+        """Flushes the current call, and waits for its messages. Returns False if that call ended first."""
+        await self.until(lambda: self.is_connected)
+        call = self._calls
+        request = state_pb2.FlushWatchRequest(resume_token=self._token)
+        try:
+            response = await self._nodes.unary("State.FlushWatch", request, deadline=deadline, metadata=())
+        except (ConnectionLost, NodeDraining, NotConnected):
+            return False
+        except InvalidRequest:  # the node does not know the method
+            raise InvalidRequest("sync() needs a node of version 0.3.0", outcome="not_applied") from None
+        if not response.found:
+            return False
+        await self.until(lambda: self._calls != call or self._messages >= response.messages)
+        return self._calls == call
+
+    async def _follow(self) -> None:
+        while True:
+            try:
+                with contextlib.closing(Resumed(self._open_call, "watch")) as responses:
+                    async for response in responses:
+                        self._apply(response)
+            except Exception as error:
+                self._fail(error)
+                is_client_closed = isinstance(error, NotConnected) and not isinstance(error, NotTrusted)
+                if is_client_closed or not isinstance(error, CallError):
+                    return
+            await asyncio.sleep(REFUSED_PAUSE_S)
+
+    async def _open_call(self, failure: CallError | None) -> Any:
+        self._calls += 1
+        self._messages = 0
+        if self.is_connected:
+            self.is_connected = False
+            self._notify()
+        return state_pb2_grpc.StateStub(await self._dialer.channel(failure)).Watch(self._request)
+
+    def _apply(self, response: state_pb2.WatchStateResponse) -> None:
+        if response.snapshot_begins:
+            self._unconfirmed = {(name, type_name) for name, types in self.entries.items() for type_name in types}
+        changes = dict(map(self._decode, response.changes))
+        self._unconfirmed.difference_update(changes)
+        if response.snapshot_complete:
+            changes.update(dict.fromkeys(self._unconfirmed, DELETED))
+            self._unconfirmed = set()
+        self._store(changes)
+        if response.snapshot_complete:
+            self.failure = None
+            self.is_connected = True
+        self._messages += 1
+        self._token = response.resume_token
+        self._notify()
+
+    def _decode(self, change: state_pb2.StateChange) -> tuple[Entry, Any]:
+        key = change.key
+        # The key may begin with another name than `parent`, because a renamed template keeps its first name in keys.
+        name = split_entry_key(key.key)[0] if self._parent else key.key
+        if change.kind == state_pb2.StateChange.DELETED:
+            return (name, key.type), DELETED
+        return (name, key.type), readable(values.plain_from_value(change.value)[1])
+
+    def _store(self, changes: dict[Entry, Any]) -> None:
+        rows: dict[Entry, Any] = {}
+        with self.lock:
+            for (name, type_name), value in changes.items():
+                types = {**self.entries.get(name, {}), type_name: value}
+                key = entry_key(name, self._parent)
+                for each, stored in types.items():  # the types of one instance share a row
+                    rows[key, each] = stored
+                if value is DELETED:
+                    del types[type_name]
+                if types:
+                    self.entries[name] = types
+                else:
+                    self.entries.pop(name, None)
+        self.tables.apply(rows)
+
+    def _fail(self, error: Exception) -> None:
+        self.failure = error
+        self.is_connected = False
+        self._notify()
+
+    def _notify(self) -> None:
+        self.version += 1
+        self._changed.set()
+        self._changed = asyncio.Event()
