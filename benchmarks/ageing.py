@@ -5,7 +5,7 @@ start takes a new replica id and new links without loading the store again. Each
 of the others. The rates of requests are comparable between the two meshes, so a ratio below 1 is the cost of age.
 
 The early starts all happen at one node, before the others join. That saves the messages, and leaves as many replica
-ids, dot ranges, steps of the bases and totals as starts at three nodes do.
+ids, dot ranges and totals as starts at three nodes do, and at least as many steps of the bases.
 """
 
 from __future__ import annotations
