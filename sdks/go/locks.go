@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"sync"
 	"time"
 )
 
@@ -15,9 +16,9 @@ const (
 	lockTTLMin    = time.Second // fits three renewals, each with a majority's disk write
 	lockRenewals  = 3           // per TTL, which leaves time to retry a failed renewal
 
-	// A waiting client polls again after an eighth of the time that it has waited so far, within these bounds.
-	lockLookMin = 50 * time.Millisecond
-	lockLookMax = 500 * time.Millisecond
+	// Bounds of the random pause after an attempt to acquire the lock has failed with an error.
+	lockRetryMin = 50 * time.Millisecond
+	lockRetryMax = 500 * time.Millisecond
 
 	lockReleaseTimeout = 2 * time.Second
 
@@ -50,7 +51,11 @@ func (m *Mesh) Lock(ctx context.Context, system, name string, work func(ctx cont
 	if held.ttl < lockTTLMin {
 		return notApplied("invalid_request", "expected a time to live of %v or more, got %v", lockTTLMin, held.ttl)
 	}
-	token, until, err := held.take(ctx)
+	queue := newLockQueue(held.entry, held.me)
+	token, until, err := held.take(ctx, queue)
+	var leaving sync.WaitGroup
+	leaving.Go(func() { queue.leave(ctx) }) // the work need not wait for this
+	defer leaving.Wait()
 	if err != nil {
 		return err
 	}
@@ -90,8 +95,16 @@ func newHolder() string {
 }
 
 // take waits until the lock is free, and acquires it. until is when the lease expires.
-func (l *lock) take(ctx context.Context) (token uint64, until time.Time, err error) {
-	cameAt := time.Now()
+func (l *lock) take(ctx context.Context, queue *lockQueue) (token uint64, until time.Time, err error) {
+	waiting := ctx
+	if l.hasWait {
+		var cancel context.CancelFunc
+		waiting, cancel = context.WithTimeout(ctx, l.wait)
+		defer cancel()
+	}
+	if waiting.Err() == nil && queue.hasWaiters(waiting) {
+		queue.waitForTurn(waiting)
+	}
 	var maybeSince time.Time // start of the first attempt that may have acquired the lock
 	for {
 		beganAt := time.Now()
@@ -106,48 +119,28 @@ func (l *lock) take(ctx context.Context) (token uint64, until time.Time, err err
 			if MayHaveHappened(err) && maybeSince.IsZero() {
 				maybeSince = beganAt
 			}
-			if code := CodeOf(err); code == "forbidden" || code == "invalid_operation" || code == "invalid_request" {
+			if isLockRefusal(err) {
 				return 0, until, err
 			}
-			if ctx.Err() != nil || l.entry.mesh.isClosed() || l.isLate(cameAt) {
+			if waiting.Err() != nil || l.entry.mesh.isClosed() {
 				if !maybeSince.IsZero() {
 					l.release(ctx)
 				}
 				return 0, until, err
 			}
-			pause(ctx, lockLookMin+rand.N(lockLookMax-lockLookMin))
+			pause(ctx, lockRetryMin+rand.N(lockRetryMax-lockRetryMin))
 			continue
 		}
 		if written.Applied { // an earlier attempt acquired it, and it has expired since
 			l.me = newHolder()
 		}
 		maybeSince = time.Time{}
-		if !l.isLate(cameAt) {
-			l.look(ctx, cameAt)
-		}
+		queue.waitForTurn(waiting)
 		if ctx.Err() != nil {
 			return 0, until, contextError(ctx.Err(), false)
 		}
-		if l.isLate(cameAt) {
+		if waiting.Err() != nil {
 			return 0, until, notApplied("lock_taken", "lock %s is held by %v", l.name, written.Value)
-		}
-	}
-}
-
-func (l *lock) isLate(cameAt time.Time) bool { return l.hasWait && time.Since(cameAt) >= l.wait }
-
-// look polls until the lock appears free or the waiting time is over. Waiters are not served in order.
-func (l *lock) look(ctx context.Context, cameAt time.Time) {
-	for ctx.Err() == nil && !l.entry.mesh.isClosed() && !l.isLate(cameAt) {
-		waited := time.Since(cameAt)
-		ceiling := min(lockLookMax, max(lockLookMin, waited/8))
-		next := ceiling/2 + rand.N(ceiling/2)
-		if l.hasWait {
-			next = min(next, l.wait-waited)
-		}
-		pause(ctx, next)
-		if found, err := l.entry.Get(ctx, "LWWRegister"); err == nil && found == nil {
-			return
 		}
 	}
 }

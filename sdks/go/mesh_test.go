@@ -34,11 +34,11 @@ func TestCallsOfAClosedClientFailBeforeTheirDeadline(t *testing.T) {
 		},
 		"job": func(ctx context.Context, mesh *Mesh) error { return mesh.Job("j").Cancel(ctx) },
 		"lock": func(ctx context.Context, mesh *Mesh) error {
-			_, _, err := (&lock{entry: mesh.State("home", "lock/l"), ttl: time.Minute}).take(ctx)
+			_, _, err := (&lock{entry: mesh.State("home", "lock/l"), ttl: time.Minute}).take(ctx, newLockQueue(mesh.State("home", "lock/l"), "me"))
 			return err
 		},
 		"lock that is held": func(ctx context.Context, mesh *Mesh) error {
-			(&lock{entry: mesh.State("home", "lock/l")}).look(ctx, time.Now())
+			newLockQueue(mesh.State("home", "lock/l"), "me").waitForTurn(ctx)
 			return errClosed
 		},
 	} {

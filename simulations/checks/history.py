@@ -13,7 +13,7 @@ from typing import Final
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.sdk.handles.locks import KEY_PREFIX
+from crdtmesh.sdk.handles.lock_queue import KEY_PREFIX, QUEUE_PREFIX
 from gossip.messages import MemberState
 from simulations.checks.operations import operations_of
 from simulations.checks.specifications import SPECIFICATIONS, SUMS_SURVIVE_LOSS
@@ -327,7 +327,9 @@ def _is_held(final: FinalState, call: Call) -> bool:
 def _lasting(final: FinalState) -> dict[EntryKey, PlainValue]:
     """Returns the values that all nodes must agree on. Expiring entries and locks depend on each node's clock."""
     return {
-        key: value for key, value in final.values.items() if not (is_expiring(key) or key.key.startswith(KEY_PREFIX))
+        key: value
+        for key, value in final.values.items()
+        if not (is_expiring(key) or key.key.startswith((KEY_PREFIX, QUEUE_PREFIX)))
     }
 
 

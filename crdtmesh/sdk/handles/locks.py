@@ -6,7 +6,7 @@ has expired. The fencing token does guarantee it, if the resource rejects tokens
 token is the version of the holder's write, so it grows with each holder, even after deletion or expiry.
 
 A node may vanish without closing its connections. If a renewal gets no response within a third of the ttl, it is
-therefore retried at the next address.
+therefore retried at the next address. `lock_queue` orders the programs that wait.
 """
 
 from __future__ import annotations
@@ -23,14 +23,8 @@ from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Final
 
-from crdtmesh.sdk.errors import (
-    CallError,
-    InvalidOperation,
-    InvalidRequest,
-    LockLost,
-    LockTaken,
-)
-from crdtmesh.sdk.transport.connect_failures import is_final
+from crdtmesh.sdk.errors import CallError, LockLost, LockTaken
+from crdtmesh.sdk.handles.lock_queue import KEY_PREFIX, LockQueue, Watch, is_refusal
 from crdtmesh.sdk.transport.times import seconds
 
 if TYPE_CHECKING:
@@ -38,8 +32,7 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.modes import Runner
     from crdtmesh.sdk.state import StateClient
 
-KEY_PREFIX: Final = "lock/"
-"""Prefix of the keys of locks, so that they do not collide with actors of the same name."""
+__all__ = ["KEY_PREFIX", "TTL_S", "TTL_S_MIN", "Lock"]
 
 TTL_S: Final = 15.0
 
@@ -49,10 +42,9 @@ TTL_S_MIN: Final = 1.0
 # Renewals per ttl. The lock survives a failed renewal, because there is time for another attempt.
 _RENEWALS: Final = 3
 
-# A waiting client polls again after an eighth of the time that it has waited so far, within these bounds.
-_POLL_PART: Final = 8
-_POLL_S_MIN: Final = 0.05
-_POLL_S_MAX: Final = 0.5
+# Bounds of the random pause after an attempt to acquire the lock has failed with an error.
+_RETRY_S_MIN: Final = 0.05
+_RETRY_S_MAX: Final = 0.5
 
 _MOVE_S: Final = 0.05
 """Pause before a renewal is retried at the next address. It avoids a busy loop if all nodes are down."""
@@ -70,12 +62,13 @@ class Lock:
         run: how a blocking client waits; None for an asyncio client.
         names: the names of the system and the lock.
         others: returns an endless iterator of clients that cycles through the addresses.
+        watch: opens the watch that wakes a waiter.
 
     Attributes:
         token: the fencing token; 0 until the lock is acquired.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - options by name
         self,
         state: StateClient,
         run: Runner | None,
@@ -86,6 +79,7 @@ class Lock:
         rng: random.Random = _RANDOM,
         place: str = "",
         others: Callable[[], Iterator[StateClient]] | None = None,
+        watch: Watch | None = None,
     ) -> None:
         if seconds("ttl", ttl) < TTL_S_MIN:
             raise ValueError(f"expected a ttl of {TTL_S_MIN:g} s or more, got {ttl:g}")
@@ -95,6 +89,8 @@ class Lock:
         self._system, self._name = names
         self._ttl, self._wait = ttl, None if wait is None else seconds("wait", wait)
         self._me = f"{place or f'{socket.gethostname()}/{os.getpid()}'}/{rng.getrandbits(64):016x}"
+        self._watch = watch
+        self._leaving_queue: asyncio.Task[None] | None = None
         # The end of the lease on the event loop's clock, and on the monotonic clock. The second is for `check`, because
         # uvloop's clock stands still while a task blocks the loop.
         self._until = self._until_monotonic = math.inf
@@ -175,18 +171,26 @@ class Lock:
         """
         if self.token:
             raise RuntimeError("a lock can be acquired only once; create a new one with client.lock")
+        queue = LockQueue(self._state, (self._system, self._name), self._me, self._watch)
         try:
-            return await self._try()
-        except asyncio.CancelledError:
-            # The cancelled attempt may have acquired the lock. Release it, or other programs would wait for the whole
-            # ttl.
-            if self._may_have_it:
-                await self._release()
+            token = await self._try(queue)
+        except (Exception, asyncio.CancelledError) as error:
+            # A cancelled attempt may have acquired the lock. Release it, or others would wait for the whole ttl.
+            must_release = self._may_have_it and isinstance(error, asyncio.CancelledError)
+            try:
+                if must_release:
+                    await self._release()
+            finally:
+                await queue.leave()
             raise
+        self._leaving_queue = asyncio.create_task(queue.leave())  # the holder's work need not wait for this
+        return token
 
-    async def _try(self) -> int:
+    async def _try(self, queue: LockQueue) -> int:
         clock = asyncio.get_running_loop().time
-        came_at = clock()
+        deadline = math.inf if self._wait is None else clock() + self._wait
+        if clock() < deadline and await queue.has_waiters():
+            await queue.wait_for_turn(deadline)
         maybe_since: float | None = None  # start of the first attempt that may have acquired the lock
         while True:
             began_at, self._may_have_it = clock(), True
@@ -199,14 +203,14 @@ class Lock:
                     written = await self._write(self._me, self._me)
                     maybe_since = None
             except CallError as error:
-                if is_final(error) or isinstance(error, InvalidOperation | InvalidRequest):
+                if is_refusal(error):
                     raise
-                if self._is_late(clock() - came_at):
+                if clock() >= deadline:
                     await self._release()
                     raise
                 if error.outcome != "not_applied" and maybe_since is None:
                     maybe_since = began_at
-                await asyncio.sleep(self._rng.uniform(_POLL_S_MIN, _POLL_S_MAX))
+                await asyncio.sleep(self._rng.uniform(_RETRY_S_MIN, _RETRY_S_MAX))
                 continue
             if written.applied and written.value == self._me:
                 self.token = token
@@ -217,29 +221,10 @@ class Lock:
             # under a new id.
             if written.applied:
                 self._me = f"{self._me.rpartition('/')[0]}/{self._rng.getrandbits(64):016x}"
-            if self._is_late(clock() - came_at):
+            if clock() >= deadline:
                 raise LockTaken(f"lock {self} is held by {written.value or 'others'}")
             maybe_since, self._may_have_it = None, False
-            await self._poll(came_at)
-
-    def _is_late(self, waited_s: float) -> bool:
-        return self._wait is not None and waited_s >= self._wait
-
-    async def _poll(self, came_at: float) -> None:
-        """Polls until the lock appears free or the waiting time is over. Waiters are not served in order."""
-        clock = asyncio.get_running_loop().time
-        while True:
-            waited_s = clock() - came_at
-            pause_s = min(_POLL_S_MAX, max(_POLL_S_MIN, waited_s / _POLL_PART)) * self._rng.uniform(0.5, 1.0)
-            await asyncio.sleep(pause_s if self._wait is None else max(0.0, min(pause_s, self._wait - waited_s)))
-            if self._is_late(clock() - came_at):
-                return
-            try:
-                if await self._state.get(self._system, KEY_PREFIX + self._name, "LWWRegister") is None:
-                    return
-            except CallError as error:
-                if is_final(error):
-                    return  # the next attempt to acquire the lock reports it
+            await queue.wait_for_turn(deadline)
 
     async def _write(self, expected: str | None, value: str | None, *, operation_id: str = "") -> Swapped[str]:
         return await self._state.compare_and_set(
@@ -290,6 +275,8 @@ class Lock:
         if not self._lost:
             self._lost = self._expired() if has_expired else ""
             await self._release()
+        if self._leaving_queue is not None:
+            await self._leaving_queue
 
     async def _release(self) -> None:
         """Releases the lock. If that fails, the lock becomes free when its ttl expires."""

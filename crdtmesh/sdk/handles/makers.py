@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import abc
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, TypeVar, Unpack
+from collections.abc import AsyncGenerator, Iterator
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeAlias, TypeVar, Unpack
 
 from crdtmesh.sdk.handles import types
 from crdtmesh.sdk.handles.base import HandleOptions
@@ -32,6 +32,8 @@ class Handles(abc.ABC, Generic[Mode]):
     of the elements or values, for type checkers: `client.set("shops", "list", of=str)`. Making a handle sends nothing.
     """
 
+    _run: Runner | None
+
     @abc.abstractmethod
     def _state_and_runner(self) -> tuple[StateClient, Runner | None]:
         """Returns the state client that handles use, and the function that runs coroutines for a blocking client."""
@@ -42,6 +44,10 @@ class Handles(abc.ABC, Generic[Mode]):
 
         These clients open their own connections, so that a lock can be renewed while the main connection hangs.
         """
+
+    @abc.abstractmethod
+    def _watch_register(self, system: str, key: str) -> AsyncGenerator[Any, None]:
+        """Yields the `WatchEvent`s of a register without delay, asynchronously even on the blocking client."""
 
     def lock(self, system: str, name: str, *, ttl: float = TTL_S, wait: float | None = None) -> Lock:
         """Returns a lock for one use: `async with client.lock("shops", "stocktaking") as token:`, or `with`.
@@ -61,7 +67,10 @@ class Handles(abc.ABC, Generic[Mode]):
             CallError: raised by the `with` if a node refused the request, or none was reachable within `wait`.
             ValueError: the ttl is too short.
         """
-        return Lock(*self._state_and_runner(), (system, name), ttl=ttl, wait=wait, others=self._others)
+        state, _ = self._state_and_runner()
+        return Lock(
+            state, self._run, (system, name), ttl=ttl, wait=wait, others=self._others, watch=self._watch_register
+        )
 
     def counter(
         self, system: str, key: str, *, kind: Counters = "PNCounter", **options: Unpack[HandleOptions]

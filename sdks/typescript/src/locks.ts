@@ -3,6 +3,7 @@ import { hostname } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
 import { MeshError, notApplied } from './errors.js'
+import { isRefusal, LockQueue } from './lock-queue.js'
 import type { StateEntry, Swapped } from './state.js'
 
 const TTL_S = 15
@@ -11,9 +12,9 @@ const RENEWALS = 3 // per ttl, which leaves time to retry a failed renewal
 const RELEASE_S = 2
 const MOVE_MS = 50 // pause before retrying a renewal at the next address
 
-// A waiting client polls again after an eighth of the time that it has waited, within these bounds.
-const LOOK_MS_MIN = 50
-const LOOK_MS_MAX = 500
+// Bounds of the random pause after an attempt to acquire the lock has failed with an error.
+const RETRY_MS_MIN = 50
+const RETRY_MS_MAX = 500
 
 export interface LockOptions {
   /**
@@ -45,7 +46,13 @@ export async function withLock<T>(
 ): Promise<T> {
   if (!(ttl >= TTL_S_MIN)) throw notApplied('invalid_request', `expected a ttl of ${TTL_S_MIN} s or more, got ${ttl}`)
   const holder = new Holder(entry, ttl)
-  const token = await holder.take(wait === undefined ? Number.POSITIVE_INFINITY : milliseconds('wait', wait), signal)
+  const waitMs = wait === undefined ? Number.POSITIVE_INFINITY : milliseconds('wait', wait)
+  const queue = new LockQueue(entry, newName(), signal)
+  const token = await holder.take(queue, waitMs, signal).catch(async (reason) => {
+    await queue.leave()
+    throw reason
+  })
+  const leaving = queue.leave() // the work need not wait for this
   const stop = new AbortController()
   const loss = new AbortController()
   const renewal = holder.renew(stop.signal).then((lost) => {
@@ -61,6 +68,7 @@ export async function withLock<T>(
   } finally {
     stop.abort()
     if (!(await renewal)) await holder.release()
+    await leaving
   }
   if (loss.signal.aborted) throw loss.signal.reason
   return found
@@ -76,8 +84,9 @@ class Holder {
   ) {}
 
   /** Waits until the lock is free, acquires it, and returns the fencing token. */
-  async take(waitMs: number, signal: AbortSignal | undefined): Promise<number> {
+  async take(queue: LockQueue, waitMs: number, signal: AbortSignal | undefined): Promise<number> {
     const lateAt = performance.now() + waitMs
+    if (waitMs > 0 && (await queue.hasWaiters())) await queue.waitForTurn(lateAt)
     let maybeSince: number | undefined // start of the first attempt that may have acquired the lock
     while (true) {
       const beganAt = performance.now()
@@ -85,14 +94,14 @@ class Holder {
       try {
         written = await this.#write(null, this.#me, { operationId: this.#me, signal })
       } catch (reason) {
-        const { code, outcome } = reason as MeshError
+        const { outcome } = reason as MeshError
         if (outcome !== 'not_applied') maybeSince ??= beganAt
-        if (['forbidden', 'invalid_operation', 'invalid_request'].includes(code)) throw reason
+        if (isRefusal(reason)) throw reason
         if (this.entry.mesh.refusal || signal?.aborted || performance.now() >= lateAt) {
           if (maybeSince !== undefined) await this.release()
           throw reason
         }
-        await pause(LOOK_MS_MIN + Math.random() * (LOOK_MS_MAX - LOOK_MS_MIN), signal)
+        await pause(RETRY_MS_MIN + Math.random() * (RETRY_MS_MAX - RETRY_MS_MIN), signal)
         continue
       }
       if (written.applied && written.value === this.#me) {
@@ -101,7 +110,7 @@ class Holder {
       }
       if (written.applied) this.#me = newName() // an earlier attempt acquired it, and it has expired since
       maybeSince = undefined
-      await this.#look(beganAt, lateAt, signal)
+      await queue.waitForTurn(lateAt)
       if (signal?.aborted) throw notApplied('cancelled', 'the caller stopped waiting for the lock')
       if (performance.now() >= lateAt) {
         throw notApplied('lock_taken', `lock ${this.#name} is held by ${written.value ?? 'others'}`)
@@ -148,16 +157,6 @@ class Holder {
 
   get #name(): string {
     return `${this.entry.system}/${this.entry.key.slice(this.entry.key.indexOf('/') + 1)}`
-  }
-
-  /** Polls until the lock appears free or the waiting time is over. Waiters are not served in order. */
-  async #look(cameAt: number, lateAt: number, signal: AbortSignal | undefined): Promise<void> {
-    while (!signal?.aborted && !this.entry.mesh.refusal && performance.now() < lateAt) {
-      const ceiling = Math.min(LOOK_MS_MAX, Math.max(LOOK_MS_MIN, (performance.now() - cameAt) / 8))
-      await pause(Math.min((ceiling * (1 + Math.random())) / 2, lateAt - performance.now()), signal)
-      const found = await this.entry.get({ type: 'LWWRegister' }).catch(() => 'unknown')
-      if (found === undefined) return
-    }
   }
 
   #write(

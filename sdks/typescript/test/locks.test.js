@@ -13,6 +13,8 @@ test('a lock for half a year is renewed after weeks, and not without a pause', a
   process.on('warning', warn) // Node.js warns about a timer that is too long, and fires it immediately
   const written = []
   const entry = {
+    key: 'lock/stocktaking',
+    mesh: { ask: async () => ({ found: false }) },
     compareAndSet: async (_, value) => {
       written.push(value === null ? 'given back' : 'taken')
       return { applied: true, value, version: 1 }

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, LockLost, LockTaken
+from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, Forbidden, LockLost, LockTaken
 from crdtmesh.sdk.handles import locks
 from crdtmesh.sdk.handles.locks import Lock
 from crdtmesh.sdk.state import StateClient
@@ -43,7 +43,7 @@ def run() -> Iterator[Callable[[Any], Any]]:
 
 
 class Register:
-    """A fake linearizable register.
+    """A fake linearizable register, and the queue of its waiters.
 
     Attributes:
         is_cut: whether calls get no response, as in a partition.
@@ -57,12 +57,16 @@ class Register:
         self.done: set[str] = set()
         self.is_cut = False
         self.after: list[Exception] = []
+        self.tickets: set[Any] = set()
+        self.watches: list[asyncio.Queue[Any]] = []
 
     async def __call__(self, method: str, request: Any, timeout: float | None = None, **_: Any) -> Any:  # noqa: ASYNC109
         now, request = asyncio.get_running_loop().time(), request.whole()
         if self.is_cut:
             await asyncio.sleep(timeout or 0)
             raise CallTimeout("no majority")
+        if request.key.type == "ORSet":
+            return self.queue_call(method, request)
         if self.until <= now:
             self.value = None
         if method == "State.Get":
@@ -74,14 +78,35 @@ class Register:
             self.version += 1
             self.value, self.until = new, now + request.ttl_ms / 1000
             self.done |= {request.operation_id} - {""}
+            for events in self.watches:
+                events.put_nowait(SimpleNamespace(kind="changed" if new else "deleted"))
         if self.after:
             raise self.after.pop()
         return state_pb2.SwapResponse(
             applied=is_met or is_repeat, value=values.data_from_plain(self.value), version=self.version
         )
 
+    def queue_call(self, method: str, request: Any) -> Any:
+        if method == "State.Get":
+            value = {"type": "ORSet", "data": values.data_from_plain(tuple(self.tickets))}
+            return state_pb2.GetStateResponse(found=True, value=value)
+        assert request.ttl_ms
+        for operation in request.mutations.operations:
+            change = self.tickets.add if operation.name == "add" else self.tickets.discard
+            change(values.plain_from_data(operation.arguments[0]))
+        return state_pb2.UpdateStateResponse()
+
+    async def watch(self, *_: str) -> AsyncGenerator[Any, None]:
+        events: asyncio.Queue[Any] = asyncio.Queue()
+        self.watches.append(events)
+        try:
+            while True:
+                yield await events.get()
+        finally:
+            self.watches.remove(events)
+
     def lock(self, **options: Any) -> Lock:
-        return Lock(StateClient(self), None, ("shops", "stocktaking"), **options)
+        return Lock(StateClient(self), None, ("shops", "stocktaking"), watch=self.watch, **options)
 
 
 def test_lock_has_one_holder_at_a_time_and_tokens_increase(run: Callable[[Any], Any]) -> None:
@@ -131,8 +156,9 @@ def test_lock_is_free_at_once_when_its_taker_was_cancelled(run: Callable[[Any], 
 
     async def story() -> None:
         with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.5), register.lock(ttl=3_600):
+            async with asyncio.timeout(1.5), register.lock(ttl=3_600):
                 pytest.fail("it was cancelled before it heard that it has the lock")
+        assert 2 == register.version
         assert register.value is None
 
     run(story())
@@ -324,3 +350,79 @@ def test_released_lock_passes_the_check_after_its_lease(
         assert lock.check() is None
 
     run(story())
+
+
+async def take_turns(register: Register, workers: int, *, rounds: int = 1, hold_s: float = 0.37) -> list[int]:
+    """Lets workers arrive a millisecond apart and take the lock in a loop. Returns the order of their turns."""
+    turns = []
+
+    async def work(number: int) -> None:
+        await asyncio.sleep(number / 1_000)
+        for _ in range(rounds):
+            async with register.lock():
+                turns.append(number)
+                await asyncio.sleep(hold_s)
+
+    await asyncio.gather(*map(work, range(workers)))
+    return turns
+
+
+async def now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+@pytest.mark.parametrize("workers", [3, 20])
+def test_looping_workers_are_woken_in_order_of_arrival(run: Callable[[Any], Any], workers: int) -> None:
+    register = Register()
+    assert [*range(workers)] * 2 == run(take_turns(register, workers, rounds=2))
+    assert pytest.approx(2 * workers * 0.37) == run(now()), "the lock was never idle"
+    assert not register.tickets
+    assert not register.watches
+
+
+@pytest.mark.parametrize(("dead", "delay_s_max"), [(1, 1.1), (100, 3.0)])
+def test_dead_waiters_are_skipped_together(run: Callable[[Any], Any], dead: int, delay_s_max: float) -> None:
+    register = Register()
+    register.tickets = {f"{number:015} dead" for number in range(dead)}
+    assert [0, 1] == run(take_turns(register, 2))
+    assert run(now()) - 2 * 0.37 < delay_s_max
+    assert not register.tickets
+
+
+def test_waiters_keep_their_order_when_the_queue_expires(run: Callable[[Any], Any]) -> None:
+    register = Register()
+
+    async def story() -> list[int]:
+        asyncio.get_running_loop().call_later(1.0025, register.tickets.clear)  # the last waiters notice it first
+        return await take_turns(register, 5, hold_s=3)
+
+    assert [0, 1, 2, 3, 4] == run(story())
+
+
+def test_waiter_that_times_out_or_is_cancelled_leaves_the_queue(run: Callable[[Any], Any]) -> None:
+    register = Register()
+
+    async def story() -> None:
+        async with register.lock():
+            with pytest.raises(LockTaken):
+                await register.lock(wait=1).__aenter__()
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(register.lock().__aenter__(), 1)
+
+    run(story())
+    assert not register.tickets
+    assert not register.watches
+
+
+def test_lock_works_for_clients_that_may_not_use_its_queue(run: Callable[[Any], Any]) -> None:
+    class Restricted(Register):
+        def queue_call(self, method: str, request: Any) -> Any:
+            raise Forbidden(f"{method} of {request.key.key}", outcome="not_applied")
+
+    assert [0, 1, 2] == sorted(run(take_turns(Restricted(), 3)))
+
+
+def test_elements_of_the_queue_that_are_not_tickets_are_ignored(run: Callable[[Any], Any]) -> None:
+    register = Register()
+    register.tickets = {7, "", "milk"}
+    assert [0, 1, 2] == run(take_turns(register, 3))

@@ -1,0 +1,180 @@
+"""The queue in which programs wait for a lock. `sdks/wire.md` has the format, which all SDKs share.
+
+The queue only decides who tries next. Mutual exclusion rests on the lock's register alone, so the queue needs no
+majority, its errors can be ignored, and programs that do not know it are still excluded.
+
+It is a replicated set of tickets, as in Lamport's bakery algorithm. Waiters send no heartbeats. If the lock stays free
+although others are ahead, a waiter removes their tickets. A live waiter whose ticket is missing adds it again, and so
+keeps its position.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import bisect
+import contextlib
+import math
+import re
+from collections.abc import AsyncGenerator, Callable
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.sdk.errors import CallError, InvalidOperation, InvalidRequest
+from crdtmesh.sdk.transport.connect_failures import is_final
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.state import StateClient
+
+Watch: TypeAlias = Callable[[str, str], AsyncGenerator[Any, None]]
+"""Takes the system and key of a register, and yields its `WatchEvent`s."""
+
+KEY_PREFIX: Final = "lock/"
+"""Prefix of the keys of locks, so that they do not collide with actors of the same name."""
+
+QUEUE_PREFIX: Final = "lock-queue/"
+
+# A ticket is a number and the waiter's name. The number has a fixed width, so that tickets sort as text.
+_DIGITS: Final = 15
+_TICKET: Final = re.compile(rf"[0-9]{{{_DIGITS}}} ")
+
+# The queue expires this long after its last change, which removes the tickets that dead waiters left behind.
+_TTL_S: Final = 60.0
+
+# The timeout of each call. None of them waits for other nodes.
+_TIMEOUT_S: Final = 2.0
+
+# How long the lock may stay free before the second waiter skips the first. Each doubling of the position adds a step,
+# so that the first live waiter acts first, and a hundred dead waiters cost under three seconds.
+_SKIP_S: Final = 1.0
+_SKIP_STEP_S: Final = 0.25
+
+# Only this many waiters watch the lock, so that a release does not wake a whole long queue.
+_WATCHERS_MAX: Final = 16
+
+# The pauses between checks: while another waiter is about to take the lock, without a watch, and with a watch, whose
+# node may have fallen silent.
+_HANDOFF_PAUSE_S: Final = 0.05
+_UNWATCHED_PAUSE_S: Final = 0.3
+_WATCHED_PAUSE_S: Final = 1.0
+
+
+def is_refusal(error: CallError) -> bool:
+    """Whether repeating the request would fail in the same way."""
+    return is_final(error) or isinstance(error, InvalidOperation | InvalidRequest)
+
+
+class LockQueue:
+    """One waiter's use of a lock's queue.
+
+    Args:
+        state: the client through which the queue and the lock are read.
+        names: the names of the system and the lock.
+        waiter: a unique name.
+        watch: opens the watch that wakes the waiter. Without it, the waiter polls.
+    """
+
+    def __init__(self, state: StateClient, names: tuple[str, str], waiter: str, watch: Watch | None) -> None:
+        self._state = state
+        self._system, name = names
+        self._key = QUEUE_PREFIX + name
+        self._lock_key = KEY_PREFIX + name
+        self._waiter = waiter
+        self._watch = watch
+        self._watcher: asyncio.Task[None] | None = None
+        self._was_released = asyncio.Event()
+        self._ticket = ""
+        self._has_waited = False
+        self._is_refused = False  # for example, because the client's token covers only the lock's own key
+
+    async def has_waiters(self) -> bool:
+        """Whether other programs are known to wait for the lock."""
+        return bool(await self._tickets())
+
+    async def wait_for_turn(self, deadline: float) -> None:
+        """Joins the queue, and returns when this waiter should try the lock, or at the deadline on the loop's clock."""
+        clock = asyncio.get_running_loop().time
+        if self._has_waited:
+            await self._pause(_HANDOFF_PAUSE_S)  # the last turn failed although the lock appeared free
+        self._has_waited = True
+        # The first ticket while the lock is free, and since when that has been so.
+        idle_ticket, idle_since = "", 0.0
+        while clock() < deadline:
+            self._was_released.clear()
+            ahead, is_free = await asyncio.gather(self._tickets_ahead(), self._is_free())
+            if not is_free:
+                idle_ticket = ""
+            elif not ahead:
+                return
+            elif ahead[0] != idle_ticket:
+                idle_ticket, idle_since = ahead[0], clock()
+            elif clock() - idle_since >= _SKIP_S + _SKIP_STEP_S * math.log2(len(ahead)):
+                await self._update("remove", ahead)
+                return
+            pause_s = _UNWATCHED_PAUSE_S
+            if len(ahead) < _WATCHERS_MAX and self._ensure_watch():
+                pause_s = _HANDOFF_PAUSE_S if is_free else _WATCHED_PAUSE_S
+            await self._pause(min(pause_s, deadline - clock()))
+
+    async def leave(self) -> None:
+        """Ends the watch and removes the ticket. If that fails, the next waiter removes it."""
+        if self._watcher is not None:
+            self._watcher.cancel()
+        if self._ticket:
+            await self._update("remove", [self._ticket])
+
+    async def _tickets_ahead(self) -> list[str]:
+        """Returns the tickets before this waiter's own, and adds that ticket if it is missing."""
+        tickets = await self._tickets()
+        if tickets is None:
+            return []
+        if not self._ticket:
+            last = int(tickets[-1][:_DIGITS]) if tickets else 0
+            self._ticket = f"{last + 1:0{_DIGITS}} {self._waiter}"
+        if self._ticket not in tickets:
+            await self._update("add", [self._ticket])
+        return tickets[: bisect.bisect_left(tickets, self._ticket)]
+
+    async def _tickets(self) -> list[str] | None:
+        """Returns the sorted tickets, or None if the queue cannot be read."""
+        if self._is_refused:
+            return None
+        try:
+            entry = await self._state.get(self._system, self._key, "ORSet", timeout=_TIMEOUT_S)
+        except CallError as error:
+            self._is_refused = is_refusal(error)
+            return None
+        elements: Any = () if entry is None else entry.value
+        return sorted(each for each in elements if isinstance(each, str) and _TICKET.match(each))
+
+    async def _update(self, operation: str, tickets: list[str]) -> None:
+        operations = [Operation(operation, (ticket,)) for ticket in tickets]
+        try:
+            await self._state.update(
+                self._system, self._key, "ORSet", operations, ttl=_TTL_S, timeout=_TIMEOUT_S, without_value=True
+            )
+        except CallError as error:
+            self._is_refused = is_refusal(error)
+
+    async def _is_free(self) -> bool:
+        try:
+            return await self._state.get(self._system, self._lock_key, "LWWRegister", timeout=_TIMEOUT_S) is None
+        except CallError as error:
+            return is_refusal(error)  # the attempt to acquire the lock then reports the error
+
+    def _ensure_watch(self) -> bool:
+        """Starts to watch the lock, once. Returns whether the watch is running."""
+        if self._watcher is None and self._watch is not None:
+            self._watcher = asyncio.create_task(self._report_releases(self._watch))
+        return self._watcher is not None and not self._watcher.done()
+
+    async def _report_releases(self, watch: Watch) -> None:
+        with contextlib.suppress(CallError):
+            async with contextlib.aclosing(watch(self._system, self._lock_key)) as events:
+                async for event in events:
+                    if event.kind in {"absent", "deleted"}:
+                        self._was_released.set()
+
+    async def _pause(self, pause_s: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(pause_s):
+                await self._was_released.wait()
