@@ -50,7 +50,7 @@ INEXACT_BASE: Final = "inexact:"
 """Prefix of the type URL of a base snapshot that lacks changes. It stands alone if no snapshot could be stored."""
 
 FAILURE_METADATA: Final = "crdtmesh.failure"
-"""The key of a subscriber's failure to handle a durable message, passed to the publisher's reply action."""
+"""The key of the text that tells a reply action why its job or durable message has failed."""
 
 MESSAGE_METADATA: Final = "crdtmesh.message"
 """The key of the name that the publisher gives a durable message, passed to the publisher's reply action."""
@@ -87,6 +87,21 @@ SCOPE_METADATA: Final = "crdtmesh.scope"
 STORE_METADATA: Final = "crdtmesh.store"
 """The key of the consistency level at which a client's durable call or job is stored before it is acknowledged."""
 
+EXISTING_METADATA: Final = "crdtmesh.existing"
+"""If its value is "true", a call of an instance that does not exist is refused with `UNKNOWN_INSTANCE`."""
+
+UNKNOWN_INSTANCE: Final = "unknown_instance"
+"""The reason with which a node refuses a call that has `EXISTING_METADATA`."""
+
+JOB_ANSWERS_METADATA: Final = "crdtmesh.job-answers"
+"""Sent with the id of a job that a turn submits: the reply action, which is called with the job's outcome."""
+
+JOB_ENDED_METADATA: Final = "crdtmesh.job-ended"
+"""The key of a job's id, passed to its reply action."""
+
+JOB_ERROR_METADATA: Final = "crdtmesh.job-error"
+"""The key of a job's failure, passed to its reply action as a `crdtmesh.v1.CallFailure` in JSON."""
+
 ONE_CALL: Final = frozenset(
     {
         ATTEMPT_METADATA,
@@ -96,6 +111,8 @@ ONE_CALL: Final = frozenset(
         HEADERS_METADATA,
         WAITING_METADATA,
         JOB_METADATA,
+        JOB_ENDED_METADATA,
+        JOB_ERROR_METADATA,
         FAILURE_METADATA,
         MESSAGE_METADATA,
         TICK_METADATA,
@@ -108,6 +125,8 @@ NOT_INHERITED: Final = frozenset(
         OPERATION_METADATA,
         NODE_METADATA,
         CONSUMER_METADATA,
+        EXISTING_METADATA,
+        JOB_ANSWERS_METADATA,
         NESTED_METADATA,
         RAISED_METADATA,
         SCOPE_METADATA,

@@ -85,7 +85,7 @@ class Parts:
         index = CallIndex(schedules.find, stored)
         self.shared_calls = SharedCalls(kernel, has_calls=bool(stored))
         self.outbox = OutboxCalls(kernel, self.instances, self.messages, index)
-        self.turns = Turns(kernel, self.replies, self.outbox, encode_state)
+        self.turns = Turns(kernel, self.replies, self.outbox, self.instances, encode_state)
         self.responses = Responses(kernel, self.replies, self.turns)
         self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.outbox, self.turns.state_access.activations)
         self.routes = PeerCalls(kernel, self.replies, self.turns.deadlines)
@@ -208,6 +208,7 @@ class Parts:
                 Need.EVENTS_LOST: (self.scheduler.projections.gaps.events_lost,),
                 Need.FIRST_BALLOT: (self.handoffs.begin,),
                 Need.VIEW: (self.views.take,),
+                Need.CREATE: (self.lifecycle.create,),
                 Need.ACTIVATED: (self.scheduler.activated, self.channels.activated),
             }
         )

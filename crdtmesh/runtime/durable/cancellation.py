@@ -22,6 +22,8 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.dispatcher import Dispatcher
+from crdtmesh.runtime.durable.jobs.records import DROPPED
+from crdtmesh.runtime.durable.jobs.reply_actions import answer_submission
 from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.shared_calls import SharedCalls
@@ -87,7 +89,9 @@ class Cancellation:
             ReplicationError: the node is read-only.
         """
         for key in keys:
-            self._calls.clear(key, wall_ms=self._kernel.wall_ms)
+            if (task := self._calls.find(key)) is not None:
+                answer_submission(self._kernel, self._calls, task, DROPPED)
+                self._calls.end([task], wall_ms=self._kernel.wall_ms)
 
     def carry_out(self, request: ScheduledCall) -> None:
         """Executes a cancellation that an actor's turn has requested: removes the named calls, then the request."""

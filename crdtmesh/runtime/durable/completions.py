@@ -15,6 +15,7 @@ from crdtmesh.replication.errors import LimitExceeded, ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.durable.dead_letters import DeadLetters
+from crdtmesh.runtime.durable.jobs.reply_actions import answer_submission
 from crdtmesh.runtime.durable.retry import reason_of
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.task import ScheduledCall
@@ -75,18 +76,20 @@ class Completions:
         if pinned_in is not None:
             self._pinned[task.key] = pinned_in
 
-    def fail(self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = ()) -> None:
+    def fail(
+        self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = (), calls: Sequence[Part] = ()
+    ) -> None:
         """Makes a task a dead letter, and emits `OneWayCallFailed`.
 
-        If the task is a message whose publisher wants a reply, also stores a call that reports the failure to the
-        publisher.
+        If the task is a message or a job's submission with a reply action, also stores a call that reports the failure.
 
         Raises:
             ReplicationError: the node is read-only; the next owner runs the task again.
         """
         self._reply(task, failure, b"")
+        answer_submission(self._kernel, self._calls, task, failure)
         self._kernel.emit(OneWayCallFailed(task.actor, task.action, failure))
-        self._dead_letters.add(task, reason_of(failure), others, wall_ms=self._kernel.wall_ms)
+        self._dead_letters.add(task, reason_of(failure), others, calls, wall_ms=self._kernel.wall_ms)
 
     def flush(self, *, is_urgent: bool) -> list[ScheduledCall]:
         """Removes the completed tasks from the store if their batch is full, old enough or urgent, and returns them.

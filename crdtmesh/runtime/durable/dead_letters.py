@@ -107,7 +107,9 @@ class DeadLetters:
                 return None if call is None else DeadLetter(key, call, at_ms, reason)
         return None
 
-    def add(self, call: ScheduledCall, reason: str, others: Sequence[Part] = (), *, wall_ms: int) -> None:
+    def add(
+        self, call: ScheduledCall, reason: str, others: Sequence[Part] = (), calls: Sequence[Part] = (), *, wall_ms: int
+    ) -> None:
         """Replaces a task with its dead letter. The oldest dead letters are dropped if a limit is reached.
 
         If the task's argument is too large for a dead letter, the argument is left out; see `_shortened`.
@@ -115,6 +117,7 @@ class DeadLetters:
         Args:
             others: further changes in the same shard. They are written atomically with the dead letter, and expire with
                 it.
+            calls: durable calls in the same shard, which are written atomically too, and do not expire.
 
         Raises:
             ReplicationError: the task is still stored.
@@ -122,13 +125,16 @@ class DeadLetters:
         while len(self._sizes) >= COUNT_MAX or self._size_bytes >= SIZE_BYTES_MAX:
             self.drop(next(iter(self._sizes)), wall_ms=wall_ms)
         try:
-            self._write(call, reason[:_REASON_CHARS_MAX], others, wall_ms)
+            self._write(call, reason[:_REASON_CHARS_MAX], others, calls, wall_ms)
         except (CrdtError, LimitExceeded):
-            self._write(_shortened(call), reason[:_REASON_CHARS_MAX] + _TOO_LARGE, others, wall_ms)
+            self._write(_shortened(call), reason[:_REASON_CHARS_MAX] + _TOO_LARGE, others, calls, wall_ms)
 
-    def _write(self, call: ScheduledCall, reason: str, others: Sequence[Part], wall_ms: int) -> None:
+    def _write(
+        self, call: ScheduledCall, reason: str, others: Sequence[Part], calls: Sequence[Part], wall_ms: int
+    ) -> None:
         noted = [Operation("set", ([call.value, wall_ms, reason],))]
-        update = Update(dead_letter_key_of(call.key), noted, others, companions=[call.ending], ttl_ms=RETENTION_MS)
+        companions = [call.ending, *calls]
+        update = Update(dead_letter_key_of(call.key), noted, others, companions=companions, ttl_ms=RETENTION_MS)
         self._replica.apply(update, wall_ms=wall_ms)
 
     def retry(self, found: DeadLetter, *, wall_ms: int) -> None:

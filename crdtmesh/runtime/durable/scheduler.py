@@ -320,13 +320,15 @@ class Scheduler:
         turn.has_written = True
         self._replies.hold_stored(turn, key, now_ns=now_ns)
 
-    def add_dead_letter(self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = ()) -> None:
+    def add_dead_letter(
+        self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = (), calls: Sequence[Part] = ()
+    ) -> None:
         """Makes a task of any kind a dead letter; see `DeadLetters.add`.
 
         Raises:
             ReplicationError: nothing was changed.
         """
-        self._completions.fail(task, failure, others)
+        self._completions.fail(task, failure, others, calls)
 
     # --- verbs
 

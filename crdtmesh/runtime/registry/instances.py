@@ -7,6 +7,9 @@ addresses where they enter.
 Instances are recorded in the system `_mesh`, so all nodes know them, even after the whole mesh restarts. A
 first-writer-wins register maps each name to the template that the bare name reaches. An instance of another template
 with the same name, a *namesake*, has a record of its own.
+
+A call creates an instance only if it succeeds. Until then the activation is *provisional*: nothing is recorded, and the
+instance has no timers and no subscriptions.
 """
 
 from collections.abc import Sequence
@@ -22,21 +25,32 @@ from crdtmesh.runtime.errors import SpawnRefused
 from crdtmesh.runtime.messages import ActorOffer
 from crdtmesh.runtime.registry.aliases import Aliases
 from crdtmesh.runtime.registry.hosts import Hosts
+from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.linearizable_registers import is_nothing
 
 _TYPE: Final = "FWWRegister"
+
+EXISTING_ONLY: Final = "asking for an existing instance"
+"""The name of the feature in the message of `FeatureGate.refusal`."""
 
 POOL_SIZE: Final = 16
 """The number of members that share the calls to a POOLED actor. It limits the pool's concurrent calls in the mesh."""
 
 
 class Instances:
-    """The known actors: those that hosts on any node declare, and the instances that were spawned from them."""
+    """The known actors: those that hosts on any node declare, and the instances that were spawned from them.
+
+    Attributes:
+        provisional: this node's provisional activations, by system and name. `Lifecycle` adds and removes them.
+    """
 
     def __init__(self, replica: Replica, hosts: Hosts, remote_offers: RemoteOffers) -> None:
         self._replica = replica
         self._pooled_count = 0
         self.aliases = Aliases(replica)
+        self.provisional: dict[tuple[str, str], Activation] = {}
         self.hosts = hosts
         self.remote_offers = remote_offers
 
@@ -57,8 +71,23 @@ class Instances:
             return ActorAddress(system, f"{name}-{self._pooled_count % POOL_SIZE + 1}", name)
         if kind is not None:
             return bare
-        template = None if parent else self._template(system, name)
+        template = None if parent else self._template(system, name) or self._pending_template(system, name)
         return self.aliases.actor(ActorAddress(system, name, template)) if template else address
+
+    def _pending_template(self, system: str, name: str) -> str | None:
+        """Returns the template of an instance whose first call is running, so that the next call may omit it."""
+        activation = self.provisional.get((system, name))
+        return None if activation is None or activation.is_idle else activation.definition.address.parent
+
+    def exists(self, activation: Activation) -> bool:
+        """Whether an active actor is declared, recorded, or has a stored state, which may arrive before its record."""
+        address = activation.definition.address
+        if not address.parent or activation.definition.kind is Kind.POOLED or self.is_recorded(address):
+            return True
+        entry = None if activation.key is None else self._replica.read(activation.key)
+        if entry is None or entry.is_hidden:
+            return False
+        return activation.state is not StateKind.OPAQUE or not is_nothing(opaque.current(entry.store))
 
     def is_pool(self, address: ActorAddress) -> bool:
         """Whether an address names a whole pool, so that `resolve` would choose a member."""
@@ -186,7 +215,7 @@ class Instances:
             self._replica.update(key, [Operation("set", (instance.parent,))], ticket=None, wall_ms=wall_ms)
 
     def is_recorded(self, instance: ActorAddress) -> bool:
-        """Whether an instance was spawned or called, and not deleted since."""
+        """Whether an instance was spawned or called successfully, and not deleted since."""
         if self._template(instance.system, instance.name) == instance.parent:
             return True
         return self._recorded(_namesake_key(instance)) is not None

@@ -52,6 +52,8 @@ class Need(enum.Enum):
     """Answer a call that queries a projection's SQL view, from this node's copy of the view's table."""
     FIRST_BALLOT = enum.auto()
     """Request an activation's first ballot, once its actor has finished its running task on another node."""
+    CREATE = enum.auto()
+    """Record the instance of a provisional activation, because a call has succeeded. Takes the `Activation`."""
     ACTIVATED = enum.auto()
     """Start the timers and subscriptions of an actor that has just been activated. Takes its definition."""
 

@@ -77,6 +77,7 @@ class Turn:
         activation: the local activation at which it runs or waits, if any.
         peer: the peer to which it was routed, if any.
         is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.
+        is_existing_only: it is refused if its instance does not exist.
         is_void: the host's result will be discarded, because the turn saw the changes of an earlier turn that the node
             rejected.
         is_recalled: its host or peer was asked to give it back (`durable.recalls`).
@@ -109,6 +110,7 @@ class Turn:
     activation: "Activation | None" = None
     peer: "Peer | None" = None
     is_one_way = False
+    is_existing_only = False
     is_void = False
     is_recalled = False
     has_written = False
@@ -212,6 +214,8 @@ class Activation:
         touched: the elements that other writers have changed since the host's copy was updated. None means that the
             whole state must be sent.
         is_blocked: it waits because its host has `host_turns_max` turns in flight.
+        is_provisional: its instance does not exist yet, and is created by the first call that succeeds.
+        needs_init: its init action is postponed until a call is accepted.
         resolves: the actor has a `resolve` action, which receives the values that lost to a concurrent write.
         runs_concurrently: its turns run concurrently (`Turns.dispatch_concurrent`).
         resolved_version: the entry version that was last checked for values to pass to `resolve`.
@@ -241,11 +245,13 @@ class Activation:
         "host",
         "in_flight",
         "is_blocked",
+        "is_provisional",
         "key",
         "late_answers",
         "latest",
         "mailbox",
         "memory",
+        "needs_init",
         "offsets",
         "phase",
         "resolved_version",
@@ -277,6 +283,8 @@ class Activation:
         self.seen_version = STALE
         self.touched: set[bytes] | None = None
         self.is_blocked = False
+        self.is_provisional = False
+        self.needs_init = False
         self.write_level = definition.write_level or (MAJORITY if definition.state is StateKind.OPAQUE else None)
         self.unconfirmed: EventRun | None = None
         level = self.write_level

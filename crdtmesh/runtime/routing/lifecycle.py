@@ -81,17 +81,21 @@ class Lifecycle:
 
     # --- begin
 
-    def activate(self, definition: ActorDefinition, host: Host, *, now_ns: int) -> Activation | None:
-        """Activates an actor on a host. Returns None if the node is at `activations_max` and can evict nothing."""
+    def activate(
+        self, definition: ActorDefinition, host: Host, *, now_ns: int, first: Turn | None = None
+    ) -> Activation | None:
+        """Activates an actor on a host. Returns None if the node is at `activations_max` and can evict nothing.
+
+        If the activation is for a call, `first`, and the instance does not exist, the activation is provisional.
+        """
         while len(self.activations) >= self._activations_max:  # evicting a register's activation frees no place here
             if not self.evict(1, now_ns=now_ns):
                 return None
         if definition.address.parent:
             self._templates.setdefault(definition.address.system, {})[definition.address.parent] = None
-            self._remember(definition.address)
         if (consumer := host.activations.get(definition.address)) is not None:
             self.activations[definition.address] = consumer
-            self._kernel.delegate(Need.ACTIVATED, definition, now_ns)
+            self.create(consumer, now_ns)
             return consumer
         activation = Activation(definition, host, now_ns=now_ns)
         kept = None if activation.key is None else self.by_key.get(activation.key)
@@ -103,9 +107,31 @@ class Lifecycle:
         self.activations[definition.address] = activation
         host.activations[definition.address] = activation
         self._place_again(waiting, now_ns)
-        self._kernel.delegate(Need.ACTIVATED, definition, now_ns)
-        self._initialize(activation, now_ns)
+        if first is None or self._instances.exists(activation):
+            self.create(activation, now_ns)
+        else:
+            activation.is_provisional = True
+            # The init action may write a state, which would create the instance that the caller only looks for.
+            activation.needs_init = first.is_existing_only and definition.init_action is not None
+            self._instances.provisional[definition.address.system, definition.address.name] = activation
+        if not activation.needs_init:
+            self._initialize(activation, now_ns)
         return activation
+
+    def create(self, activation: Activation, now_ns: int) -> None:
+        """Records an activation's instance, if it is one, and starts the actor's timers and subscriptions."""
+        address = activation.definition.address
+        if address.parent:
+            # A concurrent call runs in a temporary activation, beside the actor's own.
+            self._end_provisional(self.activations.get(address, activation))
+            self._remember(address)
+        self._kernel.delegate(Need.ACTIVATED, activation.definition, now_ns)
+
+    def _end_provisional(self, activation: Activation) -> None:
+        system, name, _ = activation.definition.address
+        activation.is_provisional = False
+        if self._instances.provisional.get((system, name)) is activation:
+            del self._instances.provisional[system, name]
 
     def consumer(self, definition: ActorDefinition, host: Host, *, now_ns: int) -> Activation | None:
         """Returns the activation in which one host handles its share of a stateless actor's topic messages.
@@ -117,6 +143,8 @@ class Lifecycle:
         """
         address = definition.address
         if (activation := host.activations.get(address)) is not None:
+            if activation.needs_init:
+                self._initialize(activation, now_ns)
             return activation
         if address not in self.activations and self._placement.owns(address, self._remote_offers.nodes(address)):
             return self.activate(definition, host, now_ns=now_ns)
@@ -126,6 +154,7 @@ class Lifecycle:
         return activation
 
     def _initialize(self, activation: Activation, now_ns: int) -> None:
+        activation.needs_init = False
         if (action := activation.definition.init_action) is not None:
             turn = self._turns.internal(activation.definition, action, NO_STATE, now_ns=now_ns)
             self._turns.offer(activation, turn, now_ns=now_ns)
@@ -358,6 +387,8 @@ class Lifecycle:
     def _deactivate(self, activation: Activation) -> None:
         """Removes an activation from all tables. Its turns must already have been ended or collected."""
         address, host = activation.definition.address, activation.host
+        if activation.is_provisional:
+            self._end_provisional(activation)
         activation.mailbox.clear()
         activation.in_flight.clear()
         self._turns.close_view(activation)

@@ -11,7 +11,7 @@ running it, because that peer has no host for the actor or is shutting down.
 from collections.abc import Iterable
 from typing import Final
 
-from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import CONSUMER_METADATA, EXISTING_METADATA, JOB_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import (
     NODE_METADATA,
     OPERATION_METADATA,
@@ -25,7 +25,7 @@ from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, READ_ACTIONS, STATE_TYPE_PREFIX, ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import COMMANDS, CONFIRM, DURABLE_TIMEOUT_BIT, ONE_WAY_TIMEOUT_MS, CallExtra
-from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.placement import Site
@@ -125,6 +125,10 @@ class Router:
             turn.write_level = level_in(terms.metadata, WRITE_LEVEL_METADATA)
             turn.operation_id = terms.metadata.get(OPERATION_METADATA, "")
             turn.node = terms.metadata.get(NODE_METADATA, "")
+            turn.is_existing_only = terms.metadata.get(EXISTING_METADATA, "").lower() == "true"
+            if turn.is_existing_only and caller.id is not None and (older := self._kernel.gate.refusal(EXISTING_ONLY)):
+                self._replies.refuse(caller, call_id, ErrorCode.INVALID_REQUEST, older)
+                return None
         caller.calls[call_id] = self._live[number] = turn
         self._deadlines.add(turn.deadline_ns, number)
         return turn
@@ -151,6 +155,8 @@ class Router:
             message = f"actor {activation.definition.address} waits for this call, which would wait for it in turn"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, f"{message}; use an effect")
             return
+        if activation.is_provisional and _subscribes_at_once(activation, turn):
+            self._lifecycle.create(activation, now_ns)
         activation.used_ns = now_ns
         self._turns.offer(activation, turn, now_ns=now_ns)
 
@@ -295,7 +301,7 @@ class Router:
         if not is_draining and not self.validator.decide_kind(turn, definition):
             return
         if activation is None:
-            activation = self._lifecycle.activate(definition, host, now_ns=now_ns)
+            activation = self._lifecycle.activate(definition, host, now_ns=now_ns, first=turn)
         if activation is None:
             self._refuse_activation(turn)
         else:
@@ -386,7 +392,7 @@ class Router:
         elif offer is not None and offer.state_type.startswith(STATE_TYPE_PREFIX):
             type_name = offer.state_type.removeprefix(STATE_TYPE_PREFIX)
             has_own_reads = not READ_ACTIONS.isdisjoint(offer.actions)
-        if type_name is not None and action in READ_ACTIONS and not has_own_reads:
+        if type_name is not None and action in READ_ACTIONS and not (has_own_reads or turn.is_existing_only):
             turn.kind = TurnKind.READ
             self._turns.state_access.read(turn, EntryKey(address.system, state_key(address), type_name), now_ns=now_ns)
             return
@@ -445,6 +451,14 @@ class Router:
     def next_retry_ns(self) -> int | None:
         """Returns when `retry` should be called; None if no call is waiting to be routed."""
         return self._unplaced.next_ns()
+
+
+def _subscribes_at_once(activation: Activation, turn: Turn) -> bool:
+    """Whether a call creates its instance before it has run.
+
+    The sender of a one-way call does not wait, and may go on to publish a message that the new instance must get.
+    """
+    return turn.is_one_way and not turn.is_existing_only and bool(activation.definition.channels)
 
 
 def _is_refusal_silent(turn: Turn) -> bool:

@@ -6,7 +6,7 @@ All these failures are `not_applied`. The messages for an unknown actor or actio
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from crdtmesh.common.call_metadata import STORE_METADATA
+from crdtmesh.common.call_metadata import EXISTING_METADATA, STORE_METADATA
 from crdtmesh.common.levels import (
     NODE_METADATA,
     OPERATION_METADATA,
@@ -30,7 +30,9 @@ from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.state_access import StateAccess
 
 # The keys of a call's metadata that the node itself validates and interprets when the call arrives.
-TERMS: Final = frozenset({WRITE_LEVEL_METADATA, READ_LEVEL_METADATA, OPERATION_METADATA, NODE_METADATA, STORE_METADATA})
+TERMS: Final = frozenset(
+    {WRITE_LEVEL_METADATA, READ_LEVEL_METADATA, OPERATION_METADATA, NODE_METADATA, STORE_METADATA, EXISTING_METADATA}
+)
 
 # Size of the cache of "unknown actor" messages, of at most 1 kB each. With the cache, a client that calls a wrong name
 # in a loop costs one dictionary lookup per call instead of a search for similar names.
@@ -166,12 +168,14 @@ class Validator:
 
 
 def terms_problem(extra: CallExtra) -> str | None:
-    """Returns why a call's consistency level or operation id is invalid, or None. Neither may be ignored silently."""
+    """Returns why one of a call's `TERMS` is invalid, or None. None of them may be ignored silently."""
     for name in (WRITE_LEVEL_METADATA, READ_LEVEL_METADATA, STORE_METADATA):
         try:
             level_in(extra.metadata, name)
         except LevelInvalid as error:
             return f"{name}: {error}"
+    if (existing := extra.metadata.get(EXISTING_METADATA, "false")).lower() not in ("true", "false"):
+        return f"{EXISTING_METADATA}: expected true or false, got {existing[:64]!r}"
     if OPERATION_METADATA in extra.metadata:
         try:
             check_operation_id(extra.metadata[OPERATION_METADATA])

@@ -23,10 +23,11 @@
 """
 
 import itertools
+import json
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from crdtmesh.common.call_metadata import FOLD_METADATA
+from crdtmesh.common.call_metadata import FOLD_METADATA, UNKNOWN_INSTANCE
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.runtime.definition import FOLD_ACTION, RESOLVE_ACTION, ActorDefinition, StateKind
@@ -39,7 +40,9 @@ from crdtmesh.runtime.messages import (
     StateUpdate,
     TurnColumns,
 )
-from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.refusals import with_refusal
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
@@ -59,6 +62,8 @@ MS_NS: Final = 1_000_000
 # larger state, decoding is mostly a copy of its bytes, so the cache would use much memory and save little time.
 _LATEST_BYTES_MAX: Final = 4_096
 
+_NO_INSTANCE: Final = json.dumps({"reason": UNKNOWN_INSTANCE, "values": {}})
+
 
 class Turns:
     """Starts the turns in the mailboxes of actors, and sends them to hosts.
@@ -72,9 +77,12 @@ class Turns:
         state_access: the reads, updates and loads that the node performs itself.
     """
 
-    def __init__(self, kernel: Kernel, replies: Replies, outbox: OutboxCalls, encode_state: StateEncoder) -> None:
+    def __init__(
+        self, kernel: Kernel, replies: Replies, outbox: OutboxCalls, instances: Instances, encode_state: StateEncoder
+    ) -> None:
         options, live = kernel.options, kernel.live
         self._kernel = kernel
+        self._instances = instances
         self._host_turns_max = options.host_turns_max
         self._timeout_ns = options.timeout_default_ms * MS_NS
         self._overdue_ns = options.overdue_max_ms * MS_NS
@@ -106,8 +114,8 @@ class Turns:
         """Dispatches a turn at once if nothing holds it up. Otherwise queues it in the actor's mailbox."""
         turn.activation = activation
         mailbox = activation.mailbox
-        is_plain = turn.kind is TurnKind.HANDLER and not turn.operation_id and not turn.is_one_way
-        is_special = activation.resolves or activation.runs_concurrently
+        is_plain = turn.kind is TurnKind.HANDLER and not (turn.operation_id or turn.is_one_way or turn.is_existing_only)
+        is_special = activation.resolves or activation.runs_concurrently or activation.needs_init
         if mailbox or not is_plain or is_special or not self._has_capacity(activation, now_ns):
             mailbox.append(turn)
             self.pump(activation, now_ns=now_ns)
@@ -127,6 +135,13 @@ class Turns:
             if turn.deadline_ns <= now_ns:
                 message = "the deadline passed before the call reached a host"
                 self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
+            elif turn.is_existing_only and not self._instances.exists(activation):
+                if in_flight:  # an earlier call may create the instance
+                    break
+                self._refuse_missing(activation, turn, now_ns)
+            elif activation.needs_init:
+                self._queue_init(activation, now_ns)
+                continue
             elif not self._begin[turn.kind](activation, turn, now_ns):
                 # A ballot allows a limited number of writes, and an earlier update may have used the last. With no turn
                 # in flight, no result will arrive to resume the mailbox, so request a new ballot now.
@@ -134,6 +149,20 @@ class Turns:
                     self._ask_again(activation, now_ns)
                 break
             mailbox.popleft()
+
+    def _refuse_missing(self, activation: Activation, turn: Turn, now_ns: int) -> None:
+        """Refuses a call of an instance that does not exist. Like any read, this waits for a majority if necessary."""
+        message = with_refusal(f"instance {activation.definition.address} does not exist", _NO_INSTANCE)
+        wall_ms = self._kernel.wall_ms
+        self.results.show_failure(activation, turn, ErrorCode.HANDLER_ERROR, message, now_ns=now_ns, wall_ms=wall_ms)
+
+    def _queue_init(self, activation: Activation, now_ns: int) -> None:
+        """Puts the postponed init action at the front of the mailbox."""
+        assert activation.definition.init_action is not None
+        turn = self.internal(activation.definition, activation.definition.init_action, NO_STATE, now_ns=now_ns)
+        turn.activation = activation
+        activation.needs_init = False
+        activation.mailbox.appendleft(turn)
 
     def _ask_again(self, activation: Activation, now_ns: int) -> None:
         """Makes an activation reload its state from a majority before its next turn."""
@@ -157,6 +186,8 @@ class Turns:
             if activation.in_flight or len(group) >= definition.concurrency_limit(turn.call[2]):
                 return False
             self.dispatch_concurrent(definition, host, turn, now_ns=now_ns)
+            assert turn.activation is not None
+            turn.activation.is_provisional = activation.is_provisional
             return True
         # One-way calls that nobody retries are not pipelined, because all in flight would be lost with the host.
         if activation.in_flight and (
@@ -184,6 +215,8 @@ class Turns:
 
     def _read(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         """Answers a read at once, or defers it until the turns that are now in flight have finished."""
+        if activation.is_provisional:
+            self._kernel.delegate(Need.CREATE, activation, now_ns)
         if activation.in_flight:
             turn.phase = TurnPhase.READ_PENDING
             activation.in_flight.append(turn)

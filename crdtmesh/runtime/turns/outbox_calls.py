@@ -11,6 +11,8 @@ from typing import Final, Protocol
 from crdtmesh.common.call_metadata import (
     CALL_ID_METADATA,
     CANCEL_ACTION,
+    EXISTING_METADATA,
+    JOB_ANSWERS_METADATA,
     JOB_DUE_METADATA,
     JOB_METADATA,
     NOT_INHERITED,
@@ -27,7 +29,7 @@ from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
-from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.state.durable_calls import (
@@ -123,6 +125,8 @@ class OutboxCalls:
     def refusal(self, turn: Turn, workflow: Workflow) -> tuple[ErrorCode, str] | None:
         """Returns why the durable calls, jobs or message that a turn requests cannot be stored, or None if they can."""
         for effect in workflow.effects:
+            if effect.metadata and (unsupported := self._unsupported(turn, effect)):
+                return ErrorCode.INVALID_REQUEST, unsupported
             if effect.scheduled_ms and (
                 problem := problem_of(effect.scheduled_ms, effect.metadata, wall_ms=self._kernel.wall_ms)
             ):
@@ -130,6 +134,18 @@ class OutboxCalls:
         broadcast = workflow.broadcast
         if broadcast is not None and broadcast.is_kept:
             return self._messages.refusal(turn.call[1].system, broadcast)
+        return None
+
+    def _unsupported(self, turn: Turn, effect: Invocation) -> str | None:
+        """Returns why an effect cannot have its reply action, or cannot ask for an existing instance; else None."""
+        if action := effect.metadata.get(JOB_ANSWERS_METADATA):
+            source, activation = turn.call[1], turn.activation
+            stored = self._instances.aliases.action(source, action)
+            if activation is not None and stored not in activation.definition.actions:
+                return f"answers: actor {source} has no action {action[:64]!r} for the outcome of its job"
+            return self._kernel.gate.refusal("a job with a reply action")
+        if EXISTING_METADATA in effect.metadata:
+            return self._kernel.gate.refusal(EXISTING_ONLY)
         return None
 
     def record_result(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:

@@ -15,7 +15,7 @@ from crdtmesh.runtime.messages import (
     TurnEffects,
 )
 from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, unreadable_cause
-from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.registry.unreadable_work import Unreadable, is_task
@@ -38,6 +38,11 @@ _HOST_PROBLEMS: Final[Mapping[int, Outcome]] = MappingProxyType(
 )
 
 
+def _creates_instance(turn: Turn) -> bool:
+    """Whether a turn that a host has answered creates its instance. An init action does so only if it has written."""
+    return turn.has_written or (turn.kind is TurnKind.HANDLER and turn.failure is None)
+
+
 class Responses:
     """Ends the turns that hosts have answered.
 
@@ -58,7 +63,7 @@ class Responses:
 
     def answered(self, host: Host, answers: Iterable[tuple[int, str, bytes, Operations]], *, now_ns: int) -> None:
         """Handles the results of turns, in the order in which the host sent them."""
-        live, replies = self._live, self._replies
+        live = self._live
         for number, type_url, payload, changes in answers:
             turn, operations = live.get(number), changes
             activation = turn.activation if turn is not None and turn.phase is TurnPhase.DISPATCHED else None
@@ -83,6 +88,8 @@ class Responses:
                 continue
             workflow = operations.workflow if isinstance(operations, TurnEffects) else None
             has_effects = workflow is not None and turn.kind is not TurnKind.OWN and not is_preempted
+            if activation.is_provisional and workflow is not None and has_effects and workflow.broadcast is not None:
+                self._kernel.delegate(Need.CREATE, activation, now_ns)  # it may subscribe to its own message
             if workflow is not None and has_effects and not self._results.take_workflow(activation, turn, workflow):
                 self._advance(activation, now_ns)
                 continue
@@ -91,18 +98,31 @@ class Responses:
             if is_preempted:
                 self._results.refuse_preempted(activation, turn)
             elif activation.key is None:
-                if operations:
-                    self._results.end_stateless(activation, turn, operations, type_url, payload)
-                else:
-                    replies.reply(turn, type_url, payload)
+                self._end_stateless(activation, turn, operations, type_url, payload)
             elif not (operations or turn.operation_id) or self._results.apply(
                 activation, turn, operations, wall_ms=self._kernel.wall_ms
             ):
+                if activation.is_provisional and _creates_instance(turn):
+                    self._kernel.delegate(Need.CREATE, activation, now_ns)
                 mark = replays.mark_of(self._kernel.replica, turn, activation.key) if turn.operation_id else ""
                 self._results.show(
                     activation, turn, mark + type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms
                 )
             self._advance(activation, now_ns)
+
+    def _end_stateless(
+        self, activation: Activation, turn: Turn, changes: Operations, type_url: str, payload: bytes
+    ) -> None:
+        is_first = activation.is_provisional and _creates_instance(turn)
+        if is_first:
+            self._kernel.delegate(Need.CREATE, activation, self._kernel.now_ns)
+        if changes:
+            self._results.end_stateless(activation, turn, changes, type_url, payload)
+        elif is_first and not self._kernel.replica.is_read_only:
+            # The instance's record is pushed after the commit, and the caller's node needs it for the next call.
+            self._replies.hold(turn, type_url, payload)
+        else:
+            self._replies.reply(turn, type_url, payload)
 
     def answered_late(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
         """Applies the host's results that had to wait until a majority confirmed the activation's ballot again.

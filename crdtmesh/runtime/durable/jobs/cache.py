@@ -10,6 +10,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.runtime.durable.jobs.records import Job
+from crdtmesh.runtime.durable.jobs.reply_actions import ReplyTo
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall
 
 CACHED_MAX: Final = 1_024
@@ -32,6 +33,7 @@ class Record(NamedTuple):
         keys: all keys of the LWWMap that stores the versions.
         has_call: the entry with the job's argument (its call) is stored here. It may arrive after the record, because
             replication events are not delivered in order.
+        replies: the reply actions that get the job's outcome.
     """
 
     job: Job
@@ -39,6 +41,7 @@ class Record(NamedTuple):
     versions: tuple[Job, ...]
     keys: tuple[str, ...]
     has_call: bool
+    replies: tuple[ReplyTo, ...] = ()
 
     @property
     def shown(self) -> Job:

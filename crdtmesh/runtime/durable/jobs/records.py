@@ -15,7 +15,7 @@ and readers take the version with the highest rank. Clocks therefore never decid
 A version in the legacy format that has ended outranks `ballot:HEX`.
 
 `failover:NODE` records an attempt by a *survivor*, one of exactly two voters while the other is unreachable. It has no
-rank, because it does not change the owner.
+rank, because it does not change the owner. `reply:HASH` is not a version (`reply_actions`).
 
 The event that writes a final version also clears the call, so a job is never lost between the two. Retrying a dead
 letter restores the call with the next *generation* number in its `notes` field. A higher generation outranks every

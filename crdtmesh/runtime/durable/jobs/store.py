@@ -8,10 +8,11 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.operation_sizes import sized
 from crdtmesh.replication.update import Part, Update
-from crdtmesh.runtime.durable.jobs import records
+from crdtmesh.runtime.durable.jobs import records, reply_actions
 from crdtmesh.runtime.durable.jobs.cache import CachedRecord, JobCache, Observed, Record
 from crdtmesh.runtime.durable.jobs.index import JobIndex
 from crdtmesh.runtime.durable.jobs.records import BALLOT, FAILOVER, FINAL, GENERATION_NOTE, LEGACY, SUBMITTED, Job, Run
+from crdtmesh.runtime.durable.jobs.reply_actions import REPLY_TO, ReplyTo, unanswered
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -24,7 +25,7 @@ TTL_MS_DEFAULT: Final = 24 * 3_600_000
 
 _CLEAR: Final = (Operation("clear"),)
 
-AddDeadLetter: TypeAlias = Callable[[ScheduledCall, CallFailure, Sequence[Part]], None]
+AddDeadLetter: TypeAlias = Callable[[ScheduledCall, CallFailure, Sequence[Part], Sequence[Part]], None]
 """A function that replaces a job's call by a dead letter, and makes the given further changes atomically with it."""
 
 
@@ -57,12 +58,18 @@ class JobStore:
         found: list[tuple[int, int, str]] = []
         for name in list(records.known(self._replica)):
             record = self.refresh(name)
-            if record is None or (record.job.is_final and not (record.has_call or record.job.run.is_running)):
-                continue
-            if any(each.node == self._here for each in record.versions):
+            if record is not None and self._may_need_work(record):
                 found.append((-record.job.priority, record.job.asked_ms, name))
         self.index.sort_by_age()
         return [name for _, _, name in sorted(found)]
+
+    def _may_need_work(self, record: Record) -> bool:
+        job = record.job
+        if job.is_final and unanswered(record.replies, job):
+            return True
+        if job.is_final and not (record.has_call or job.run.is_running):
+            return False
+        return any(each.node == self._here for each in record.versions)
 
     def find(self, job: str) -> Record | None:
         """Returns the record of a job; None if the id is unknown or its result has expired."""
@@ -94,9 +101,11 @@ class JobStore:
             self._resolve_legacy(each, value) if each.label == LEGACY else each
             for each in records.versions_in(name, value)
         ]
-        return self._combine(entry, versions, tuple(value))
+        return self._combine(entry, versions, tuple(value), reply_actions.replies_in(value))
 
-    def _combine(self, entry: Observed, versions: list[Job], keys: tuple[str, ...]) -> CachedRecord | None:
+    def _combine(
+        self, entry: Observed, versions: list[Job], keys: tuple[str, ...], replies: tuple[ReplyTo, ...] = ()
+    ) -> CachedRecord | None:
         """Builds and caches a job's `Record` from the versions that different nodes have written.
 
         Returns None if no version names the job's owner. That is the case if the record has only attempts that a voter
@@ -114,7 +123,8 @@ class JobStore:
             failovers = [each for each in failovers if each.generation == job.generation and not job.is_final]
         for failover in failovers:
             job = _with_attempts_of(failover, job)
-        cached = CachedRecord(Record(job, tuple(failovers), tuple(versions), keys, call.view is not None), entry, call)
+        record = Record(job, tuple(failovers), tuple(versions), keys, call.view is not None, replies)
+        cached = CachedRecord(record, entry, call)
         self._cache.put_record(cached)
         return cached
 
@@ -187,8 +197,10 @@ class JobStore:
 
     # --- writing; on a read-only node nothing is written
 
-    def create(self, job: Job, call: ScheduledCall, *, has_record: bool) -> None:
+    def create(self, job: Job, call: ScheduledCall, reply: ReplyTo | None, *, has_record: bool) -> None:
         """Stores a new job's record with its call (which holds the argument), or only the call if the record exists.
+
+        `reply` is written with a new record, so that no node has the job without it.
 
         Raises:
             CrdtError, ReplicationError: nothing was changed.
@@ -199,6 +211,9 @@ class JobStore:
             return
         key, operations = records.key_of(job.id), records.operations(job)
         is_fresh = self._replica.written(key) is None and self._replica.written(call.key) is None
+        if reply is not None:
+            operations.append(reply.operation)
+            is_fresh = False
         self._replica.apply(
             Update(key, sized(operations), companions=[(call.key, storing)]), wall_ms=self._kernel.wall_ms
         )
@@ -208,6 +223,25 @@ class JobStore:
         if is_fresh and cached is not None:
             self._cache.put_call(job.id, cached.call, call)
         self._update_index(job.id, cached)
+
+    def add_reply(self, record: Record, reply: ReplyTo) -> None:
+        """Adds a reply action to a known job, unless the job has it. It is answered at once if the job has ended.
+
+        Raises:
+            CrdtError, ReplicationError: nothing was changed.
+        """
+        job = record.job
+        if reply.key in record.keys:
+            return
+        if job.is_final:
+            update = self._answering(reply, job)
+        else:
+            update = Update(records.key_of(job.id), [reply._replace(generation=job.generation).operation])
+        self._replica.apply(update, wall_ms=self._kernel.wall_ms)
+
+    def _answering(self, reply: ReplyTo, job: Job) -> Update:
+        answered, call = reply_actions.answer(reply, job, self._kernel.agreed_ms)
+        return Update(records.key_of(job.id), [answered], companions=[call])
 
     def write(self, record: Record, job: Job) -> EventRun | None:
         """Stores new data for an unfinished job, and removes the version that it replaces.
@@ -228,7 +262,15 @@ class JobStore:
         """Stores a job's outcome as final. The same atomic write removes the job's call or makes it a dead letter."""
         job = _upgraded(job)._replace(is_final=True, run=Run(False, 0, job.run.fraction, job.run.text))
         operations = records.operations(job)
-        operations += _removals([key for key in record.keys if key != FINAL + job.label])
+        operations += _removals(
+            [key for key in record.keys if key != FINAL + job.label and not key.startswith(REPLY_TO)]
+        )
+        answers: list[Part] = []
+        if waiting := unanswered(record.replies, job):
+            # Several copies of a large result may not fit into one event, so `tidy` answers the other submissions.
+            answered, answer = reply_actions.answer(waiting[0], job, self._kernel.agreed_ms)
+            operations.append(answered)
+            answers.append(answer)
         key, call = records.key_of(job.id), self.call_of(job)
         for other in record.versions:
             if other.at_ms != job.at_ms and self._replica.peek(other.call_key) is not None:
@@ -236,13 +278,13 @@ class JobStore:
         failure = job.failure
         if call is None or failure is None or failure in (records.CANCELLED, records.DROPPED):
             ttl_ms = 0 if call is None else records.number_in(call.about.notes, "ttl_ms")
-            companions = [] if call is None else [call.ending]
+            companions = answers if call is None else [call.ending, *answers]
             update = Update(key, sized(operations), ttl_ms=ttl_ms or TTL_MS_DEFAULT, companions=companions)
-            self._apply(job.id, update, job if self.find(job.id) is record else None)
+            self._apply(job.id, update, job if self.find(job.id) is record and not record.replies else None)
             return
         about = call.about._replace(notes={**call.about.notes, GENERATION_NOTE: job.generation + 1})
         try:
-            self._add_dead_letter(call._replace(about=about), failure, [(key, operations)])
+            self._add_dead_letter(call._replace(about=about), failure, [(key, operations)], answers)
         except ReplicationError:
             return
         self.refresh(job.id)
@@ -250,8 +292,11 @@ class JobStore:
     def tidy(self, record: Record) -> None:
         """Cleans up after an ended job: removes this node's duplicate submission, or an argument that arrived late.
 
-        If an older node has dropped a job that this node owns, writes the missing outcome.
+        If an older node has dropped a job that this node owns, writes the missing outcome. Reply actions that are
+        still owed the outcome are answered.
         """
+        for reply in unanswered(record.replies, record.job):
+            self._apply(record.job.id, self._answering(reply, record.job))
         job, own = record.job, SUBMITTED + self._here
         submission = next((each for each in record.versions if each.label == own and not each.is_final), None)
         if submission is not None:

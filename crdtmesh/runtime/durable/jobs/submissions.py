@@ -3,6 +3,7 @@
 from typing import Final
 
 from crdtmesh.common.call_metadata import (
+    JOB_ANSWERS_METADATA,
     JOB_DUE_METADATA,
     JOB_METADATA,
     JOB_NEW_METADATA,
@@ -20,7 +21,8 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import TTL_MS_MAX
 from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX
 from crdtmesh.runtime.durable.jobs.records import BALLOT, SCOPED_NOTE, SUBMITTED, Job, key_of
-from crdtmesh.runtime.durable.jobs.store import JobStore
+from crdtmesh.runtime.durable.jobs.reply_actions import REPLIES_MAX, ReplyTo, requested_reply
+from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.task import TIME_MS_MAX, ScheduledCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.registry.instances import Instances
@@ -64,9 +66,14 @@ class Submissions:
         assert extra is not None
         metadata = dict(extra.metadata)
         metadata.pop(STORE_METADATA, None)
+        # Only an outbox call may name a reply action, because the reply passes no access check.
+        reply = requested_reply(metadata, extra.caller) if extra.is_kept else None
+        if reply is not None:
+            del metadata[JOB_ANSWERS_METADATA]
         name = metadata[JOB_METADATA]
         is_new = metadata.pop(JOB_NEW_METADATA, None) == name
         try:
+            _check_terms(turn, metadata)
             numbers = _take_numbers(name, metadata)
         except ValueError as error:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(error))
@@ -79,6 +86,8 @@ class Submissions:
         job = Job(name, actor, action, at_ms, here, asked_ms=asked_ms, due_ms=at_ms, priority=priority)
         known = self._store.find(name)
         problem = self._problem(job) if known is None else _conflict(known.job, job)
+        if problem is None and known is not None and reply is not None:
+            problem = self._add_reply(turn, known, reply)
         # A job's record may arrive without the entry that holds its argument (its call), and that entry may even have
         # been lost with a disk. A repeated submission then supplies the call.
         if problem is None and (known is None or not (known.has_call or known.job.is_final)):
@@ -90,7 +99,7 @@ class Submissions:
             about = CallDetails(CallKind.JOB, extra.by, notes)
             call = ScheduledCall(job.call_key, actor, action, type_url, payload, metadata, extra.caller, about)
             try:
-                self._store.create(job, call, has_record=known is not None)
+                self._store.create(job, call, reply, has_record=known is not None)
                 turn.has_written = True
             except (CrdtError, ReplicationError) as error:
                 problem = refusal(error)
@@ -99,6 +108,18 @@ class Submissions:
             self._replies.hold_stored(turn, key_of(name), stored.call_key, now_ns=now_ns)
         else:
             self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
+
+    def _add_reply(self, turn: Turn, known: Record, reply: ReplyTo) -> tuple[ErrorCode, str] | None:
+        """Makes a job that was submitted before report its outcome to this submission too. Returns why it cannot."""
+        if len(known.replies) >= REPLIES_MAX and reply.key not in known.keys:
+            message = f"job {known.job.id!r} was submitted {REPLIES_MAX} times with a reply action, which is the limit"
+            return ErrorCode.INVALID_REQUEST, message
+        try:
+            self._store.add_reply(known, reply)
+        except (CrdtError, ReplicationError) as error:
+            return refusal(error)
+        turn.has_written = True
+        return None
 
     def _first_version(self, job: Job, *, is_new: bool) -> Job:
         """Returns a new job as it is first stored, with its initial ballot if it can have one.
@@ -131,6 +152,14 @@ def _conflict(known: Job, job: Job) -> tuple[ErrorCode, str] | None:
         return None
     message = f"job {job.id!r} is {known.action!r:.64} of actor {known.actor}; give each job an id of its own"
     return ErrorCode.INVALID_REQUEST, message
+
+
+def _check_terms(turn: Turn, metadata: dict[str, str]) -> None:
+    """Raises `ValueError` if a submission has an option that would be ignored."""
+    if metadata.get(JOB_ANSWERS_METADATA):
+        raise ValueError(f"{JOB_ANSWERS_METADATA}: only an actor's turn can name a reply action")
+    if turn.is_existing_only:
+        raise ValueError("a job cannot ask for an existing instance")
 
 
 def _take_numbers(job: str, metadata: dict[str, str]) -> dict[str, int]:

@@ -90,6 +90,7 @@ class SeenTurn:
     action: str
     payload: bytes
     timeout_ms: int
+    extra: CallExtra | None = field(default=None, compare=False)
 
 
 class Node:
@@ -348,7 +349,8 @@ class Host:
             turns = zip(
                 columns.turns, columns.actors, columns.actions, columns.payloads, columns.timeouts_ms, strict=True
             )
-            seen = [SeenTurn(*turn) for turn in turns]
+            extras = dict(columns.extras)
+            seen = [SeenTurn(number, *rest, extras.get(number)) for number, *rest in turns]
             assert len(columns.type_urls) == len(seen)
             self.queue += [*columns.states, *seen]
             new += seen

@@ -142,6 +142,7 @@ def test_timer_of_an_instance_goes_on_at_another_node_when_its_owner_has_died() 
     deliver(a, b)
     answer_all(hosts["a"])
     assert answer_all(hosts["b"]), "b owns some of the eight instances"
+    deliver(a, b)
     unlink(a, b)
     b.runtime.remote_offers_changed({})
     b.advance(0)
