@@ -55,6 +55,7 @@ def _show(status: NodeStatus) -> None:
             ],
         )
     _show_unheld(status.storage)
+    _show_remotes(status)
     _show_work(status)
     if status.systems:
         click.echo()
@@ -78,6 +79,16 @@ def _show_unheld(storage: StorageStatus) -> None:
         click.echo()
         rows = [(each.node, each.pool or "-", _yes(each.is_voter), ",".join(each.keys)) for each in storage.unheld]
         echo_table(("UNHELD STORE", "POOL", "VOTER", "KEYS"), rows)
+
+
+def _show_remotes(status: NodeStatus) -> None:
+    if status.remotes:
+        click.echo()
+        rows = [
+            (each.system, _yes(each.is_connected), each.route or "-", str(each.backlog), f"{each.oldest_s:.0f} s")
+            for each in status.remotes
+        ]
+        echo_table(("REMOTE SYSTEM", "CONNECTED", "ROUTE", "BACKLOG", "LONGEST WAIT"), rows)
 
 
 def _show_work(status: NodeStatus) -> None:

@@ -274,6 +274,26 @@ class SourceLag:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RemoteStatus:
+    """An actor system in another mesh.
+
+    Attributes:
+        is_connected: whether the node can forward calls, itself or through a peer.
+        route: the address that is in use, or "through" and the names of peers.
+        problem: why the node has no connection of its own; empty if it has one, or needs none.
+        backlog: the mesh's durable calls for the system that are due and have not ended.
+        oldest_s: time for which the oldest waiting call has been due.
+    """
+
+    system: str
+    is_connected: bool
+    route: str
+    problem: str
+    backlog: int
+    oldest_s: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NodeStatus:
     """A node's own state.
 
@@ -295,6 +315,7 @@ class NodeStatus:
         storage: its store and its encryption.
         work: the jobs, durable calls, durable messages and dead letters of the whole mesh.
         consumer_lags, projection_lags: how far consumer groups and projections are behind.
+        remotes: the actor systems in other meshes.
     """
 
     name: str
@@ -319,6 +340,7 @@ class NodeStatus:
     work: tuple[WorkStatus, ...] = ()
     consumer_lags: tuple[SourceLag, ...] = ()
     projection_lags: tuple[SourceLag, ...] = ()
+    remotes: tuple[RemoteStatus, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -142,7 +142,7 @@ class Credentials:
         if not authority:
             raise NotTrusted("tls: needs CRDTMESH_AUTHORITY, the authority's certificate", outcome="not_applied")
         if file and not token:
-            token = _token_in(Path(file))
+            token = read_token(Path(file))
         return cls(authority=Path(authority), token=token, certificate=Path(certificate) if certificate else None)
 
     def check(self) -> None:
@@ -196,7 +196,7 @@ def _read(path: Path) -> bytes:
         raise _unreadable(path, error) from None
 
 
-def _token_in(path: Path) -> str:
+def read_token(path: Path) -> str:
     """Reads a file that contains only a token."""
     try:
         return token_in(decode(_read(path)))
@@ -234,12 +234,13 @@ def check_process() -> None:
         raise ClientUnusable(message, outcome="not_applied")
 
 
-async def open_channel(address: str, *, timeout_s: float) -> Any:
+async def open_channel(address: str, *, timeout_s: float, credentials: Credentials | None = None) -> Any:
     """Returns a connected channel, which the caller must close.
 
     Args:
-        address: in a format that `target_of` accepts. For `tls:`, see `Credentials.from_environment`.
+        address: in a format that `target_of` accepts.
         timeout_s: how long to wait, in seconds.
+        credentials: for `tls:`; the default is `Credentials.from_environment`.
 
     Raises:
         NotConnected: no node responds at the address. The subclass `NotTrusted` means that retrying won't help.
@@ -252,12 +253,12 @@ async def open_channel(address: str, *, timeout_s: float) -> Any:
     # gRPC reads this at startup. Its fork handlers do not work with its asyncio API, and crash some forked processes.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
     if address.startswith(_TLS):
-        channel = _secure_channel(address, Credentials.from_environment())
+        channel = _secure_channel(address, credentials or Credentials.from_environment())
     else:
         channel = grpc.aio.insecure_channel(target_of(address), options=_OPTIONS)
     try:
         async with asyncio.timeout(timeout_s):
-            await _ready(channel, address)
+            await _ready(channel, address, str(credentials.authority) if credentials else "CRDTMESH_AUTHORITY")
             if address.startswith(_TLS):
                 await _check_access(channel)
     except TimeoutError:
@@ -306,13 +307,13 @@ async def _refusal(channel: Any) -> grpc.aio.AioRpcError | None:
     return None
 
 
-async def _ready(channel: Any, address: str) -> None:
+async def _ready(channel: Any, address: str, authority: str) -> None:
     while (state := channel.get_state(try_to_connect=True)) is not grpc.ChannelConnectivity.READY:
         if state in (grpc.ChannelConnectivity.TRANSIENT_FAILURE, grpc.ChannelConnectivity.SHUTDOWN):
             # The channel state gives no reason for the failure. A request fails immediately and includes one.
             error = await _refusal(channel)
             text = "" if error is None else error.details() or ""
-            reason = _handshake_failure(text) if address.startswith(_TLS) else ""
+            reason = _handshake_failure(text, authority) if address.startswith(_TLS) else ""
             if reason:
                 raise NotTrusted(f"{address}: {reason}", outcome="not_applied")
             raise NotConnected(_connect_failure(address, text), outcome="not_applied")
@@ -328,10 +329,10 @@ def _connect_failure(address: str, text: str) -> str:
     return f"no node answers at {address}"
 
 
-def _handshake_failure(text: str) -> str:
+def _handshake_failure(text: str, authority: str) -> str:
     """Explains a failed TLS handshake. Returns "" if the error text describes another failure."""
     if "CERTIFICATE_VERIFY_FAILED" in text:
-        return "its certificate is not signed by the authority in CRDTMESH_AUTHORITY, or is no longer valid"
+        return f"its certificate is not signed by the authority in {authority}, or is no longer valid"
     if "WRONG_VERSION_NUMBER" in text:
         return "the server does not speak TLS; leave out tls:"
     return ""

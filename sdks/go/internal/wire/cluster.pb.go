@@ -290,9 +290,10 @@ type StatusResponse struct {
 	Storage  *StorageStatus `protobuf:"bytes,24,opt,name=storage,proto3" json:"storage,omitempty"`
 	// The durable work of the whole mesh, as this node knows it. Each list names at most 100 actors; rows without an actor sum up
 	// the others.
-	Work           []*WorkStatus `protobuf:"bytes,30,rep,name=work,proto3" json:"work,omitempty"`
-	ConsumerLags   []*SourceLag  `protobuf:"bytes,31,rep,name=consumer_lags,json=consumerLags,proto3" json:"consumer_lags,omitempty"`
-	ProjectionLags []*SourceLag  `protobuf:"bytes,32,rep,name=projection_lags,json=projectionLags,proto3" json:"projection_lags,omitempty"`
+	Work           []*WorkStatus   `protobuf:"bytes,30,rep,name=work,proto3" json:"work,omitempty"`
+	ConsumerLags   []*SourceLag    `protobuf:"bytes,31,rep,name=consumer_lags,json=consumerLags,proto3" json:"consumer_lags,omitempty"`
+	ProjectionLags []*SourceLag    `protobuf:"bytes,32,rep,name=projection_lags,json=projectionLags,proto3" json:"projection_lags,omitempty"`
+	Remotes        []*RemoteStatus `protobuf:"bytes,40,rep,name=remotes,proto3" json:"remotes,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -481,6 +482,103 @@ func (x *StatusResponse) GetProjectionLags() []*SourceLag {
 	return nil
 }
 
+func (x *StatusResponse) GetRemotes() []*RemoteStatus {
+	if x != nil {
+		return x.Remotes
+	}
+	return nil
+}
+
+// An actor system in another mesh, which the setting `remote` of this node or of a peer names.
+type RemoteStatus struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	// Whether this node can forward calls, itself or through a peer.
+	Connected bool `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
+	// The address that is in use, or "through" and the names of peers.
+	Route string `protobuf:"bytes,3,opt,name=route,proto3" json:"route,omitempty"`
+	// Why this node has no connection of its own; empty if it has one, or needs none.
+	Problem string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The whole mesh's durable calls for the system that are due and have not ended.
+	Backlog uint64 `protobuf:"varint,5,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	// Time for which the oldest waiting call has been due.
+	OldestS       float64 `protobuf:"fixed64,6,opt,name=oldest_s,json=oldestS,proto3" json:"oldest_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoteStatus) Reset() {
+	*x = RemoteStatus{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoteStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoteStatus) ProtoMessage() {}
+
+func (x *RemoteStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoteStatus.ProtoReflect.Descriptor instead.
+func (*RemoteStatus) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RemoteStatus) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *RemoteStatus) GetConnected() bool {
+	if x != nil {
+		return x.Connected
+	}
+	return false
+}
+
+func (x *RemoteStatus) GetRoute() string {
+	if x != nil {
+		return x.Route
+	}
+	return ""
+}
+
+func (x *RemoteStatus) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *RemoteStatus) GetBacklog() uint64 {
+	if x != nil {
+		return x.Backlog
+	}
+	return 0
+}
+
+func (x *RemoteStatus) GetOldestS() float64 {
+	if x != nil {
+		return x.OldestS
+	}
+	return 0
+}
+
 // Where a node stores its state, and the status of its encryption.
 type StorageStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -500,7 +598,7 @@ type StorageStatus struct {
 
 func (x *StorageStatus) Reset() {
 	*x = StorageStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -512,7 +610,7 @@ func (x *StorageStatus) String() string {
 func (*StorageStatus) ProtoMessage() {}
 
 func (x *StorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -525,7 +623,7 @@ func (x *StorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageStatus.ProtoReflect.Descriptor instead.
 func (*StorageStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StorageStatus) GetStore() string {
@@ -578,7 +676,7 @@ type UnheldStore struct {
 
 func (x *UnheldStore) Reset() {
 	*x = UnheldStore{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -590,7 +688,7 @@ func (x *UnheldStore) String() string {
 func (*UnheldStore) ProtoMessage() {}
 
 func (x *UnheldStore) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -603,7 +701,7 @@ func (x *UnheldStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnheldStore.ProtoReflect.Descriptor instead.
 func (*UnheldStore) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *UnheldStore) GetNode() string {
@@ -647,7 +745,7 @@ type PeerLag struct {
 
 func (x *PeerLag) Reset() {
 	*x = PeerLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -659,7 +757,7 @@ func (x *PeerLag) String() string {
 func (*PeerLag) ProtoMessage() {}
 
 func (x *PeerLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -672,7 +770,7 @@ func (x *PeerLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLag.ProtoReflect.Descriptor instead.
 func (*PeerLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PeerLag) GetName() string {
@@ -717,7 +815,7 @@ type MajorityStatus struct {
 
 func (x *MajorityStatus) Reset() {
 	*x = MajorityStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +827,7 @@ func (x *MajorityStatus) String() string {
 func (*MajorityStatus) ProtoMessage() {}
 
 func (x *MajorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +840,7 @@ func (x *MajorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MajorityStatus.ProtoReflect.Descriptor instead.
 func (*MajorityStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MajorityStatus) GetList() string {
@@ -809,7 +907,7 @@ type SecurityStatus struct {
 
 func (x *SecurityStatus) Reset() {
 	*x = SecurityStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +919,7 @@ func (x *SecurityStatus) String() string {
 func (*SecurityStatus) ProtoMessage() {}
 
 func (x *SecurityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +932,7 @@ func (x *SecurityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityStatus.ProtoReflect.Descriptor instead.
 func (*SecurityStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SecurityStatus) GetLinksEncrypted() bool {
@@ -878,7 +976,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +988,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +1001,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -950,7 +1048,7 @@ type SystemStatus struct {
 
 func (x *SystemStatus) Reset() {
 	*x = SystemStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1060,7 @@ func (x *SystemStatus) String() string {
 func (*SystemStatus) ProtoMessage() {}
 
 func (x *SystemStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1073,7 @@ func (x *SystemStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SystemStatus.ProtoReflect.Descriptor instead.
 func (*SystemStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SystemStatus) GetSystem() string {
@@ -1024,7 +1122,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1134,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1147,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -1076,7 +1174,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1186,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1199,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveMemberResponse) GetSystems() []string {
@@ -1123,7 +1221,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1135,7 +1233,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1148,7 +1246,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RevokeRequest) GetRecords() string {
@@ -1183,7 +1281,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1293,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1306,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RevokeResponse) GetRecords() string {
@@ -1254,7 +1352,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1266,7 +1364,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1279,7 +1377,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 type LeaveResponse struct {
@@ -1290,7 +1388,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1302,7 +1400,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1315,7 +1413,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 type ExplainRequest struct {
@@ -1330,7 +1428,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1440,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1453,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExplainRequest) GetKey() *StateKey {
@@ -1397,7 +1495,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1507,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1520,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExplainResponse) GetKey() *StateKey {
@@ -1519,7 +1617,7 @@ type EntryWriter struct {
 
 func (x *EntryWriter) Reset() {
 	*x = EntryWriter{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1629,7 @@ func (x *EntryWriter) String() string {
 func (*EntryWriter) ProtoMessage() {}
 
 func (x *EntryWriter) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1642,7 @@ func (x *EntryWriter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryWriter.ProtoReflect.Descriptor instead.
 func (*EntryWriter) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EntryWriter) GetReplicaId() string {
@@ -1613,7 +1711,7 @@ type DotInterval struct {
 
 func (x *DotInterval) Reset() {
 	*x = DotInterval{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1723,7 @@ func (x *DotInterval) String() string {
 func (*DotInterval) ProtoMessage() {}
 
 func (x *DotInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1736,7 @@ func (x *DotInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DotInterval.ProtoReflect.Descriptor instead.
 func (*DotInterval) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DotInterval) GetFirst() uint64 {
@@ -1667,7 +1765,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1679,7 +1777,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1692,7 +1790,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangesRequest) GetKey() *StateKey {
@@ -1722,7 +1820,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1734,7 +1832,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1747,7 +1845,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangesResponse) GetKey() *StateKey {
@@ -1793,7 +1891,7 @@ type EntryChange struct {
 
 func (x *EntryChange) Reset() {
 	*x = EntryChange{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1805,7 +1903,7 @@ func (x *EntryChange) String() string {
 func (*EntryChange) ProtoMessage() {}
 
 func (x *EntryChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1818,7 +1916,7 @@ func (x *EntryChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryChange.ProtoReflect.Descriptor instead.
 func (*EntryChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EntryChange) GetAtMs() int64 {
@@ -1880,7 +1978,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1892,7 +1990,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1905,7 +2003,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Revision) GetNumber() uint64 {
@@ -1946,7 +2044,7 @@ type WorkStatus struct {
 
 func (x *WorkStatus) Reset() {
 	*x = WorkStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2056,7 @@ func (x *WorkStatus) String() string {
 func (*WorkStatus) ProtoMessage() {}
 
 func (x *WorkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2069,7 @@ func (x *WorkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkStatus.ProtoReflect.Descriptor instead.
 func (*WorkStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WorkStatus) GetKind() string {
@@ -2056,7 +2154,7 @@ type SourceLag struct {
 
 func (x *SourceLag) Reset() {
 	*x = SourceLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2068,7 +2166,7 @@ func (x *SourceLag) String() string {
 func (*SourceLag) ProtoMessage() {}
 
 func (x *SourceLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2081,7 +2179,7 @@ func (x *SourceLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceLag.ProtoReflect.Descriptor instead.
 func (*SourceLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SourceLag) GetSystem() string {
@@ -2148,7 +2246,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
 	"\rStatusRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x01(\bR\adigests\"\xae\a\n" +
+	"\adigests\x18\x01 \x01(\bR\adigests\"\xe3\a\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
@@ -2172,10 +2270,18 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\astorage\x18\x18 \x01(\v2\x1a.crdtmesh.v1.StorageStatusR\astorage\x12+\n" +
 	"\x04work\x18\x1e \x03(\v2\x17.crdtmesh.v1.WorkStatusR\x04work\x12;\n" +
 	"\rconsumer_lags\x18\x1f \x03(\v2\x16.crdtmesh.v1.SourceLagR\fconsumerLags\x12?\n" +
-	"\x0fprojection_lags\x18  \x03(\v2\x16.crdtmesh.v1.SourceLagR\x0eprojectionLags\x1a;\n" +
+	"\x0fprojection_lags\x18  \x03(\v2\x16.crdtmesh.v1.SourceLagR\x0eprojectionLags\x123\n" +
+	"\aremotes\x18( \x03(\v2\x19.crdtmesh.v1.RemoteStatusR\aremotes\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xba\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa9\x01\n" +
+	"\fRemoteStatus\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\x12\x1c\n" +
+	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x14\n" +
+	"\x05route\x18\x03 \x01(\tR\x05route\x12\x18\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x18\n" +
+	"\abacklog\x18\x05 \x01(\x04R\abacklog\x12\x19\n" +
+	"\boldest_s\x18\x06 \x01(\x01R\aoldestS\"\xba\x01\n" +
 	"\rStorageStatus\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\tR\x05store\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\tR\x04keys\x12&\n" +
@@ -2321,89 +2427,91 @@ func file_crdtmesh_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_cluster_proto_rawDescData
 }
 
-var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*MembersRequest)(nil),       // 0: crdtmesh.v1.MembersRequest
 	(*MembersResponse)(nil),      // 1: crdtmesh.v1.MembersResponse
 	(*Member)(nil),               // 2: crdtmesh.v1.Member
 	(*StatusRequest)(nil),        // 3: crdtmesh.v1.StatusRequest
 	(*StatusResponse)(nil),       // 4: crdtmesh.v1.StatusResponse
-	(*StorageStatus)(nil),        // 5: crdtmesh.v1.StorageStatus
-	(*UnheldStore)(nil),          // 6: crdtmesh.v1.UnheldStore
-	(*PeerLag)(nil),              // 7: crdtmesh.v1.PeerLag
-	(*MajorityStatus)(nil),       // 8: crdtmesh.v1.MajorityStatus
-	(*SecurityStatus)(nil),       // 9: crdtmesh.v1.SecurityStatus
-	(*PeerStatus)(nil),           // 10: crdtmesh.v1.PeerStatus
-	(*SystemStatus)(nil),         // 11: crdtmesh.v1.SystemStatus
-	(*RemoveMemberRequest)(nil),  // 12: crdtmesh.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil), // 13: crdtmesh.v1.RemoveMemberResponse
-	(*RevokeRequest)(nil),        // 14: crdtmesh.v1.RevokeRequest
-	(*RevokeResponse)(nil),       // 15: crdtmesh.v1.RevokeResponse
-	(*LeaveRequest)(nil),         // 16: crdtmesh.v1.LeaveRequest
-	(*LeaveResponse)(nil),        // 17: crdtmesh.v1.LeaveResponse
-	(*ExplainRequest)(nil),       // 18: crdtmesh.v1.ExplainRequest
-	(*ExplainResponse)(nil),      // 19: crdtmesh.v1.ExplainResponse
-	(*EntryWriter)(nil),          // 20: crdtmesh.v1.EntryWriter
-	(*DotInterval)(nil),          // 21: crdtmesh.v1.DotInterval
-	(*ChangesRequest)(nil),       // 22: crdtmesh.v1.ChangesRequest
-	(*ChangesResponse)(nil),      // 23: crdtmesh.v1.ChangesResponse
-	(*EntryChange)(nil),          // 24: crdtmesh.v1.EntryChange
-	(*Revision)(nil),             // 25: crdtmesh.v1.Revision
-	(*WorkStatus)(nil),           // 26: crdtmesh.v1.WorkStatus
-	(*SourceLag)(nil),            // 27: crdtmesh.v1.SourceLag
-	nil,                          // 28: crdtmesh.v1.Member.TagsEntry
-	nil,                          // 29: crdtmesh.v1.StatusResponse.CountersEntry
-	(*StateKey)(nil),             // 30: crdtmesh.v1.StateKey
-	(*Value)(nil),                // 31: crdtmesh.v1.Value
+	(*RemoteStatus)(nil),         // 5: crdtmesh.v1.RemoteStatus
+	(*StorageStatus)(nil),        // 6: crdtmesh.v1.StorageStatus
+	(*UnheldStore)(nil),          // 7: crdtmesh.v1.UnheldStore
+	(*PeerLag)(nil),              // 8: crdtmesh.v1.PeerLag
+	(*MajorityStatus)(nil),       // 9: crdtmesh.v1.MajorityStatus
+	(*SecurityStatus)(nil),       // 10: crdtmesh.v1.SecurityStatus
+	(*PeerStatus)(nil),           // 11: crdtmesh.v1.PeerStatus
+	(*SystemStatus)(nil),         // 12: crdtmesh.v1.SystemStatus
+	(*RemoveMemberRequest)(nil),  // 13: crdtmesh.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil), // 14: crdtmesh.v1.RemoveMemberResponse
+	(*RevokeRequest)(nil),        // 15: crdtmesh.v1.RevokeRequest
+	(*RevokeResponse)(nil),       // 16: crdtmesh.v1.RevokeResponse
+	(*LeaveRequest)(nil),         // 17: crdtmesh.v1.LeaveRequest
+	(*LeaveResponse)(nil),        // 18: crdtmesh.v1.LeaveResponse
+	(*ExplainRequest)(nil),       // 19: crdtmesh.v1.ExplainRequest
+	(*ExplainResponse)(nil),      // 20: crdtmesh.v1.ExplainResponse
+	(*EntryWriter)(nil),          // 21: crdtmesh.v1.EntryWriter
+	(*DotInterval)(nil),          // 22: crdtmesh.v1.DotInterval
+	(*ChangesRequest)(nil),       // 23: crdtmesh.v1.ChangesRequest
+	(*ChangesResponse)(nil),      // 24: crdtmesh.v1.ChangesResponse
+	(*EntryChange)(nil),          // 25: crdtmesh.v1.EntryChange
+	(*Revision)(nil),             // 26: crdtmesh.v1.Revision
+	(*WorkStatus)(nil),           // 27: crdtmesh.v1.WorkStatus
+	(*SourceLag)(nil),            // 28: crdtmesh.v1.SourceLag
+	nil,                          // 29: crdtmesh.v1.Member.TagsEntry
+	nil,                          // 30: crdtmesh.v1.StatusResponse.CountersEntry
+	(*StateKey)(nil),             // 31: crdtmesh.v1.StateKey
+	(*Value)(nil),                // 32: crdtmesh.v1.Value
 }
 var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.MembersResponse.members:type_name -> crdtmesh.v1.Member
-	28, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
-	10, // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
-	11, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
-	29, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
-	9,  // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
-	7,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
-	8,  // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
-	5,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
-	26, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
-	27, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
-	27, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
-	6,  // 12: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
-	30, // 13: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
-	30, // 14: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
-	31, // 15: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
-	20, // 16: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
-	19, // 17: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
-	21, // 18: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
-	21, // 19: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
-	21, // 20: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
-	30, // 21: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
-	30, // 22: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
-	24, // 23: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
-	25, // 24: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
-	31, // 25: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
-	31, // 26: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
-	31, // 27: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
-	0,  // 28: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
-	3,  // 29: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
-	12, // 30: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
-	14, // 31: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
-	18, // 32: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
-	22, // 33: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
-	16, // 34: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
-	1,  // 35: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
-	4,  // 36: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
-	13, // 37: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
-	15, // 38: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
-	19, // 39: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
-	23, // 40: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
-	17, // 41: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
-	35, // [35:42] is the sub-list for method output_type
-	28, // [28:35] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	29, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
+	11, // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
+	12, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
+	30, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
+	10, // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
+	8,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
+	9,  // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
+	6,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
+	27, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
+	28, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
+	28, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
+	5,  // 12: crdtmesh.v1.StatusResponse.remotes:type_name -> crdtmesh.v1.RemoteStatus
+	7,  // 13: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
+	31, // 14: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
+	31, // 15: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
+	32, // 16: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
+	21, // 17: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
+	20, // 18: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
+	22, // 19: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
+	22, // 20: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
+	22, // 21: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
+	31, // 22: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
+	31, // 23: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
+	25, // 24: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
+	26, // 25: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
+	32, // 26: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
+	32, // 27: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
+	32, // 28: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
+	0,  // 29: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
+	3,  // 30: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
+	13, // 31: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
+	15, // 32: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
+	19, // 33: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
+	23, // 34: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
+	17, // 35: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
+	1,  // 36: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
+	4,  // 37: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
+	14, // 38: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
+	16, // 39: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
+	20, // 40: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
+	24, // 41: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
+	18, // 42: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
+	36, // [36:43] is the sub-list for method output_type
+	29, // [29:36] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_cluster_proto_init() }
@@ -2419,7 +2527,7 @@ func file_crdtmesh_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_cluster_proto_rawDesc), len(file_crdtmesh_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -54,7 +54,7 @@ class StatusRequest(_message.Message):
     def __init__(self, digests: _Optional[bool] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags")
+    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -84,6 +84,7 @@ class StatusResponse(_message.Message):
     WORK_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_LAGS_FIELD_NUMBER: _ClassVar[int]
     PROJECTION_LAGS_FIELD_NUMBER: _ClassVar[int]
+    REMOTES_FIELD_NUMBER: _ClassVar[int]
     name: str
     cluster: str
     version: str
@@ -106,7 +107,24 @@ class StatusResponse(_message.Message):
     work: _containers.RepeatedCompositeFieldContainer[WorkStatus]
     consumer_lags: _containers.RepeatedCompositeFieldContainer[SourceLag]
     projection_lags: _containers.RepeatedCompositeFieldContainer[SourceLag]
-    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ...) -> None: ...
+    remotes: _containers.RepeatedCompositeFieldContainer[RemoteStatus]
+    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ...) -> None: ...
+
+class RemoteStatus(_message.Message):
+    __slots__ = ("system", "connected", "route", "problem", "backlog", "oldest_s")
+    SYSTEM_FIELD_NUMBER: _ClassVar[int]
+    CONNECTED_FIELD_NUMBER: _ClassVar[int]
+    ROUTE_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    BACKLOG_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_S_FIELD_NUMBER: _ClassVar[int]
+    system: str
+    connected: bool
+    route: str
+    problem: str
+    backlog: int
+    oldest_s: float
+    def __init__(self, system: _Optional[str] = ..., connected: _Optional[bool] = ..., route: _Optional[str] = ..., problem: _Optional[str] = ..., backlog: _Optional[int] = ..., oldest_s: _Optional[float] = ...) -> None: ...
 
 class StorageStatus(_message.Message):
     __slots__ = ("store", "keys", "rows_to_encrypt", "rows_encrypted", "unheld")

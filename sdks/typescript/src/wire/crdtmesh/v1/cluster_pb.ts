@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/cluster.proto.
  */
 export const file_crdtmesh_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLuAQoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiIAoNU3RhdHVzUmVxdWVzdBIPCgdkaWdlc3RzGAEgASgIItYFCg5TdGF0dXNSZXNwb25zZRIMCgRuYW1lGAEgASgJEg8KB2NsdXN0ZXIYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRIQCghzdGFydF9pZBgEIAEoCRIQCgh1cHRpbWVfcxgFIAEoARINCgVzdGF0ZRgGIAEoCRIRCglsaXN0ZW5lcnMYByADKAkSJgoFcGVlcnMYCCADKAsyFy5jcmR0bWVzaC52MS5QZWVyU3RhdHVzEioKB3N5c3RlbXMYCSADKAsyGS5jcmR0bWVzaC52MS5TeXN0ZW1TdGF0dXMSDQoFaG9zdHMYCiABKA0SDQoFY2FsbHMYCyABKAQSFAoMY2FsbHNfZmFpbGVkGAwgASgEEhAKCHdhcm5pbmdzGA0gAygJEjsKCGNvdW50ZXJzGA4gAygLMikuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQ291bnRlcnNFbnRyeRItCghzZWN1cml0eRgPIAEoCzIbLmNyZHRtZXNoLnYxLlNlY3VyaXR5U3RhdHVzEiIKBGxhZ3MYECADKAsyFC5jcmR0bWVzaC52MS5QZWVyTGFnEi0KCG1ham9yaXR5GBEgASgLMhsuY3JkdG1lc2gudjEuTWFqb3JpdHlTdGF0dXMSEAoIY29tcGlsZWQYEiABKAgSKwoHc3RvcmFnZRgYIAEoCzIaLmNyZHRtZXNoLnYxLlN0b3JhZ2VTdGF0dXMSJQoEd29yaxgeIAMoCzIXLmNyZHRtZXNoLnYxLldvcmtTdGF0dXMSLQoNY29uc3VtZXJfbGFncxgfIAMoCzIWLmNyZHRtZXNoLnYxLlNvdXJjZUxhZxIvCg9wcm9qZWN0aW9uX2xhZ3MYICADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIocBCg1TdG9yYWdlU3RhdHVzEg0KBXN0b3JlGAEgASgJEgwKBGtleXMYAiADKAkSFwoPcm93c190b19lbmNyeXB0GAMgASgEEhYKDnJvd3NfZW5jcnlwdGVkGAQgASgEEigKBnVuaGVsZBgFIAMoCzIYLmNyZHRtZXNoLnYxLlVuaGVsZFN0b3JlIkYKC1VuaGVsZFN0b3JlEgwKBG5vZGUYASABKAkSDAoEcG9vbBgCIAEoCRIMCgRrZXlzGAMgAygJEg0KBXZvdGVyGAQgASgIIjMKB1BlZXJMYWcSDAoEbmFtZRgBIAEoCRIOCgZldmVudHMYAiABKAQSCgoCbXMYAyABKAQijAEKDk1ham9yaXR5U3RhdHVzEgwKBGxpc3QYASABKAkSDgoGdm90ZXJzGAIgAygJEg8KB21pc3NpbmcYAyADKAkSEwoLbWF5X2JlX2F3YXkYBCABKA0SDQoFdm90ZXMYBSABKAgSFgoOZXhwZWN0ZWRfbm9kZXMYBiABKA0SDwoHaXNfbG9zdBgHIAEoCCJ0Cg5TZWN1cml0eVN0YXR1cxIXCg9saW5rc19lbmNyeXB0ZWQYASABKAgSGAoQZ29zc2lwX2VuY3J5cHRlZBgCIAEoCBITCgtjZXJ0aWZpY2F0ZRgDIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYBCABKAMiVwoKUGVlclN0YXR1cxIMCgRuYW1lGAEgASgJEg4KBmxpbmtlZBgCIAEoCBIVCg1hd2FpdHNfcmVwYWlyGAMgASgIEhQKDHF1ZXVlZF9ieXRlcxgEIAEoBCJfCgxTeXN0ZW1TdGF0dXMSDgoGc3lzdGVtGAEgASgJEg8KB2VudHJpZXMYAiABKAQSDgoGZXZlbnRzGAMgASgEEg4KBmRpZ2VzdBgEIAEoCRIOCgZ2b3RlcnMYBSADKAkiMgoTUmVtb3ZlTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEg0KBWZvcmNlGAIgASgIIicKFFJlbW92ZU1lbWJlclJlc3BvbnNlEg8KB3N5c3RlbXMYASADKAkiNAoNUmV2b2tlUmVxdWVzdBIPCgdyZWNvcmRzGAEgASgJEhIKCmdvc3NpcF9rZXkYAiABKAwiaAoOUmV2b2tlUmVzcG9uc2USDwoHcmVjb3JkcxgBIAEoCRIRCglsYWNrc19rZXkYAiABKAgSEwoLdW5jb25maXJtZWQYAyADKAkSDgoGdW5hYmxlGAQgAygJEg0KBW9sZGVyGAUgAygJIg4KDExlYXZlUmVxdWVzdCIPCg1MZWF2ZVJlc3BvbnNlIkIKDkV4cGxhaW5SZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EgwKBHBlZXIYAiABKAkilQIKD0V4cGxhaW5SZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVzaGFyZBgCIAEoDRINCgVmb3VuZBgDIAEoCBIPCgd2ZXJzaW9uGAQgASgEEiEKBXZhbHVlGAUgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKc2l6ZV9ieXRlcxgGIAEoBBITCgtmaW5nZXJwcmludBgHIAEoCRIpCgd3cml0ZXJzGAggAygLMhguY3JkdG1lc2gudjEuRW50cnlXcml0ZXISDAoEbm9kZRgJIAEoCRIqCgRwZWVyGAogASgLMhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlItoBCgtFbnRyeVdyaXRlchISCgpyZXBsaWNhX2lkGAEgASgJEgwKBG5vZGUYAiABKAkSJgoEbGl2ZRgDIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEhIKCmxpdmVfY291bnQYBCABKAQSDAoEbGFzdBgFIAEoBBIpCgdhcHBsaWVkGAYgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSJwoFa25vd24YByADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBILCgNsb3cYCCABKAQiKgoLRG90SW50ZXJ2YWwSDQoFZmlyc3QYASABKAQSDAoEbGFzdBgCIAEoBCJDCg5DaGFuZ2VzUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVsaW1pdBgCIAEoDSKKAQoPQ2hhbmdlc1Jlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKB2NoYW5nZXMYAiADKAsyGC5jcmR0bWVzaC52MS5FbnRyeUNoYW5nZRIoCglyZXZpc2lvbnMYAyADKAsyFS5jcmR0bWVzaC52MS5SZXZpc2lvbiKmAQoLRW50cnlDaGFuZ2USDQoFYXRfbXMYASABKAMSDQoFbm9kZXMYAiADKAkSIgoGYmVmb3JlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSIQoFYWZ0ZXIYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgppc191bmtub3duGAUgASgIEg4KBmFjdGlvbhgGIAEoCRIOCgZjYWxsZXIYByABKAkiPQoIUmV2aXNpb24SDgoGbnVtYmVyGAEgASgEEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUinAEKCldvcmtTdGF0dXMSDAoEa2luZBgBIAEoCRIOCgZzeXN0ZW0YAiABKAkSDQoFYWN0b3IYAyABKAkSDgoGYWN0aW9uGAQgASgJEg8KB3dhaXRpbmcYBSABKAQSDwoHZGVsYXllZBgGIAEoBBIPCgdydW5uaW5nGAcgASgEEgwKBGRlYWQYCCABKAQSEAoIb2xkZXN0X3MYCSABKAEibgoJU291cmNlTGFnEg4KBnN5c3RlbRgBIAEoCRINCgVhY3RvchgCIAEoCRIOCgZzb3VyY2UYAyABKAkSDwoHcGVuZGluZxgEIAEoBBIQCghvbGRlc3RfcxgFIAEoARIPCgdwcm9ibGVtGAYgASgJMvYDCgdDbHVzdGVyEkQKB01lbWJlcnMSGy5jcmR0bWVzaC52MS5NZW1iZXJzUmVxdWVzdBocLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXNwb25zZRJBCgZTdGF0dXMSGi5jcmR0bWVzaC52MS5TdGF0dXNSZXF1ZXN0GhsuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2USUwoMUmVtb3ZlTWVtYmVyEiAuY3JkdG1lc2gudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBohLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlc3BvbnNlEkEKBlJldm9rZRIaLmNyZHRtZXNoLnYxLlJldm9rZVJlcXVlc3QaGy5jcmR0bWVzaC52MS5SZXZva2VSZXNwb25zZRJECgdFeHBsYWluEhsuY3JkdG1lc2gudjEuRXhwbGFpblJlcXVlc3QaHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2USRAoHQ2hhbmdlcxIbLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXF1ZXN0GhwuY3JkdG1lc2gudjEuQ2hhbmdlc1Jlc3BvbnNlEj4KBUxlYXZlEhkuY3JkdG1lc2gudjEuTGVhdmVSZXF1ZXN0GhouY3JkdG1lc2gudjEuTGVhdmVSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLuAQoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiIAoNU3RhdHVzUmVxdWVzdBIPCgdkaWdlc3RzGAEgASgIIoIGCg5TdGF0dXNSZXNwb25zZRIMCgRuYW1lGAEgASgJEg8KB2NsdXN0ZXIYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRIQCghzdGFydF9pZBgEIAEoCRIQCgh1cHRpbWVfcxgFIAEoARINCgVzdGF0ZRgGIAEoCRIRCglsaXN0ZW5lcnMYByADKAkSJgoFcGVlcnMYCCADKAsyFy5jcmR0bWVzaC52MS5QZWVyU3RhdHVzEioKB3N5c3RlbXMYCSADKAsyGS5jcmR0bWVzaC52MS5TeXN0ZW1TdGF0dXMSDQoFaG9zdHMYCiABKA0SDQoFY2FsbHMYCyABKAQSFAoMY2FsbHNfZmFpbGVkGAwgASgEEhAKCHdhcm5pbmdzGA0gAygJEjsKCGNvdW50ZXJzGA4gAygLMikuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQ291bnRlcnNFbnRyeRItCghzZWN1cml0eRgPIAEoCzIbLmNyZHRtZXNoLnYxLlNlY3VyaXR5U3RhdHVzEiIKBGxhZ3MYECADKAsyFC5jcmR0bWVzaC52MS5QZWVyTGFnEi0KCG1ham9yaXR5GBEgASgLMhsuY3JkdG1lc2gudjEuTWFqb3JpdHlTdGF0dXMSEAoIY29tcGlsZWQYEiABKAgSKwoHc3RvcmFnZRgYIAEoCzIaLmNyZHRtZXNoLnYxLlN0b3JhZ2VTdGF0dXMSJQoEd29yaxgeIAMoCzIXLmNyZHRtZXNoLnYxLldvcmtTdGF0dXMSLQoNY29uc3VtZXJfbGFncxgfIAMoCzIWLmNyZHRtZXNoLnYxLlNvdXJjZUxhZxIvCg9wcm9qZWN0aW9uX2xhZ3MYICADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcSKgoHcmVtb3RlcxgoIAMoCzIZLmNyZHRtZXNoLnYxLlJlbW90ZVN0YXR1cxovCg1Db3VudGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAEidAoMUmVtb3RlU3RhdHVzEg4KBnN5c3RlbRgBIAEoCRIRCgljb25uZWN0ZWQYAiABKAgSDQoFcm91dGUYAyABKAkSDwoHcHJvYmxlbRgEIAEoCRIPCgdiYWNrbG9nGAUgASgEEhAKCG9sZGVzdF9zGAYgASgBIocBCg1TdG9yYWdlU3RhdHVzEg0KBXN0b3JlGAEgASgJEgwKBGtleXMYAiADKAkSFwoPcm93c190b19lbmNyeXB0GAMgASgEEhYKDnJvd3NfZW5jcnlwdGVkGAQgASgEEigKBnVuaGVsZBgFIAMoCzIYLmNyZHRtZXNoLnYxLlVuaGVsZFN0b3JlIkYKC1VuaGVsZFN0b3JlEgwKBG5vZGUYASABKAkSDAoEcG9vbBgCIAEoCRIMCgRrZXlzGAMgAygJEg0KBXZvdGVyGAQgASgIIjMKB1BlZXJMYWcSDAoEbmFtZRgBIAEoCRIOCgZldmVudHMYAiABKAQSCgoCbXMYAyABKAQijAEKDk1ham9yaXR5U3RhdHVzEgwKBGxpc3QYASABKAkSDgoGdm90ZXJzGAIgAygJEg8KB21pc3NpbmcYAyADKAkSEwoLbWF5X2JlX2F3YXkYBCABKA0SDQoFdm90ZXMYBSABKAgSFgoOZXhwZWN0ZWRfbm9kZXMYBiABKA0SDwoHaXNfbG9zdBgHIAEoCCJ0Cg5TZWN1cml0eVN0YXR1cxIXCg9saW5rc19lbmNyeXB0ZWQYASABKAgSGAoQZ29zc2lwX2VuY3J5cHRlZBgCIAEoCBITCgtjZXJ0aWZpY2F0ZRgDIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYBCABKAMiVwoKUGVlclN0YXR1cxIMCgRuYW1lGAEgASgJEg4KBmxpbmtlZBgCIAEoCBIVCg1hd2FpdHNfcmVwYWlyGAMgASgIEhQKDHF1ZXVlZF9ieXRlcxgEIAEoBCJfCgxTeXN0ZW1TdGF0dXMSDgoGc3lzdGVtGAEgASgJEg8KB2VudHJpZXMYAiABKAQSDgoGZXZlbnRzGAMgASgEEg4KBmRpZ2VzdBgEIAEoCRIOCgZ2b3RlcnMYBSADKAkiMgoTUmVtb3ZlTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEg0KBWZvcmNlGAIgASgIIicKFFJlbW92ZU1lbWJlclJlc3BvbnNlEg8KB3N5c3RlbXMYASADKAkiNAoNUmV2b2tlUmVxdWVzdBIPCgdyZWNvcmRzGAEgASgJEhIKCmdvc3NpcF9rZXkYAiABKAwiaAoOUmV2b2tlUmVzcG9uc2USDwoHcmVjb3JkcxgBIAEoCRIRCglsYWNrc19rZXkYAiABKAgSEwoLdW5jb25maXJtZWQYAyADKAkSDgoGdW5hYmxlGAQgAygJEg0KBW9sZGVyGAUgAygJIg4KDExlYXZlUmVxdWVzdCIPCg1MZWF2ZVJlc3BvbnNlIkIKDkV4cGxhaW5SZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EgwKBHBlZXIYAiABKAkilQIKD0V4cGxhaW5SZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVzaGFyZBgCIAEoDRINCgVmb3VuZBgDIAEoCBIPCgd2ZXJzaW9uGAQgASgEEiEKBXZhbHVlGAUgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKc2l6ZV9ieXRlcxgGIAEoBBITCgtmaW5nZXJwcmludBgHIAEoCRIpCgd3cml0ZXJzGAggAygLMhguY3JkdG1lc2gudjEuRW50cnlXcml0ZXISDAoEbm9kZRgJIAEoCRIqCgRwZWVyGAogASgLMhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlItoBCgtFbnRyeVdyaXRlchISCgpyZXBsaWNhX2lkGAEgASgJEgwKBG5vZGUYAiABKAkSJgoEbGl2ZRgDIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEhIKCmxpdmVfY291bnQYBCABKAQSDAoEbGFzdBgFIAEoBBIpCgdhcHBsaWVkGAYgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSJwoFa25vd24YByADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBILCgNsb3cYCCABKAQiKgoLRG90SW50ZXJ2YWwSDQoFZmlyc3QYASABKAQSDAoEbGFzdBgCIAEoBCJDCg5DaGFuZ2VzUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVsaW1pdBgCIAEoDSKKAQoPQ2hhbmdlc1Jlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKB2NoYW5nZXMYAiADKAsyGC5jcmR0bWVzaC52MS5FbnRyeUNoYW5nZRIoCglyZXZpc2lvbnMYAyADKAsyFS5jcmR0bWVzaC52MS5SZXZpc2lvbiKmAQoLRW50cnlDaGFuZ2USDQoFYXRfbXMYASABKAMSDQoFbm9kZXMYAiADKAkSIgoGYmVmb3JlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSIQoFYWZ0ZXIYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgppc191bmtub3duGAUgASgIEg4KBmFjdGlvbhgGIAEoCRIOCgZjYWxsZXIYByABKAkiPQoIUmV2aXNpb24SDgoGbnVtYmVyGAEgASgEEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUinAEKCldvcmtTdGF0dXMSDAoEa2luZBgBIAEoCRIOCgZzeXN0ZW0YAiABKAkSDQoFYWN0b3IYAyABKAkSDgoGYWN0aW9uGAQgASgJEg8KB3dhaXRpbmcYBSABKAQSDwoHZGVsYXllZBgGIAEoBBIPCgdydW5uaW5nGAcgASgEEgwKBGRlYWQYCCABKAQSEAoIb2xkZXN0X3MYCSABKAEibgoJU291cmNlTGFnEg4KBnN5c3RlbRgBIAEoCRINCgVhY3RvchgCIAEoCRIOCgZzb3VyY2UYAyABKAkSDwoHcGVuZGluZxgEIAEoBBIQCghvbGRlc3RfcxgFIAEoARIPCgdwcm9ibGVtGAYgASgJMvYDCgdDbHVzdGVyEkQKB01lbWJlcnMSGy5jcmR0bWVzaC52MS5NZW1iZXJzUmVxdWVzdBocLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXNwb25zZRJBCgZTdGF0dXMSGi5jcmR0bWVzaC52MS5TdGF0dXNSZXF1ZXN0GhsuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2USUwoMUmVtb3ZlTWVtYmVyEiAuY3JkdG1lc2gudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBohLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlc3BvbnNlEkEKBlJldm9rZRIaLmNyZHRtZXNoLnYxLlJldm9rZVJlcXVlc3QaGy5jcmR0bWVzaC52MS5SZXZva2VSZXNwb25zZRJECgdFeHBsYWluEhsuY3JkdG1lc2gudjEuRXhwbGFpblJlcXVlc3QaHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2USRAoHQ2hhbmdlcxIbLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXF1ZXN0GhwuY3JkdG1lc2gudjEuQ2hhbmdlc1Jlc3BvbnNlEj4KBUxlYXZlEhkuY3JkdG1lc2gudjEuTGVhdmVSZXF1ZXN0GhouY3JkdG1lc2gudjEuTGVhdmVSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.MembersRequest
@@ -261,6 +261,11 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
    * @generated from field: repeated crdtmesh.v1.SourceLag projection_lags = 32;
    */
   projectionLags: SourceLag[];
+
+  /**
+   * @generated from field: repeated crdtmesh.v1.RemoteStatus remotes = 40;
+   */
+  remotes: RemoteStatus[];
 };
 
 /**
@@ -269,6 +274,60 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
  */
 export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 4);
+
+/**
+ * An actor system in another mesh, which the setting `remote` of this node or of a peer names.
+ *
+ * @generated from message crdtmesh.v1.RemoteStatus
+ */
+export type RemoteStatus = Message<"crdtmesh.v1.RemoteStatus"> & {
+  /**
+   * @generated from field: string system = 1;
+   */
+  system: string;
+
+  /**
+   * Whether this node can forward calls, itself or through a peer.
+   *
+   * @generated from field: bool connected = 2;
+   */
+  connected: boolean;
+
+  /**
+   * The address that is in use, or "through" and the names of peers.
+   *
+   * @generated from field: string route = 3;
+   */
+  route: string;
+
+  /**
+   * Why this node has no connection of its own; empty if it has one, or needs none.
+   *
+   * @generated from field: string problem = 4;
+   */
+  problem: string;
+
+  /**
+   * The whole mesh's durable calls for the system that are due and have not ended.
+   *
+   * @generated from field: uint64 backlog = 5;
+   */
+  backlog: bigint;
+
+  /**
+   * Time for which the oldest waiting call has been due.
+   *
+   * @generated from field: double oldest_s = 6;
+   */
+  oldestS: number;
+};
+
+/**
+ * Describes the message crdtmesh.v1.RemoteStatus.
+ * Use `create(RemoteStatusSchema)` to create a new message.
+ */
+export const RemoteStatusSchema: GenMessage<RemoteStatus> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 5);
 
 /**
  * Where a node stores its state, and the status of its encryption.
@@ -316,7 +375,7 @@ export type StorageStatus = Message<"crdtmesh.v1.StorageStatus"> & {
  * Use `create(StorageStatusSchema)` to create a new message.
  */
 export const StorageStatusSchema: GenMessage<StorageStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 5);
+  messageDesc(file_crdtmesh_v1_cluster, 6);
 
 /**
  * A store in a database whose node is not running. Nobody updates or re-encrypts it.
@@ -354,7 +413,7 @@ export type UnheldStore = Message<"crdtmesh.v1.UnheldStore"> & {
  * Use `create(UnheldStoreSchema)` to create a new message.
  */
 export const UnheldStoreSchema: GenMessage<UnheldStore> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 6);
+  messageDesc(file_crdtmesh_v1_cluster, 7);
 
 /**
  * The replication events that this node has applied and a peer lacks. For an unreachable peer, these are lower bounds.
@@ -385,7 +444,7 @@ export type PeerLag = Message<"crdtmesh.v1.PeerLag"> & {
  * Use `create(PeerLagSchema)` to create a new message.
  */
 export const PeerLagSchema: GenMessage<PeerLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 7);
+  messageDesc(file_crdtmesh_v1_cluster, 8);
 
 /**
  * The nodes that count in majorities.
@@ -444,7 +503,7 @@ export type MajorityStatus = Message<"crdtmesh.v1.MajorityStatus"> & {
  * Use `create(MajorityStatusSchema)` to create a new message.
  */
 export const MajorityStatusSchema: GenMessage<MajorityStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 8);
+  messageDesc(file_crdtmesh_v1_cluster, 9);
 
 /**
  * @generated from message crdtmesh.v1.SecurityStatus
@@ -482,7 +541,7 @@ export type SecurityStatus = Message<"crdtmesh.v1.SecurityStatus"> & {
  * Use `create(SecurityStatusSchema)` to create a new message.
  */
 export const SecurityStatusSchema: GenMessage<SecurityStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 9);
+  messageDesc(file_crdtmesh_v1_cluster, 10);
 
 /**
  * @generated from message crdtmesh.v1.PeerStatus
@@ -516,7 +575,7 @@ export type PeerStatus = Message<"crdtmesh.v1.PeerStatus"> & {
  * Use `create(PeerStatusSchema)` to create a new message.
  */
 export const PeerStatusSchema: GenMessage<PeerStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 10);
+  messageDesc(file_crdtmesh_v1_cluster, 11);
 
 /**
  * @generated from message crdtmesh.v1.SystemStatus
@@ -559,7 +618,7 @@ export type SystemStatus = Message<"crdtmesh.v1.SystemStatus"> & {
  * Use `create(SystemStatusSchema)` to create a new message.
  */
 export const SystemStatusSchema: GenMessage<SystemStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 11);
+  messageDesc(file_crdtmesh_v1_cluster, 12);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberRequest
@@ -583,7 +642,7 @@ export type RemoveMemberRequest = Message<"crdtmesh.v1.RemoveMemberRequest"> & {
  * Use `create(RemoveMemberRequestSchema)` to create a new message.
  */
 export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 12);
+  messageDesc(file_crdtmesh_v1_cluster, 13);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberResponse
@@ -602,7 +661,7 @@ export type RemoveMemberResponse = Message<"crdtmesh.v1.RemoveMemberResponse"> &
  * Use `create(RemoveMemberResponseSchema)` to create a new message.
  */
 export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 13);
+  messageDesc(file_crdtmesh_v1_cluster, 14);
 
 /**
  * @generated from message crdtmesh.v1.RevokeRequest
@@ -628,7 +687,7 @@ export type RevokeRequest = Message<"crdtmesh.v1.RevokeRequest"> & {
  * Use `create(RevokeRequestSchema)` to create a new message.
  */
 export const RevokeRequestSchema: GenMessage<RevokeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 14);
+  messageDesc(file_crdtmesh_v1_cluster, 15);
 
 /**
  * @generated from message crdtmesh.v1.RevokeResponse
@@ -675,7 +734,7 @@ export type RevokeResponse = Message<"crdtmesh.v1.RevokeResponse"> & {
  * Use `create(RevokeResponseSchema)` to create a new message.
  */
 export const RevokeResponseSchema: GenMessage<RevokeResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 15);
+  messageDesc(file_crdtmesh_v1_cluster, 16);
 
 /**
  * @generated from message crdtmesh.v1.LeaveRequest
@@ -688,7 +747,7 @@ export type LeaveRequest = Message<"crdtmesh.v1.LeaveRequest"> & {
  * Use `create(LeaveRequestSchema)` to create a new message.
  */
 export const LeaveRequestSchema: GenMessage<LeaveRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 16);
+  messageDesc(file_crdtmesh_v1_cluster, 17);
 
 /**
  * @generated from message crdtmesh.v1.LeaveResponse
@@ -701,7 +760,7 @@ export type LeaveResponse = Message<"crdtmesh.v1.LeaveResponse"> & {
  * Use `create(LeaveResponseSchema)` to create a new message.
  */
 export const LeaveResponseSchema: GenMessage<LeaveResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 17);
+  messageDesc(file_crdtmesh_v1_cluster, 18);
 
 /**
  * @generated from message crdtmesh.v1.ExplainRequest
@@ -727,7 +786,7 @@ export type ExplainRequest = Message<"crdtmesh.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 18);
+  messageDesc(file_crdtmesh_v1_cluster, 19);
 
 /**
  * @generated from message crdtmesh.v1.ExplainResponse
@@ -803,7 +862,7 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 19);
+  messageDesc(file_crdtmesh_v1_cluster, 20);
 
 /**
  * What this node knows of the dots of one replica id, which is one run of one node.
@@ -871,7 +930,7 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
  * Use `create(EntryWriterSchema)` to create a new message.
  */
 export const EntryWriterSchema: GenMessage<EntryWriter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 20);
+  messageDesc(file_crdtmesh_v1_cluster, 21);
 
 /**
  * @generated from message crdtmesh.v1.DotInterval
@@ -893,7 +952,7 @@ export type DotInterval = Message<"crdtmesh.v1.DotInterval"> & {
  * Use `create(DotIntervalSchema)` to create a new message.
  */
 export const DotIntervalSchema: GenMessage<DotInterval> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 21);
+  messageDesc(file_crdtmesh_v1_cluster, 22);
 
 /**
  * @generated from message crdtmesh.v1.ChangesRequest
@@ -919,7 +978,7 @@ export type ChangesRequest = Message<"crdtmesh.v1.ChangesRequest"> & {
  * Use `create(ChangesRequestSchema)` to create a new message.
  */
 export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 22);
+  messageDesc(file_crdtmesh_v1_cluster, 23);
 
 /**
  * @generated from message crdtmesh.v1.ChangesResponse
@@ -950,7 +1009,7 @@ export type ChangesResponse = Message<"crdtmesh.v1.ChangesResponse"> & {
  * Use `create(ChangesResponseSchema)` to create a new message.
  */
 export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 23);
+  messageDesc(file_crdtmesh_v1_cluster, 24);
 
 /**
  * One change. If `before` or `after` is absent, the entry did not exist at that point.
@@ -1010,7 +1069,7 @@ export type EntryChange = Message<"crdtmesh.v1.EntryChange"> & {
  * Use `create(EntryChangeSchema)` to create a new message.
  */
 export const EntryChangeSchema: GenMessage<EntryChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 24);
+  messageDesc(file_crdtmesh_v1_cluster, 25);
 
 /**
  * @generated from message crdtmesh.v1.Revision
@@ -1032,7 +1091,7 @@ export type Revision = Message<"crdtmesh.v1.Revision"> & {
  * Use `create(RevisionSchema)` to create a new message.
  */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 25);
+  messageDesc(file_crdtmesh_v1_cluster, 26);
 
 /**
  * The durable work of one kind for one action.
@@ -1103,7 +1162,7 @@ export type WorkStatus = Message<"crdtmesh.v1.WorkStatus"> & {
  * Use `create(WorkStatusSchema)` to create a new message.
  */
 export const WorkStatusSchema: GenMessage<WorkStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 26);
+  messageDesc(file_crdtmesh_v1_cluster, 27);
 
 /**
  * How far a consumer group or a projection is behind one source.
@@ -1155,7 +1214,7 @@ export type SourceLag = Message<"crdtmesh.v1.SourceLag"> & {
  * Use `create(SourceLagSchema)` to create a new message.
  */
 export const SourceLagSchema: GenMessage<SourceLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 27);
+  messageDesc(file_crdtmesh_v1_cluster, 28);
 
 /**
  * @generated from service crdtmesh.v1.Cluster
