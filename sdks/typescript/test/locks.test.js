@@ -30,7 +30,8 @@ test('a lock is renewed at the next address when its node says nothing', async (
   let isSilent = false
   const asked = []
   const node = (name) => ({
-    async unary(_, { value }, timeoutMs) {
+    async unary(method, { value }, timeoutMs) {
+      if (method.name === 'Get') return { found: false } // nobody waits
       if (isSilent && name === 'a') {
         await sleep(timeoutMs)
         throw new MeshError('timeout', 'unknown', 'the node did not answer in time')
