@@ -14,8 +14,11 @@ export const PYTHON = process.env.PYTHON ?? join(ROOT, ".venv/bin/python");
 const PATIENCE_MS = 180_000; // what a condition may take on a machine that is busy with something else
 
 /** Runs `crdtmesh` until the test ends; gives the address that it prints. */
-export async function start(test, ...command) {
-  const program = spawn(PYTHON, ["-m", "crdtmesh.cli", ...command], { stdio: ["ignore", "pipe", "inherit"] });
+export const start = (test, ...command) => startModule(test, "crdtmesh.cli", ...command);
+
+/** Runs a Python module until the test ends, and returns the first address that it prints. */
+export async function startModule(test, ...command) {
+  const program = spawn(PYTHON, ["-m", ...command], { stdio: ["ignore", "pipe", "inherit"] });
   const ended = once(program, "exit");
   test.after(async () => {
     program.kill("SIGTERM");
