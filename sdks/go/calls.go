@@ -236,6 +236,13 @@ func (c *calls) streamLost(err error) {
 	c.refusedAt, c.cancelled, c.absence = 0, nil, err
 }
 
+// awaitsNode reports whether a call is in flight, or the stream is not open yet.
+func (c *calls) awaitsNode() bool {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	return len(c.sent) > 0 || c.sender.Load() == nil
+}
+
 // close fails all remaining calls.
 func (c *calls) close() {
 	c.streamLost(errors.New("the client was closed"))

@@ -36,6 +36,7 @@ type connection struct {
 	http    atomic.Pointer[http.Client]
 
 	batching batching
+	silence  atomic.Pointer[silenceDetector] // set each time the client connects to this node
 }
 
 // newConnection makes a connection for HOST:PORT, tls:HOST:PORT, unix:PATH or an absolute path. It is dialled when it is used.

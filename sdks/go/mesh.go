@@ -167,9 +167,16 @@ func (m *Mesh) keepConnected() {
 	pause, refusals := backoff{}, 0
 	for attempt := 0; m.life.Err() == nil; attempt++ {
 		node := m.nodes[attempt%len(m.nodes)]
-		hasServed, err := m.serve(node)
+		hasServed, replacement, err := m.serveUntilSilent(node)
 		m.setNode(nil, err)
 		m.calls.streamLost(err)
+		if replacement != nil {
+			node.silence.Load().abandon()
+			for m.nodes[(attempt+1)%len(m.nodes)] != replacement {
+				attempt++
+			}
+			continue
+		}
 		code := CodeOf(err)
 		// Only rejections in the first round are final. Later ones may be due to a rolling upgrade, or to a
 		// rotation of certificates.
@@ -188,9 +195,29 @@ func (m *Mesh) keepConnected() {
 	}
 }
 
-// serve sends calls to a node until the stream ends. It reports whether the node replied and is not shutting down.
-func (m *Mesh) serve(node *connection) (hasServed bool, err error) {
+// serveUntilSilent is like serve, but ends early if the node falls silent. It then returns a node that responds.
+func (m *Mesh) serveUntilSilent(node *connection) (hasServed bool, replacement *connection, err error) {
 	ctx, cancel := context.WithCancel(m.life)
+	detector := newSilenceDetector(m, node)
+	node.silence.Store(detector)
+	var watchdog sync.WaitGroup
+	watchdog.Go(func() {
+		if replacement = detector.waitForReplacement(ctx); replacement != nil {
+			cancel()
+		}
+	})
+	hasServed, err = m.serve(ctx, node)
+	cancel()
+	watchdog.Wait()
+	if replacement != nil {
+		err = errSilent
+	}
+	return hasServed, replacement, err
+}
+
+// serve sends calls to a node until the stream ends. It reports whether the node replied and is not shutting down.
+func (m *Mesh) serve(ctx context.Context, node *connection) (hasServed bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err := node.checkVersion(ctx); err != nil {
 		return false, err
@@ -215,6 +242,7 @@ func (m *Mesh) serve(node *connection) (hasServed bool, err error) {
 			return hasServed, statusError(ctx, err)
 		}
 		hasServed = true
+		node.silence.Load().responses.Add(1)
 		for _, binding := range batch.GetBindings() {
 			types[binding.GetHandle()] = binding.GetTypeUrl()
 		}

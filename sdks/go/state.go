@@ -2,6 +2,7 @@ package crdtmesh
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"example.com/crdtmesh/internal/wire"
@@ -86,7 +87,7 @@ func ask[Q, A any](ctx context.Context, mesh *Mesh, method string, request *Q) (
 const leavingPause = 20 * time.Millisecond
 
 // askAt makes a unary call at a node. If node is nil, it uses the connected node, and retries at the next node if a
-// draining node rejects the call.
+// draining node rejects the call, or if the call is a read at a silent node.
 func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method string, request *Q) (*A, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -101,7 +102,14 @@ func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method s
 		if ctx.Err() != nil {
 			return nil, contextError(ctx.Err(), false)
 		}
-		answer, err := batched[Q, A](ctx, node, method, request)
+		call := batched[Q, A]
+		if !isNamed && len(mesh.nodes) > 1 {
+			call = askWatched[Q, A]
+		}
+		answer, err := call(ctx, node, method, request)
+		if errors.Is(err, errSilent) && method == "crdtmesh.v1.State/Get" {
+			continue
+		}
 		if isNamed || !mesh.calls.hasOther || CodeOf(err) != "draining" || MayHaveHappened(err) {
 			return answer, err
 		}

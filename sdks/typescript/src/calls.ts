@@ -59,6 +59,11 @@ export class Calls {
     readonly onWork: () => void,
   ) {}
 
+  /** Whether any sent call still awaits its reply. */
+  get areAwaited(): boolean {
+    return this.#sent.size > 0
+  }
+
   /** Makes a call, and resolves to the type URL and payload of its reply. Rejects with a MeshError. */
   do(call: Call): Promise<[string, Uint8Array]> {
     const { system, name, parent } = call.actor

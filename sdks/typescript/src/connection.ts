@@ -15,6 +15,7 @@ import { createGrpcTransport, Http2SessionManager } from '@connectrpc/connect-no
 import { Batching } from './batching.js'
 import { afterStall } from './blocked.js'
 import { MeshError, markUntrusted, notApplied, statusError, trailerError } from './errors.js'
+import { Activity } from './silence.js'
 import { Slots } from './slots.js'
 import { isOlder, VERSION } from './version.js'
 import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
@@ -43,6 +44,7 @@ export class Connection {
   readonly isName: boolean
   /** Called by `close`, to end the calls that a worker thread makes to this address. */
   readonly onClose = new Set<() => void>()
+  readonly activity = new Activity()
   readonly #batching = new Batching(this)
   readonly #slots = new Slots(IN_FLIGHT_MAX)
   readonly #open: () => Http2SessionManager
@@ -87,7 +89,16 @@ export class Connection {
   }
 
   /** Makes a unary call, on the shared stream if it is a state operation. Throws a MeshError. */
-  async unary<I extends DescMessage, O extends DescMessage>(
+  unary<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: MessageInitShape<I>,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<MessageShape<O>> {
+    return this.activity.track(this.#unary(method, request, timeoutMs, signal))
+  }
+
+  async #unary<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
     timeoutMs: number,

@@ -23,11 +23,13 @@ import { JOB_METADATA, JOB_NEW_METADATA, Job, type JobOptions, jobMetadata, pati
 import { type KeptCall, keptCalls, type ScheduleOptions, schedule } from './kept.js'
 import { type Lock, type LockOptions, withLock } from './locks.js'
 import { decodePayload, encodePayload } from './payloads.js'
+import { NodeSilent, waitForReplacement } from './silence.js'
 import { StateEntry } from './state.js'
 import { openStream, type Stream } from './stream.js'
 import { type ConsumeOptions, consume, type KeptMessage, type Message, subscribe } from './subscribe.js'
 import type { Transport } from './transport.js'
 import { Actors, type CallBatchSchema, PublishRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
+import { State } from './wire/crdtmesh/v1/state_pb.js'
 import { Tickets } from './wire/crdtmesh/v1/tickets_pb.js'
 import type { InvocationRequest } from './wire/spawn/actors/protocol_pb.js'
 
@@ -115,6 +117,8 @@ export class Mesh implements Transport {
   readonly #waiting = new Set<() => void>()
   #current: Connection | undefined
   #stream: Stream<typeof CallBatchSchema> | undefined
+  /** The node that responded when the current node had fallen silent, until it is tried. */
+  #replacement: Connection | undefined
   #isScheduled = false
   #refusal: MeshError | undefined
   #absence = ''
@@ -380,7 +384,7 @@ export class Mesh implements Transport {
     return this.#current
   }
 
-  /** Makes a unary call. If a draining node rejects the call, it is retried at the next node. */
+  /** Makes a unary call. It is retried at the next node if a draining node rejects it, or if it reads a silent node. */
   async ask<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
@@ -392,6 +396,7 @@ export class Mesh implements Transport {
       try {
         return await node.unary(method, request, until - performance.now(), options.signal)
       } catch (reason) {
+        if (reason instanceof NodeSilent && Object.is(method, State.method.get)) continue
         const isForNext = reason instanceof Failure && reason.code === 'draining' && reason.outcome === 'not_applied'
         if (!isForNext || !this.#calls.hasOther || performance.now() + LEAVING_MS >= until) throw reason
       }
@@ -453,7 +458,12 @@ export class Mesh implements Transport {
     const backoff = new Backoff()
     let refusals = 0
     for (let attempt = 0; !this.#refusal; attempt++) {
-      const hasServed = await this.#serve(this.nodes[attempt % this.nodes.length] as Connection).catch((error) => {
+      const node = this.nodes[attempt % this.nodes.length] as Connection
+      if (this.#replacement && this.#replacement !== node) continue
+      this.#replacement = undefined
+      const served = new AbortController()
+      void this.#replaceIfSilent(node, served.signal)
+      const hasServed = await this.#serve(node).catch((error) => {
         this.#calls.streamLost(error.message)
         this.#absence = `: ${error.message}`
         // Only rejections in the first round are final. Later ones may be due to a rolling upgrade, or to a rotation
@@ -463,9 +473,19 @@ export class Mesh implements Transport {
         if (refusals === this.nodes.length) this.#end(error)
         return false
       })
-      if (hasServed) backoff.reset()
+      served.abort()
+      if (hasServed || this.#replacement) backoff.reset()
       else if ((attempt + 1) % this.nodes.length === 0) await sleep(backoff.next())
     }
+  }
+
+  async #replaceIfSilent(node: Connection, stop: AbortSignal): Promise<void> {
+    const other = await waitForReplacement(node, this.nodes, () => this.#calls.areAwaited, stop)
+    if (!other || stop.aborted) return
+    this.#replacement = other
+    this.#stream?.cancel()
+    this.#stream = this.#current = undefined
+    node.activity.abandon()
   }
 
   /**
@@ -476,12 +496,13 @@ export class Mesh implements Transport {
     let hasServed = false
     await node.checkVersion(this.timeoutMs)
     const stream = await openStream(node, Actors.method.invokeStream, (batch) => {
+      node.activity.responses++
       hasServed = !this.#calls.receive(batch)
       if (hasServed) return
       node.renew() // reconnect after a backoff, because the name may still resolve to this node
       stream.cancel()
     })
-    if (this.#refusal) stream.cancel()
+    if (this.#refusal || this.#replacement) stream.cancel()
     this.#stream = stream
     this.#current = node
     this.#calls.streamOpened()
@@ -489,7 +510,7 @@ export class Mesh implements Transport {
     this.#schedule()
     const end = await stream.ended
     this.#stream = this.#current = undefined
-    this.#calls.streamLost(end.message)
+    this.#calls.streamLost((this.#replacement ? new NodeSilent() : end).message)
     return hasServed
   }
 

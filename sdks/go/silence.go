@@ -1,0 +1,112 @@
+package crdtmesh
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"example.com/crdtmesh/internal/wire"
+)
+
+const (
+	// Silence is counted in ticks, so that a pause of this process does not count. A probe is sent after quietTicks
+	// without a response, and may take probeTicks. A pause of 1.2 s is therefore always tolerated, and a silent node is
+	// left within 1.8 s.
+	silenceTick = 200 * time.Millisecond
+	quietTicks  = 2
+	probeTicks  = 6
+
+	otherProbeTimeout = time.Second
+)
+
+var errSilent = errors.New("the node stopped answering")
+
+// silenceDetector detects that the client's node has fallen silent while another node responds.
+//
+// A slow handler looks like a silent node, so the detector asks the node itself with a probe. Leaving a node makes the
+// outcome of its calls in flight unknown. The client therefore stays unless another node responds, because the cause may
+// be its own network or a stalled machine.
+type silenceDetector struct {
+	mesh      *Mesh
+	node      *connection
+	responses atomic.Uint64
+	inFlight  atomic.Int64    // unary calls
+	abandoned context.Context // ends when the client has left the node as silent
+	abandon   context.CancelFunc
+}
+
+func newSilenceDetector(mesh *Mesh, node *connection) *silenceDetector {
+	detector := &silenceDetector{mesh: mesh, node: node}
+	detector.abandoned, detector.abandon = context.WithCancel(context.Background())
+	return detector
+}
+
+// waitForReplacement waits until the node is silent, and returns a node that responds. It returns nil if the context
+// ends first, or if there is no other node.
+func (d *silenceDetector) waitForReplacement(ctx context.Context) *connection {
+	for ticks := 0; ctx.Err() == nil && len(d.mesh.nodes) > 1; {
+		before := d.responses.Load()
+		pause(ctx, silenceTick)
+		if d.responses.Load() != before {
+			ticks = 0
+		} else if d.inFlight.Load() > 0 || d.mesh.calls.awaitsNode() {
+			ticks++
+		}
+		if ticks == quietTicks {
+			if other := d.probe(ctx); other != nil {
+				return other
+			}
+			ticks = 0
+		}
+	}
+	return nil
+}
+
+// probe returns another node that responds, or nil if the client's node responds in time or no other node does.
+func (d *silenceDetector) probe(ctx context.Context) *connection {
+	before := d.responses.Load()
+	unanswered, end := context.WithCancel(ctx)
+	defer end()
+	go func() {
+		defer end()
+		responds(unanswered, d.node)
+	}()
+	for range probeTicks {
+		pause(unanswered, silenceTick)
+	}
+	isSilent := func() bool { return unanswered.Err() == nil && d.responses.Load() == before }
+	for other := d.mesh.after(d.node); other != d.node && isSilent(); other = d.mesh.after(other) {
+		inTime, cancel := context.WithTimeout(unanswered, otherProbeTimeout)
+		isAlive := responds(inTime, other)
+		cancel()
+		if isAlive && isSilent() {
+			return other
+		}
+	}
+	return nil
+}
+
+// responds makes a request that every client may make. An HTTP/2 ping would be answered even by a node that hangs.
+func responds(ctx context.Context, node *connection) bool {
+	_, err := unary[wire.MembersRequest, wire.MembersResponse](ctx, node, "crdtmesh.v1.Cluster/Members", &wire.MembersRequest{})
+	return err == nil
+}
+
+// askWatched makes a unary call at the connected node. If the client leaves that node as silent, the call fails with an
+// error that wraps errSilent.
+func askWatched[Q, A any](ctx context.Context, node *connection, method string, request *Q) (*A, error) {
+	detector := node.silence.Load()
+	detector.inFlight.Add(1)
+	defer detector.inFlight.Add(-1)
+	watched, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(detector.abandoned, cancel)()
+	answer, err := batched[Q, A](watched, node, method, request)
+	if err == nil {
+		detector.responses.Add(1)
+	} else if watched.Err() != nil && ctx.Err() == nil && CodeOf(err) == "cancelled" {
+		return nil, &Error{Code: "connection_lost", Outcome: Unknown, Message: errSilent.Error(), cause: errSilent}
+	}
+	return answer, err
+}

@@ -1,0 +1,116 @@
+/**
+ * Detects that a client's node has fallen silent while another node responds.
+ *
+ * A slow handler looks like a silent node, so the client asks the node itself with a probe. Leaving a node makes the
+ * outcome of its calls in flight unknown. The client therefore stays unless another node responds, because the cause may
+ * be its own network or a stalled machine.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Connection } from './connection.js'
+import { MeshError } from './errors.js'
+import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
+
+// Silence is counted in ticks, so that a blocked event loop does not count. A probe is sent after `QUIET_TICKS` without
+// a response, and may take `PROBE_TICKS`. A pause of 1.2 s is therefore always tolerated, and a silent node is left
+// within 1.8 s.
+const TICK_MS = 200
+const QUIET_TICKS = 2
+const PROBE_TICKS = 6
+
+const OTHER_TIMEOUT_MS = 1_000
+
+/** The error of the unary calls that were in flight when the client left their node. */
+export class NodeSilent extends MeshError {
+  constructor() {
+    super('connection_lost', 'unknown', 'the node stopped answering')
+  }
+}
+
+/** The responses and the unary calls in flight of one connection. */
+export class Activity {
+  responses = 0
+  readonly #rejecters = new Set<(reason: unknown) => void>()
+
+  get hasCalls(): boolean {
+    return this.#rejecters.size > 0
+  }
+
+  /** Settles like the call, unless `abandon` comes first. */
+  track<T>(call: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.#rejecters.add(reject)
+      call.then(
+        (response) => {
+          this.#rejecters.delete(reject)
+          this.responses++
+          resolve(response)
+        },
+        (reason) => {
+          this.#rejecters.delete(reject)
+          reject(reason)
+        },
+      )
+    })
+  }
+
+  /** Fails the calls in flight. */
+  abandon(): void {
+    for (const reject of this.#rejecters) reject(new NodeSilent())
+    this.#rejecters.clear()
+  }
+}
+
+/** Waits until `node` is silent, and resolves to one of `nodes` that responds, or to `undefined` after `stop`. */
+export async function waitForReplacement(
+  node: Connection,
+  nodes: readonly Connection[],
+  hasActorCalls: () => boolean,
+  stop: AbortSignal,
+): Promise<Connection | undefined> {
+  const position = nodes.indexOf(node)
+  const others = [...nodes.slice(position + 1), ...nodes.slice(0, position)]
+  let ticks = 0
+  while (others.length && !stop.aborted) {
+    if (ticks === QUIET_TICKS) {
+      const other = await probe(node, others, stop)
+      if (other) return other
+      ticks = 0
+    }
+    const before = node.activity.responses
+    await tick()
+    if (node.activity.responses !== before) ticks = 0
+    else if (node.activity.hasCalls || hasActorCalls()) ticks++
+  }
+  return undefined
+}
+
+/** Resolves to another node that responds, or to `undefined` if `node` responds in time or no other node does. */
+async function probe(node: Connection, others: Connection[], stop: AbortSignal): Promise<Connection | undefined> {
+  const before = node.activity.responses
+  const ended = new AbortController()
+  const response = responds(node, ended.signal).then(() => ended.abort())
+  const isSilent = () => !ended.signal.aborted && !stop.aborted && node.activity.responses === before
+  try {
+    for (let ticks = 0; ticks < PROBE_TICKS && isSilent(); ticks++) await Promise.race([response, tick()])
+    for (const other of others) {
+      if (!isSilent()) break
+      const late = sleep(OTHER_TIMEOUT_MS, false, { ref: false })
+      if ((await Promise.race([responds(other, ended.signal), late])) && isSilent()) return other
+    }
+    return undefined
+  } finally {
+    ended.abort()
+  }
+}
+
+/** Makes a request that every client may make. An HTTP/2 ping would be answered even by a node that hangs. */
+function responds(node: Connection, signal: AbortSignal): Promise<boolean> {
+  return node.transport.unary(Cluster.method.members, signal, undefined, node.headers, {}).then(
+    () => true,
+    () => false,
+  )
+}
+
+function tick(): Promise<void> {
+  return sleep(TICK_MS, undefined, { ref: false })
+}
