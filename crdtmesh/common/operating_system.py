@@ -151,6 +151,15 @@ def hangup_probe(descriptor: int | None) -> Callable[[], object]:
     return lambda: any(events & select.POLLHUP for _, events in poller.poll(0))
 
 
+def input_probe(descriptor: int) -> Callable[[float], object]:
+    """Returns a function that waits up to some milliseconds. Its result is true if the socket has data or has ended."""
+    if sys.platform == "win32" or not hasattr(select, "poll"):
+        return lambda wait_ms: select.select([descriptor], [], [], wait_ms / 1_000)[0]
+    poller = select.poll()
+    poller.register(descriptor, select.POLLIN)
+    return poller.poll
+
+
 def allow_absent_address(unbound: socket.socket) -> None:
     """Lets a socket bind an address that the machine does not have yet."""
     unbound.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)

@@ -16,12 +16,13 @@ import contextlib
 import threading
 from collections.abc import Callable, Coroutine
 from types import TracebackType
-from typing import Any, Self, TypeVar, overload
+from typing import Any, Final, Self, TypeVar, overload
 
 from crdtmesh.sdk import state as state_clients
 from crdtmesh.sdk.actors import proxy as proxies
 from crdtmesh.sdk.actors.typed_proxy import DeclaredProxy, declared_ref
 from crdtmesh.sdk.client.background import run_in_background
+from crdtmesh.sdk.client.blocking_stream import BlockingStream
 from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.errors import NotConnected
 from crdtmesh.sdk.modes import Blocking, Runner
@@ -33,6 +34,9 @@ __all__ = ["ActorProxy", "Client", "StateClient"]
 
 T = TypeVar("T")
 A = TypeVar("A")
+
+# The client's own methods that need no event loop, like all methods of `client.state` and of handles.
+_INLINE: Final = frozenset({"ClientMethods.invoke", "ClientMethods.send", "ClientMethods.publish"})
 
 
 class Client(ClientMethods[Blocking]):
@@ -49,9 +53,12 @@ class Client(ClientMethods[Blocking]):
         ConfigError: no address is given, and the local node's settings are invalid.
     """
 
+    _stream_class = BlockingStream
+    _stream: BlockingStream
+
     def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
         super().__init__(*addresses, timeout=timeout, in_flight_max=in_flight_max)
-        self._run = self.run
+        self._run = self._run_method
         self._is_open = self._is_closed = False
         self._lock = threading.Lock()
         self.state = StateClient(self)
@@ -91,16 +98,27 @@ class Client(ClientMethods[Blocking]):
         Raises:
             NotConnected: the client was closed, or this process was forked after its parent had connected.
         """
+        self._open_for(call)
+        return run_in_background(call)
+
+    def _run_inline(self, call: Coroutine[Any, Any, T]) -> T:
+        """Runs a coroutine that only makes calls. It runs in the calling thread, so it must not use asyncio."""
+        self._open_for(call)
+        return self._stream.run_inline(call)
+
+    def _run_method(self, call: Coroutine[Any, Any, T]) -> T:
+        return self._run_inline(call) if getattr(call, "__qualname__", "") in _INLINE else self.run(call)
+
+    def _open_for(self, call: Coroutine[Any, Any, Any]) -> None:
         if not self._is_open or is_forked_after_connect():
             try:
                 self._open()
             except NotConnected:
                 call.close()
                 raise
-        return run_in_background(call)
 
     def _state_and_runner(self) -> tuple[state_clients.StateClient, Runner]:
-        return state_clients.StateClient(self.unary), self.run
+        return state_clients.StateClient(self.unary), self._run_inline
 
     @overload
     def actor(
@@ -127,7 +145,7 @@ class StateClient(StateMethods[Blocking]):
 
     def __init__(self, client: Client) -> None:
         self._unary = client.unary
-        self._run = client.run
+        self._run = client._run_inline
 
     def list(
         self,

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import os
+import socket
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Final, cast
@@ -27,7 +29,7 @@ the limit leaves as much again for the rest of a batch.
 # Above this many unread bytes, reading pauses until half of them are consumed. The largest message always fits.
 _UNREAD_BYTES_MAX: Final = MESSAGE_SIZE_BYTES_MAX
 
-_HEADER_BYTES: Final = 4
+HEADER_BYTES: Final = 4
 
 Take = Callable[[bytes], Awaitable[None] | None]
 """Handles a message. Returns an awaitable that must complete before the next message, or None."""
@@ -101,7 +103,7 @@ class FramedConnection(asyncio.Protocol):
     def send(self, message: bytes) -> None:
         """Sends a message. On a closed connection this does nothing, and the reading side reports the closure."""
         if self._transport is not None and not self._transport.is_closing():
-            self._transport.write(len(message).to_bytes(_HEADER_BYTES, "big") + message)
+            self._transport.write(len(message).to_bytes(HEADER_BYTES, "big") + message)
 
     async def write(self, message: bytes) -> None:
         """Sends a message, and waits while the write buffer is full."""
@@ -124,6 +126,19 @@ class FramedConnection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
+    def detach(self) -> socket.socket:
+        """Takes the non-blocking socket away from the event loop, and returns it. The caller must close it.
+
+        Raises:
+            OSError: the connection has ended or has unread data, or the process has too many open files.
+        """
+        if self._transport is None or self._is_ended or self._unread or self._partial:
+            raise ConnectionError("the connection is not idle")
+        detached = socket.socket(fileno=os.dup(self._transport.get_extra_info("socket").fileno()))
+        detached.setblocking(False)
+        self._transport.abort()
+        return detached
+
     # --- asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -138,15 +153,15 @@ class FramedConnection(asyncio.Protocol):
         partial += data
         start, end = 0, len(partial)
         with memoryview(partial) as view:
-            while end - start >= _HEADER_BYTES:
-                size = int.from_bytes(view[start : start + _HEADER_BYTES], "big")
+            while end - start >= HEADER_BYTES:
+                size = int.from_bytes(view[start : start + HEADER_BYTES], "big")
                 if size > MESSAGE_SIZE_BYTES_MAX:
                     self.abort()
                     return
-                after = start + _HEADER_BYTES + size
+                after = start + HEADER_BYTES + size
                 if after > end:
                     break
-                self._unread.append(bytes(view[start + _HEADER_BYTES : after]))
+                self._unread.append(bytes(view[start + HEADER_BYTES : after]))
                 self._unread_bytes += size
                 start = after
         if start:

@@ -63,6 +63,8 @@ Mode = TypeVar("Mode")
 class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
     """The methods that both clients have, over one connection to one node."""
 
+    _stream_class = NodeStream
+
     def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
         hint = ""
         if not addresses:
@@ -81,7 +83,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             raise ValueError(f"expected a positive in_flight_max, got {in_flight_max}")
         self.addresses = addresses
         self.timeout = timeout
-        self._stream = NodeStream(addresses, in_flight_max=in_flight_max, hint=hint)
+        self._stream = self._stream_class(addresses, in_flight_max=in_flight_max, hint=hint)
 
     @property
     def address(self) -> str | None:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Collection, Coroutine
-from typing import Any
+from typing import Any, Final
 
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.unary import Unary
+
+# Threads of a blocking client may share a session. The lock is not an attribute, so that sessions can be pickled.
+_CHANGING: Final = threading.RLock()
 
 
 class Session:
@@ -38,11 +42,14 @@ class Session:
         """
         if not token:
             return
-        kept = self._tokens.get(system, [])
-        known = kept if before is None else before
         beginning = _shard_of(token) if has_awaited else token.partition(".")[0]
-        included = {each for each in known if beginning == (_shard_of(each) if has_awaited else each.partition(".")[0])}
-        self._tokens[system] = [each for each in kept if each not in included and each != token] + [token]
+        with _CHANGING:
+            kept = self._tokens.get(system, [])
+            known = kept if before is None else before
+            included = {
+                each for each in known if beginning == (_shard_of(each) if has_awaited else each.partition(".")[0])
+            }
+            self._tokens[system] = [each for each in kept if each not in included and each != token] + [token]
 
 
 def in_session(

@@ -10,6 +10,7 @@ This module does no I/O. The reader and writer in `node_stream` drive it.
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import itertools
 import math
 from collections import deque
@@ -68,7 +69,7 @@ class PendingCall:
         deadline: float,
         metadata: Mapping[str, str] | None,
         caller: ActorRef | None,
-        future: asyncio.Future[tuple[str, bytes]],
+        future: asyncio.Future[tuple[str, bytes]] | concurrent.futures.Future[tuple[str, bytes]],
     ) -> None:
         self.actor = actor
         self.action = action

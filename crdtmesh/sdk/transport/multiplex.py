@@ -66,6 +66,11 @@ def whole(request: Any) -> Any:
     return request.whole() if isinstance(request, Parts) else request
 
 
+def as_parts(request: Any) -> Parts:
+    """Returns a request as `Parts`, serializing it first if it is a message."""
+    return request if isinstance(request, Parts) else Parts(type(request), b"", request.SerializeToString())
+
+
 _Waiting = tuple[asyncio.Future[Response], float]
 """A call in flight, and its deadline."""
 
@@ -249,8 +254,7 @@ class UnaryStream:
             if answer.has_more:
                 self._pieces.setdefault(number, []).append(answer.response)
             elif answer.status:
-                code = _STATUS.get(answer.status, grpc.StatusCode.UNKNOWN)
-                self._fail([number], _error(code, answer.message, answer.trailers))
+                self._fail([number], status_error(answer))
             else:
                 response = b"".join((*self._pieces.pop(number, ()), answer.response))
                 self._answer(number, response, answer.trailers)
@@ -282,6 +286,11 @@ class UnaryStream:
         left = [deadline for _, deadline in self._waiting.values() if deadline > now]
         if left:
             self._expire_at(min(left))
+
+
+def status_error(answer: pb.UnaryAnswer) -> grpc.aio.AioRpcError:
+    """Returns the error that a separate gRPC call with the same status and trailers would raise."""
+    return _error(_STATUS.get(answer.status, grpc.StatusCode.UNKNOWN), answer.message, answer.trailers)
 
 
 def _error(code: grpc.StatusCode, message: str, trailers: Mapping[str, str] = _NO_TRAILERS) -> grpc.aio.AioRpcError:

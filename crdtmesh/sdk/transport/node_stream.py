@@ -3,7 +3,7 @@
 The calls of one event loop iteration are sent as one message. If the stream breaks, the client fails over to the next
 address: calls in flight raise `ConnectionLost` with the outcome "unknown", and unsent calls go to the new node. If a
 node is shutting down, the client waits for the replies to the calls that the node accepted, and then sends the rejected
-calls to the next node.
+calls to the next node. A node that falls silent is left like one whose stream has broken (`silence`).
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from crdtmesh.sdk.transport.connection import Backoff, check_process, close_chan
 from crdtmesh.sdk.transport.multiplex import not_sent
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.shortcut import ShortCall, each, is_ended, open_stream
+from crdtmesh.sdk.transport.silence import SilenceDetector
 from crdtmesh.sdk.transport.unary import Metadata, UnaryCalls
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 
@@ -42,6 +43,7 @@ _RETRY_PAUSE_S: Final = 0.02
 _SILENT_S_MIN: Final = 3.0
 # Pause after a rejection of the credentials, so that a busy program does not make a TLS handshake for each call.
 _REJECTED_PAUSE_S: Final = 0.1
+_READS: Final = frozenset({"State.Get", "State.List"})
 _REFUSED_WHILE_DRAINING: Final = frozenset({"Actors.Invoke", "State.Update", "State.Delete"})
 """Methods that a node stops accepting at the same moment of its shutdown.
 
@@ -90,6 +92,9 @@ class NodeStream:
         self._unary = 0
         # The channel to a node that is known to be shutting down, because it rejected one of `_REFUSED_WHILE_DRAINING`.
         self._draining_channel: Any = None
+        # The last channel that was left as silent, and the address that responded instead, until it is tried.
+        self._silent_channel: Any = None
+        self._replacement: str | None = None
 
     def start(self) -> None:
         """Begins to connect."""
@@ -238,12 +243,10 @@ class NodeStream:
             except ConnectionLost as error:
                 if is_sure_refusal:
                     raise NodeDraining(f"the node is shutting down: {error}", outcome="not_applied") from None
-                raise
+                if not self._repeats_lost(method, channel):
+                    raise
             except NodeDraining as error:
-                if method in _REFUSED_WHILE_DRAINING and is_refused_while_draining(error):
-                    self._draining_channel = channel
-                # `Cluster` calls concern one particular node, so they are not retried on another.
-                if method.startswith("Cluster.") or not is_refused_while_draining(error) or not self._leave():
+                if not self._repeats_refused(method, channel, error):
                     raise
             else:
                 if channel is self.channel:
@@ -255,6 +258,23 @@ class NodeStream:
                 self._unary -= 1
                 if self._is_leaving:
                     self._has_work.set()
+
+    def _repeats_lost(self, method: str, channel: Any) -> bool:
+        """Whether a call that lost its connection goes to the next node. Only reads at a silent node do."""
+        return channel is self._silent_channel and method in _READS
+
+    def _repeats_refused(self, method: str, channel: Any, error: NodeDraining) -> bool:
+        """Handles the error of a node that is shutting down. Returns True if the call goes to the next node."""
+        if not is_refused_while_draining(error):
+            return False
+        if method in _REFUSED_WHILE_DRAINING:
+            self._draining_channel = channel
+        # `Cluster` calls concern one particular node, so they are not retried on another.
+        return not method.startswith("Cluster.") and self._leave()
+
+    def _has_calls(self) -> bool:
+        """Whether any call is in flight."""
+        return self._unary > 0 or self._calls.are_awaited
 
     def leave(self, channel: Any) -> None:
         """Switches to another node, because the node on `channel` is shutting down. Ignores an outdated channel."""
@@ -307,6 +327,9 @@ class NodeStream:
         backoff = Backoff()
         for attempt in itertools.count():
             address = self._addresses[attempt % len(self._addresses)]
+            if self._replacement not in (None, address):
+                continue
+            self._replacement = None
             try:
                 channel = await open_channel(address, timeout_s=_CONNECT_TIMEOUT_S)
             except (NotConnected, Forbidden) as error:
@@ -357,6 +380,7 @@ class NodeStream:
         self._is_leaving = False
         self._is_connected.set()
         writer = asyncio.create_task(self._write(stream))
+        watchdog = asyncio.create_task(self._replace_if_silent(channel, address))
         self._direct = stream if isinstance(stream, ShortCall) else None
         self._reason = "the node ended the stream"
         try:
@@ -366,14 +390,24 @@ class NodeStream:
         except (KeyError, ValueError) as error:
             self._reason = f"the node violated the stream protocol: {error!r:.128}"
         except asyncio.CancelledError:
-            # Either the client was closed, or `_abandon_if_silent` cancelled the stream.
+            # Either the client was closed, or it cancelled the stream of a silent node.
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
         finally:
             self._direct = None
             stream.cancel()
             writer.cancel()
-            await asyncio.wait([writer])
+            watchdog.cancel()
+            await asyncio.wait([writer, watchdog])
+
+    async def _replace_if_silent(self, channel: Any, address: str) -> None:
+        position = self._addresses.index(address)
+        if others := [*self._addresses[position + 1 :], *self._addresses[:position]]:
+            detector = SilenceDetector(channel, heard_at=lambda: self._heard_at, has_calls=self._has_calls)
+            self._replacement = await detector.wait_for_replacement(others)
+            self._silent_channel, self._reason = channel, "the node stopped answering"
+            self._is_connected.clear()
+            self._stream.cancel()
 
     def _receive(self, batch: actors_pb2.ReplyBatch) -> Awaitable[None] | None:
         """Delivers replies. For a large batch, returns a coroutine that delivers the remaining parts."""
@@ -410,7 +444,7 @@ class NodeStream:
                 # The batch is built as late as possible, so that calls made during a write share the next one.
                 while self._calls.has_work and not (self._is_leaving or is_ended(stream)):
                     await stream.write(self._calls.take_batch(loop.time()))
-                if self._is_leaving and not (self._unary or self._calls.are_awaited):
+                if self._is_leaving and not self._has_calls():
                     self._reason = "the node is shutting down"
                     stream.cancel()
                     return

@@ -7,6 +7,7 @@ protocol. A remote node, or a node that offers no shortcuts, gets an ordinary gR
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
@@ -129,6 +130,10 @@ class ShortCall:
     async def done_writing(self) -> None:
         """Half-closes the stream: nothing more will be sent."""
         self._connection.end()
+
+    def detach(self) -> socket.socket:
+        """Returns the socket for use without the event loop. Afterwards only `cancel` may be called."""
+        return self._connection.detach()
 
     def cancel(self) -> None:
         """Ends the call at once."""

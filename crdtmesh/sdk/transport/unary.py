@@ -24,7 +24,7 @@ from crdtmesh.sdk.errors import (
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
 from crdtmesh.sdk.transport.connection import SENT_BYTES_MAX, close_channel, open_channel
 from crdtmesh.sdk.transport.messages import message_of
-from crdtmesh.sdk.transport.multiplex import Parts, UnaryStream, not_sent, whole
+from crdtmesh.sdk.transport.multiplex import UnaryStream, as_parts, not_sent, whole
 from crdtmesh.wire.gen.crdtmesh.v1 import (
     actors_pb2,
     actors_pb2_grpc,
@@ -116,10 +116,8 @@ class UnaryCalls:
         stream = self._stream
         try:
             if stream is not None and stream.is_open and size <= STREAMED_BYTES_MAX:
-                path, parse = _path_and_parser(method)
-                parts = (
-                    request if isinstance(request, Parts) else Parts(type(request), b"", request.SerializeToString())
-                )
+                path, parse = path_and_parser(method)
+                parts = as_parts(request)
                 found, trailers = await stream.call(path, parts, timeout_s=timeout_s, metadata=dict(metadata))
                 response = parse(found)
             elif self._is_lost():
@@ -190,7 +188,8 @@ def at(address: str, timeout_s: float) -> Unary:
 
 
 @functools.cache
-def _path_and_parser(method: str) -> tuple[str, Callable[[bytes], Any]]:
+def path_and_parser(method: str) -> tuple[str, Callable[[bytes], Any]]:
+    """Returns the gRPC path of a method such as "State.Get", and the parser of its response."""
     found = descriptor_pool.Default().FindMethodByName(f"crdtmesh.v1.{method}")
     path = f"/{found.containing_service.full_name}/{found.name}"
     return path, message_factory.GetMessageClass(found.output_type).FromString
