@@ -15,7 +15,7 @@ from simulations.world.network import Path
 
 
 @contextlib.contextmanager
-def _settled(seed: int, nodes: int, hostless: int = 0) -> Iterator[tuple[Run, JobWork]]:
+def open_job_story(seed: int, nodes: int, hostless: int = 0) -> Iterator[tuple[Run, JobWork]]:
     """Yields a mesh without clients, in which all nodes are current."""
     plan = RunPlan(
         seed=seed,
@@ -36,7 +36,7 @@ def _between(node: str, *others: str) -> list[Path]:
     return [path for other in others for path in ((node, other), (other, node))]
 
 
-def _verdict(run: Run, work: JobWork, *once: Order) -> list[str]:
+def job_verdict(run: Run, work: JobWork, *once: Order) -> list[str]:
     """Returns the broken guarantees; each of these jobs must have run exactly once."""
     wrong = [f"{job.id} ran on {[each.node for each in job.executions]}" for job in once if len(job.executions) != 1]
     return [*run.cluster.breakages, *work.verdict(was_fault_free=False), *wrong]
@@ -44,7 +44,7 @@ def _verdict(run: Run, work: JobWork, *once: Order) -> list[str]:
 
 def isolated_node_returns_during_long_jobs(seed: int) -> list[str]:
     """A node that has seen all others die regains a majority before it learns that the jobs' owner is alive."""
-    with _settled(seed, 3) as (run, work):
+    with open_job_story(seed, 3) as (run, work):
         network = run.cluster.network
         network.cut(_between("n3", "n1", "n2"))
         run.advance(12)
@@ -54,12 +54,12 @@ def isolated_node_returns_during_long_jobs(seed: int) -> list[str]:
         run.advance(10)
         network.heal(_between("n3", "n1"))
         run.advance(15)
-        return _verdict(run, work, *jobs)
+        return job_verdict(run, work, *jobs)
 
 
 def local_job_reaches_the_majority(seed: int) -> list[str]:
     """A node of a minority accepts a job. Another node carries it to the majority, where a client cancels it."""
-    with _settled(seed, 5) as (run, work):
+    with open_job_story(seed, 5) as (run, work):
         network, majority = run.cluster.network, ("n3", "n4", "n5")
         network.cut([*_between("n1", *majority), *_between("n2", *majority)])
         run.advance(3)
@@ -74,16 +74,16 @@ def local_job_reaches_the_majority(seed: int) -> list[str]:
         stalled = [] if any(each.node == "n1" for each in job.reports) else ["the isolated node reported no outcome"]
         network.heal(_between("n1", "n2", *majority))
         run.advance(10)
-        return _verdict(run, work, job) + stalled
+        return job_verdict(run, work, job) + stalled
 
 
 def idle_node_submits_to_a_dead_worker(seed: int) -> list[str]:
     """A node without a host has not needed its lease for a minute. It passes jobs to a worker that has just died."""
-    with _settled(seed, 3, hostless=1) as (run, work):
+    with open_job_story(seed, 3, hostless=1) as (run, work):
         run.advance(66)
         run.cluster.network.cut(_between("n1", "n2", "n3"))
         run.cluster.crash("n1", wipe=False)
         for _ in range(6):
             work.submit("n3", work_ms=10)
         run.advance(30)
-        return _verdict(run, work)
+        return job_verdict(run, work)

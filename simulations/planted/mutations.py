@@ -16,6 +16,7 @@ from simulations.planted.actors import PLANTED as PLANTED_ACTORS
 from simulations.planted.agreement import PLANTED as PLANTED_AGREEMENT
 from simulations.planted.blackbox import PLANTED as PLANTED_BLACKBOX
 from simulations.planted.bootstrap import PLANTED as PLANTED_BOOTSTRAP
+from simulations.planted.failovers import PLANTED as PLANTED_FAILOVERS
 from simulations.planted.flows import PLANTED as PLANTED_FLOWS
 from simulations.planted.handovers import PLANTED as PLANTED_HANDOVERS
 from simulations.planted.histories import PLANTED as PLANTED_HISTORIES
@@ -55,6 +56,7 @@ BUGS: Final = (
     *PLANTED_FLOWS,
     *PLANTED_MESSAGES,
     *PLANTED_JOBS,
+    *PLANTED_FAILOVERS,
     *PLANTED_STOPS,
     *PLANTED_BLACKBOX,
     *PLANTED_AGREEMENT,

@@ -105,6 +105,7 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
             _faults(rng, plan.faulty_ns),
             takeovers=streams.stream("plan", "takeovers").choice((0, 0, 0, 2)),
             vanishings=streams.stream("plan", "vanishings").choice((0, 0, 0, 0, 1, 3)),
+            firewalls=streams.stream("plan", "firewalls").choice((0, 0, 0, 1, 3)),
         ),
         workload=plan.workload,
         state=plan.state,

@@ -81,6 +81,7 @@ class FaultPlan:
         all_at_once: share of the crashes that hit all nodes.
         kills: number of crashes between two closely spaced commits, such as the commits of one turn.
         vanishings: number of machines that power off without closing their connections.
+        firewalls: how often a firewall rejects the connections of a live node.
     """
 
     partitions: int = 0
@@ -96,6 +97,7 @@ class FaultPlan:
     down_ns_max: int = 15 * SECOND_NS
     kills: int = 0
     vanishings: int = 0
+    firewalls: int = 0
     host_crashes: int = 0
     pauses: int = 0
     pause_ns_max: int = 8 * SECOND_NS

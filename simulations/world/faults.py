@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 from simulations.runs.plan import FaultPlan
 from simulations.world.network import Network, Path
-from simulations.world.partitions import PARTITIONS, around, halves
+from simulations.world.partitions import PARTITIONS, around, between, halves
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
@@ -38,6 +38,8 @@ ADDED: Final = 0.5
 STAY_NS_MAX: Final = 20 * SECOND_NS
 # The longest time that a machine is powered off. Some outages outlast the idle timeout of links, and some do not.
 OFF_NS_MAX: Final = 40 * SECOND_NS
+# The longest time that a firewall rejects connections: about a lease, or until gossip has given its verdict.
+FIREWALL_NS_MAX: Final = (3 * SECOND_NS, 12 * SECOND_NS)
 # The shortest isolation that causes a takeover. Peers declare a node dead after about 7 s.
 TAKEOVER_NS_MIN: Final = 9 * SECOND_NS
 TAKEOVER_NS_MAX: Final = 14 * SECOND_NS
@@ -167,6 +169,7 @@ class FaultInjector:
             (plan.link_resets, self._reset_link),
             (plan.joins, self._join),
             (plan.vanishings, self._vanish),
+            (plan.firewalls, self._firewall),
         ):
             for _ in range(count):
                 self._scheduler.at(self._rng.randrange(until_ns), partial(self._unless_healed, action))
@@ -243,6 +246,15 @@ class FaultInjector:
         for _ in range(self._plan.list_changes):
             self._scheduler.after(self._rng.randrange(length_ns), partial(self._unless_healed, self._change_list))
 
+    def _firewall(self) -> None:
+        """Rejects the connections between a live node and all of its peers, or all but one."""
+        name, *others = self._shuffled()
+        paths = between([name], others[self._rng.choice((0, 0, 1)) :])
+        if paths:
+            self._happened("firewall", name)
+            self._network.reject(paths)
+            self._heal_after(paths, self._rng.randint(100 * MILLISECOND_NS, self._rng.choice(FIREWALL_NS_MAX)))
+
     def _change_list(self) -> None:
         change = self._target.change_list(self._rng)
         if change is not None:
@@ -251,6 +263,9 @@ class FaultInjector:
     def _cut_for(self, paths: list[Path], duration_ns: int) -> None:
         cut = list(paths)  # copied, because `_cuts` compares by identity
         self._network.cut(cut)
+        self._heal_after(cut, duration_ns)
+
+    def _heal_after(self, cut: list[Path], duration_ns: int) -> None:
         self._cuts.append(cut)
         self._scheduler.after(duration_ns, partial(self._heal_paths, cut))
 

@@ -6,7 +6,7 @@ the same paths. All randomness comes from one stream of the seed.
 
 import random
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final
 
@@ -51,6 +51,7 @@ class Network:
         self._receivers: dict[str, Receiver] = {}
         # Number of partitions that block each path. A path reopens when all of them have ended.
         self._cuts: Counter[Path] = Counter()
+        self._rejecting: set[Path] = set()
         self._busy_until_ns: dict[Path, int] = {}
         self._late_until_ns: dict[Path, int] = {}
         self._watchers: list[Callable[[Path, bool], None]] = []
@@ -87,12 +88,22 @@ class Network:
             if self._cuts[path] == 1:
                 self._notify(path, is_open=False)
 
+    def reject(self, paths: Sequence[Path]) -> None:
+        """Closes paths with a firewall that resets and refuses connections, until the paths are open again."""
+        self._rejecting.update(paths)
+        self.cut(paths)
+
+    def rejects(self, source: str, destination: str) -> bool:
+        """Whether a firewall has closed a path."""
+        return (source, destination) in self._rejecting
+
     def heal(self, paths: Iterable[Path]) -> None:
         """Removes one block from each path."""
         for path in paths:
             self._cuts[path] -= 1
             if self._cuts[path] <= 0:
                 del self._cuts[path]
+                self._rejecting.discard(path)
                 self._notify(path, is_open=True)
 
     def delay_ns(self, shape: PathShape) -> int:

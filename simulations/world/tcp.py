@@ -3,6 +3,7 @@
 - A partition only delays bytes until it heals. Code that must notice it earlier needs its own timeout.
 - When a process dies, its kernel resets the connections whose peers are reachable. The other connections are reset when
   their next bytes arrive.
+- A firewall resets connections and refuses new ones, so that a live process looks like a dead one.
 - A lost or corrupt packet delays the following bytes by a retransmission.
 - A stalled reader fills the buffers of both sides, and then the writer is paused.
 """
@@ -284,6 +285,9 @@ class TcpFabric:
     def _dial(self, loop: VirtualLoop, host: str, answered: asyncio.Future[Any]) -> None:
         if answered.done() or loop.is_gone:
             return
+        if self.network.rejects(loop.name, host):
+            self._scheduler.after(self.network.delay_ns(self.shape), partial(loop.call_soon, _refuse, answered))
+            return
         if not self._both_ways(loop.name, host):
             self._scheduler.after(SYN_RETRY_NS, partial(self._dial, loop, host, answered))
             return
@@ -319,6 +323,8 @@ class TcpFabric:
 
     def _path_changed(self, path: Path, is_open: bool) -> None:
         if not is_open:
+            if self.network.rejects(*path):
+                self.reset_between(*path)
             return
         for side in list(self._sides):
             if (side.own, side.peer) == path and side.waiting:

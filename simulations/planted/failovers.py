@@ -1,0 +1,72 @@
+"""Planted bugs in the failure detector, and in the takeovers that follow its verdicts."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from crdtmesh.runtime.abilities import FeatureGate
+from crdtmesh.runtime.durable import failure_detector
+from crdtmesh.runtime.durable.failure_detector import EXPIRY_NS, FailureDetector
+from crdtmesh.runtime.durable.jobs.failover import Failover
+from crdtmesh.runtime.durable.ownership import Ownership
+from crdtmesh.runtime.routing.peers import PeerCalls
+from simulations.planted.patching import Patch
+from simulations.planted.replication import Planted
+from simulations.tasks import failovers
+
+
+def move_actors_on_one_report(patch: Patch) -> None:
+    """Violates: a node is lost only if a majority of the voters misses it."""
+    patch.setattr(FailureDetector, "_is_majority", lambda self, count: count > 0)
+
+
+def move_actors_beside_older_members(patch: Patch) -> None:
+    """Violates: actors move before gossip's verdict only if all members support that."""
+    patch.setattr(FeatureGate, "is_open", property(lambda self: True))
+
+
+def mistake_a_refusal_for_a_crash(patch: Patch) -> None:
+    """Violates: a node that refuses connections keeps its jobs until its lease has expired."""
+    patch.setattr(failure_detector, "EXPIRY_NS", 0)
+
+
+def expire_a_lease_by_the_longest_silence(patch: Patch) -> None:
+    """Violates: a lease has expired only if a whole majority has heard nothing during the same interval."""
+
+    def has_expired(self: FailureDetector, node: str, reports: list[Any]) -> bool:
+        return any(report.since_ns[node] + EXPIRY_NS <= report.asked_ns for report in reports)
+
+    patch.setattr(FailureDetector, "_has_expired", has_expired)
+
+
+def start_the_tasks_of_a_moved_actor_at_once(patch: Patch) -> None:
+    """Violates: the durable calls of a moved actor wait until its previous node's lease has expired."""
+    patch.setattr(Ownership, "_awaits_expiry", lambda self, actor: False)
+
+
+def mistake_a_stall_for_a_crash(patch: Patch) -> None:
+    """Violates: a silent node keeps its jobs until gossip declares it dead."""
+    patch.setattr(FailureDetector, "_refuses", lambda self, node: True)
+
+
+def take_over_suspect_jobs_early(patch: Patch) -> None:
+    """Violates: a job that may be crashing nodes waits for its owner's restart, which counts the crash."""
+    original = Failover.is_orphan
+    patch.setattr(Failover, "is_orphan", lambda self, job: self.has_crashed(job.node) or original(self, job))
+
+
+def keep_waiting_for_a_lost_node(patch: Patch) -> None:
+    """Violates: calls in flight to a lost node fail, so that their callers can retry at the actor's new node."""
+    patch.setattr(PeerCalls, "abandon", lambda self, name, is_abandoned: None)
+
+
+PLANTED: Sequence[Planted] = (
+    Planted(expire_a_lease_by_the_longest_silence, history=failovers.firewall_hides_a_queue_owner),
+    Planted(keep_waiting_for_a_lost_node, history=failovers.actor_moves_in_a_silent_partition),
+    Planted(mistake_a_refusal_for_a_crash, history=failovers.firewall_briefly_hides_a_job_owner),
+    Planted(mistake_a_stall_for_a_crash, history=failovers.job_owner_stalls),
+    Planted(move_actors_beside_older_members, history=failovers.owner_crashes_beside_an_older_member),
+    Planted(move_actors_on_one_report, history=failovers.firewall_rejects_one_peer),
+    Planted(start_the_tasks_of_a_moved_actor_at_once, history=failovers.firewall_hides_a_single_writer),
+    Planted(take_over_suspect_jobs_early, history=failovers.job_kills_each_node_that_runs_it),
+)
+"""The bugs of this module."""

@@ -1,0 +1,182 @@
+"""Directed runs for the failure detector: how soon work moves, and when it must stay.
+
+Each takes a seed, and returns the violations that the checkers of random runs and its own checks find.
+"""
+
+import contextlib
+from collections.abc import Callable
+from typing import Final
+
+from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.sdk.errors import CallError
+from crdtmesh.sdk.transport.refs import ActorRef
+from simulations.blackbox.clients import Invocation
+from simulations.blackbox.simulated import SimulatedMesh
+from simulations.flows.job_stories import job_verdict, open_job_story
+from simulations.runs.run import Run
+from simulations.runs.stories import play
+from simulations.tasks.actors import TALLY, VAULT, address_of
+from simulations.tasks.stories import Story, open_story
+from simulations.world.partitions import around, between
+from simulations.world.scheduler import SECOND_NS
+
+_STEP_S: Final = 0.05
+
+# Until the nodes of a job story have had a majority for long enough to take work over.
+_SETTLE_S: Final = 4
+
+
+def actor_moves_after_a_crash(seed: int) -> list[str]:
+    """The node of a single-writer actor is killed. The actor responds again within half a second."""
+    with open_story(seed, VAULT) as story:
+        story.cluster.crash(story.owner, wipe=False)
+        return _check_pause(story, story.others[0], 0.5)
+
+
+def actor_moves_in_a_silent_partition(seed: int) -> list[str]:
+    """A call is sent to an actor whose node has just been partitioned. Its retry succeeds soon after two seconds."""
+    with open_story(seed, VAULT) as story, story.isolating(story.owner):
+        return _check_pause(story, story.others[0], 2.5)
+
+
+def last_linked_peer_follows_the_majority(seed: int) -> list[str]:
+    """Three of five nodes lose an actor's node. The caller's node misses nobody, and must learn of that from them."""
+    with open_story(seed, VAULT, nodes=5) as story:
+        story.leave_one_link(story.owner, story.others[0])
+        story.advance(0.5)  # longer than the owner answers reads without a majority
+        return _check_pause(story, story.others[0], 2.5)
+
+
+def owner_pauses_for_a_second(seed: int) -> list[str]:
+    """An actor's node pauses at different times between two renewals of its lease. The actor stays."""
+    with open_story(seed, VAULT) as story:
+        moves: list[str] = []
+        for _ in range(5):
+            story.cluster.pause(story.owner, SECOND_NS)
+            moves += _check_stays(story, 1.9)
+            story.advance(0.05)
+        return moves
+
+
+def firewall_rejects_one_peer(seed: int) -> list[str]:
+    """An actor's node refuses one peer, and keeps a majority with the other. The actor stays."""
+    with open_story(seed, VAULT) as story:
+        story.cluster.network.reject(between([story.owner], story.others[:1]))
+        return _check_stays(story, 4)
+
+
+def owner_crashes_beside_an_older_member(seed: int) -> list[str]:
+    """While a member runs version 0.2.0, an actor stays until gossip declares its node dead."""
+    with open_story(seed, VAULT) as story:
+        for node in story.cluster.nodes.values():
+            gate = node.engine.runtime.gate
+            gate.older, gate.is_latched = ["older"], False
+        story.cluster.crash(story.owner, wipe=False)
+        return _check_stays(story, 0.5)
+
+
+def firewall_hides_a_single_writer(seed: int) -> list[str]:
+    """A firewall makes a live node look crashed. Its actor's durable call starts elsewhere only after its lease."""
+    return _check_lease_is_awaited(seed, VAULT)
+
+
+def firewall_hides_a_queue_owner(seed: int) -> list[str]:
+    """Like `firewall_hides_a_single_writer`, for a queue with a recorded owner."""
+    return _check_lease_is_awaited(seed, TALLY)
+
+
+def job_restarts_after_a_crash(seed: int) -> list[str]:
+    """A job's node is killed. The job runs on another node within three seconds."""
+    with open_job_story(seed, 3) as (run, work):
+        job = work.submit("n1", work_ms=6_000)
+        run.advance(_SETTLE_S)
+        run.cluster.crash(job.executions[0].node, wipe=False)
+        run.advance(3)
+        return [] if len(job.executions) == 2 else [f"{job.id} had {len(job.executions)} attempts 3 s after the crash"]
+
+
+def firewall_briefly_hides_a_job_owner(seed: int) -> list[str]:
+    """A firewall rejects all of a node's connections for less than its lease. Its job runs once."""
+
+    def reject(run: Run, owner: str) -> None:
+        paths = around(owner, run.cluster.names)
+        run.cluster.network.reject(paths)
+        run.advance(0.6)
+        run.cluster.network.heal(paths)
+
+    return _check_job_stays(seed, reject)
+
+
+def job_owner_stalls(seed: int) -> list[str]:
+    """A node on an overloaded machine stalls for twice its lease. Its job runs once."""
+    return _check_job_stays(seed, lambda run, owner: run.cluster.pause(owner, 4 * SECOND_NS))
+
+
+def job_kills_each_node_that_runs_it(seed: int) -> list[str]:
+    """A job exhausts its node's memory, and a restart takes longer than a takeover. A crash is soon counted."""
+    with open_job_story(seed, 3) as (run, work):
+        job = work.submit("n1", work_ms=3_600_000)
+        run.advance(_SETTLE_S)
+        for _ in range(4):
+            owner = job.executions[-1].node
+            run.cluster.crash(owner, wipe=False)
+            run.advance(3)
+            run.cluster.restart(owner)
+            run.advance(5)
+            record = run.cluster.nodes[owner].engine.runtime.jobs.find(job.id)
+            if record is not None and record.run.lost_count:
+                return []
+        return [f"{job.id} killed four nodes, and no crash was counted against it"]
+
+
+def _check_pause(story: Story, node: str, seconds_max: float) -> list[str]:
+    """Calls the single-writer actor at a node until it responds, and reports if that takes too long."""
+
+    async def call(client: SimulatedMesh) -> None:
+        for _ in range(3):
+            with contextlib.suppress(CallError):
+                await client.invoke(node, ActorRef(*address_of(VAULT)), Invocation("get"))
+                return
+        story.cluster.failed("the actor did not respond")
+
+    began_ns = story.run.scheduler.now_ns
+    play(story.run, call)
+    pause_s = (story.run.scheduler.now_ns - began_ns) / SECOND_NS
+    late = [f"the actor paused for {pause_s:.2f} s"] if pause_s > seconds_max else []
+    return [*story.cluster.breakages, *late]
+
+
+def _check_stays(story: Story, seconds: float) -> list[str]:
+    """Advances time, and reports the nodes that stop placing the single-writer actor at its owner."""
+
+    def deserters() -> list[str]:
+        offers = {name: story.cluster.nodes[name].engine.runtime.instances.remote_offers for name in story.others}
+        return [name for name in offers if story.owner not in offers[name].nodes(address_of(VAULT))]
+
+    story.wait_for(deserters, seconds, step=_STEP_S)
+    return [f"{name} moved the actor away from {story.owner}" for name in deserters()]
+
+
+def _check_lease_is_awaited(seed: int, target: str) -> list[str]:
+    with open_story(seed, target) as story:
+        # One peer after the other, so that the first peer's silence is longer than a lease that is still being renewed.
+        first, second = story.others
+        story.cluster.network.reject(between([story.owner], [first]))
+        story.advance(3)
+        story.cluster.network.reject(between([story.owner], [second]))
+        task = story.submit(first)
+        story.wait_for(lambda: task.runs, 4, step=_STEP_S)
+        if not task.runs:
+            return [f"call {task.number} had not started 4 s after its owner refused all connections"]
+        if story.cluster.nodes[story.owner].replica.lease.state is LeaseState.CURRENT:
+            return [f"call {task.number} started on {task.runs[0].node} while {story.owner} had a lease"]
+        return story.cluster.breakages
+
+
+def _check_job_stays(seed: int, fault: Callable[[Run, str], object]) -> list[str]:
+    with open_job_story(seed, 3) as (run, work):
+        job = work.submit("n1", work_ms=9_000)
+        run.advance(_SETTLE_S)
+        fault(run, job.executions[0].node)
+        run.advance(11)
+        return job_verdict(run, work, job)
