@@ -116,7 +116,7 @@ class Handoffs:
     def _poll(self, wait: _Wait, peer: str) -> None:
         activation, now_ns = wait.activation, self._kernel.now_ns
         is_overdue = now_ns >= wait.since_ns + CALLER_WAIT_NS and not all(turn.is_task for turn in activation.mailbox)
-        if is_overdue or activation.phase is not Phase.LOADING:
+        if is_overdue or activation.phase is not Phase.LOADING or peer in self._offers.verdicts.lost:
             self._cleared(wait, peer)
         elif peer in self._routes.reachable:
             actor, done = activation.definition.address, partial(self._answered, wait, peer)

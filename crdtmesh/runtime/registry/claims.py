@@ -12,8 +12,8 @@ from crdtmesh.runtime.state.state_lineage import NO_STAMP, WRITES_MAX, Lineage, 
 REVALIDATE_NS: Final = 2_000_000_000
 """How long an activation may keep running turns after a majority last confirmed that its ballot is current.
 
-This is well below five seconds, the earliest time after which peers declare a silent node dead and take over its
-actors. A busy actor never has to ask, because each of its confirmed writes renews the confirmation.
+Peers take over the actors of a node that has been silent for this long. If they do so earlier, voters refuse its
+writes. A busy actor never has to ask, because each of its confirmed writes renews the confirmation.
 """
 
 READ_STALENESS_NS: Final = 200_000_000

@@ -2,7 +2,7 @@
 
 An actor's *owner* is the node that should run it. A call waits here if the owner is unreachable, or does not consider
 itself the owner. This happens while views of the membership differ, while a link is being established, or until a
-failed owner is declared dead. The call has not run, so its placement is retried at growing intervals. After
+majority has lost the owner. The call has not run, so its placement is retried at growing intervals. After
 `PLACE_WAIT_NS` it fails.
 
 A call to a bounded counter also waits here while this node reclaims its share of the counter after a restart
