@@ -17,6 +17,7 @@ from crdtmesh.node.mesh_tag import MeshTag
 from crdtmesh.node.mesh_tag import decode as decode_tag
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.failure_detector import decode_silences, encode_silences
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure, ReplyColumns
 from crdtmesh.runtime.messaging.rights_exchange import RightsRequest, parse_request
@@ -163,6 +164,11 @@ def _peer_calls(data: bytes) -> None:
         decode_peer(data)
 
 
+def _silences(data: bytes) -> None:
+    silent_ms = decode_silences(data)
+    assert silent_ms == decode_silences(encode_silences(silent_ms))
+
+
 def _rights_request(data: bytes) -> None:
     with suppress(CodecError):
         assert 0 <= parse_request(data).demand.granted(10, placed=0) <= 10
@@ -190,6 +196,12 @@ TARGETS: Final = (
         ("crdtmesh.runtime.messaging.rights_exchange", "crdtmesh.crdts.core.scalars"),
         _rights_request_seeds,
         _rights_request,
+    ),
+    Target(
+        "silences",
+        ("crdtmesh.runtime.durable.failure_detector",),
+        lambda: [encode_silences({"n1": 2_250, "n2": 0})],
+        _silences,
     ),
     Target("peer_calls", ("crdtmesh.runtime.routing.peer_codec",), _peer_call_seeds, _peer_calls),
     Target(

@@ -11,6 +11,7 @@ import argparse
 import asyncio
 import fnmatch
 import json
+import os
 import signal
 import sys
 import tempfile
@@ -38,7 +39,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return asyncio.run(joining.run(survey(given.means), given.joining, _say))
     if given.durable:
         enclose(words)
-        return asyncio.run(scenarios.run(survey(given.means), given.durable, given.seconds, given.seed, _say))
+        grounds = survey(given.means)
+        return asyncio.run(
+            scenarios.run(grounds, given.durable, given.seconds, given.seed, _say, burners=given.burners)
+        )
     patterns = given.only.split(",")
     cells = [
         cell
@@ -141,7 +145,13 @@ def _parser() -> argparse.ArgumentParser:
         "--durable", nargs="+", choices=scenarios.SCENARIOS, metavar="SCENARIO",
         help=f"instead of the matrix, check durable work in these scenarios: {', '.join(scenarios.SCENARIOS)}",
     )  # fmt: skip
-    parser.add_argument("--seconds", type=float, default=600, help="how long the faults of `--durable faults` last")
+    parser.add_argument("--seconds", type=float, default=600, help="how long `--durable faults` and `saturated` last")
+    parser.add_argument(
+        "--burners",
+        type=int,
+        default=os.cpu_count() or 1,
+        help="busy processes in `saturated`; one per core by default",
+    )
     parser.add_argument("--json", action="store_true", help="one line of JSON on standard output")
     parser.add_argument(
         "--table", type=Path, metavar="RESULTS", help="print results as tables in Markdown, run nothing"

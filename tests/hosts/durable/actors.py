@@ -2,6 +2,7 @@
 
 import asyncio
 import uuid
+from pathlib import Path
 
 from crdtmesh.sdk import Context, ORSet, System, action, listens, timer
 
@@ -62,6 +63,12 @@ class Worker:
         """Returns a different result in each attempt."""
         await asyncio.sleep(seconds)
         return uuid.uuid4().hex
+
+    @action
+    async def leave_trace(self, ctx: Context, folder: str) -> None:
+        """Creates a file for each attempt, named after the job, and runs for longer than a takeover takes."""
+        await asyncio.to_thread(Path(folder, f"{ctx.operation_id}.{uuid.uuid4().hex}").touch)
+        await asyncio.sleep(8)
 
 
 @stateless.actor("seen", state=ORSet)

@@ -1,12 +1,15 @@
-"""Durable work on real nodes: under random faults, after the loss of one of two nodes, and during an upgrade."""
+"""Durable work on real nodes: under faults, on a busy machine, without one of two nodes, and during an upgrade."""
 
 import asyncio
 import contextlib
 import random
 import shutil
+import subprocess
+import sys
 import tempfile
 import time
 from collections import Counter
+from functools import partial
 from pathlib import Path
 
 from crdtmesh.sdk import CallError
@@ -61,6 +64,43 @@ async def partition(mesh, host, lasts_s):
 
 
 FAULTS = (kill, restart, pause, partition)
+
+
+async def saturated(mesh, seconds, seed, say, *, burners):
+    """Keeps the cores busy and injects no fault. No job may run twice, and no node may lose its actors."""
+    load, jobs = Load(mesh.hosts, seed), []
+    end = time.monotonic() + seconds
+
+    async def keep_a_job_running(host, folder):
+        while time.monotonic() < end:
+            job = await host.client.submit("work", "worker", "leave_trace", folder)
+            jobs.append(job.id)
+            await job.result(SETTLE_S)
+
+    with tempfile.TemporaryDirectory() as folder, burning(burners):
+        async with running(load):
+            await asyncio.gather(*(keep_a_job_running(host, folder) for host in [*mesh.hosts] * 2))
+        attempts = count_attempts(folder)
+    broken = await load.judge()
+    say(f"{len(jobs)} long jobs had {attempts.total()} attempts beside {burners} burners; acknowledged {load.totals()}")
+    broken += listed("jobs: did not run exactly once", {job for job in jobs if attempts[job] != 1})
+    logs = {host.name: host.node.log_path.read_text(errors="replace") for host in mesh.hosts}
+    assert all("link.up" in text for text in logs.values()), "the logs omit the level of peer.lost"
+    return broken + listed("nodes that saw a failover", {name for name, text in logs.items() if "peer.lost" in text})
+
+
+def count_attempts(folder):
+    return Counter(file.stem for file in Path(folder).iterdir())
+
+
+@contextlib.contextmanager
+def burning(count):
+    """Runs processes that each keep one core busy."""
+    with contextlib.ExitStack() as stack:
+        for _ in range(count):
+            burner = stack.enter_context(subprocess.Popen([sys.executable, "-c", "while True: pass"]))
+            stack.callback(burner.kill)
+        yield
 
 
 async def upgrade(mesh, seconds, seed, say):
@@ -120,16 +160,19 @@ async def running(load):
 # For each scenario: its function, the number of nodes, the system of actors.py, and the commit that the nodes run.
 SCENARIOS = {
     "faults": (faults, 3, "system", ""),
+    "saturated": (saturated, 3, "system", ""),
     "upgrade": (upgrade, 3, "system", RELEASE),
     "survivor": (survivor, 2, "stateless", ""),
 }
 
 
-async def run(grounds, names, seconds, seed, say):
+async def run(grounds, names, seconds, seed, say, *, burners):
     """Runs scenarios, each on a new mesh, and returns the exit status. The logs of a failed scenario are kept."""
     status = 0
     for name in names:
         scenario, size, system, release = SCENARIOS[name]
+        if scenario is saturated:
+            scenario = partial(saturated, burners=burners)
         folder = Path(tempfile.mkdtemp(prefix=f"durable-{name}-"))
         application = ("--actors", f"tests.hosts.durable.actors:{system}")
         mesh = Mesh(
