@@ -20,6 +20,7 @@ OPEN = 'SELECT name, total FROM "order" WHERE status = ? ORDER BY total DESC'
 class Order:
     status: str = "new"
     total: int = 0
+    till: str = "front"
 
 
 @contextlib.asynccontextmanager
@@ -46,6 +47,8 @@ async def test_copy_follows_instances_from_the_first_one_and_through_a_rename(no
     async with Client(a.grpc, timeout=30) as client:
         async with hosted(a.grpc, "order"), client.live("shop", parent="order", of=Order) as orders:
             assert [] == orders.sql(OPEN, "open")
+            async with client.live("shop") as shop:
+                assert [] == shop.sql(OPEN, "open")
             for total in range(12):  # the client changes its transport at the eighth call
                 await client.invoke("shop", str(total % 3), "place", total, parent="order")
                 await orders.sync()
@@ -56,8 +59,11 @@ async def test_copy_follows_instances_from_the_first_one_and_through_a_rename(no
             assert [{"name": "2", "total": 11}, {"name": "0", "total": 9}] == orders.sql(OPEN, "open")
 
         async with hosted(a.grpc, "sale", was="order"), client.live("shop", parent="sale") as sales:
-            assert [{"total": 20}] == sales.sql("SELECT sum(total) AS total FROM sale")
+            assert [{"total": 20}] == sales.sql("SELECT sum(total) AS total FROM sale WHERE till = 'front'")
             assert ["0", "2"] == [entry.name async for entry in client.state.list("shop", parent="sale")]
+            async with client.live("shop") as shop:
+                assert 9 == shop.get("0", parent="sale")["total"]
+                assert [{"n": 2}] == shop.sql('SELECT count(*) AS n FROM sale JOIN "order" USING (name, total)')
 
 
 async def test_sync_waits_for_writes_of_other_nodes_and_the_copy_outlasts_its_node(nodes: Nodes) -> None:

@@ -8,7 +8,7 @@ import copy
 from collections.abc import AsyncGenerator, Callable, ItemsView, Iterator, Mapping, ValuesView
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
 
-from crdtmesh.common.entry_keys import entry_key, key_text
+from crdtmesh.common.entry_keys import key_text
 from crdtmesh.common.state_versions import state_version
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
 from crdtmesh.sdk.actors.evolution import UpcastFailed, migrated, upcasters_of
@@ -73,9 +73,10 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
             UnreadableAnswer: the value does not fit the class in `of`.
             ValueError: the key has entries of several data types.
         """
+        feed = self._usable()
         if parent and parent != self._parent:
-            name = entry_key(name, parent)
-        types = self._usable().entries.get(name)
+            name = feed.key_of(name, parent)
+        types = feed.entries.get(name)
         if types is not None:
             return self._value(name, types)
         if not isinstance(name, str):
@@ -85,8 +86,8 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
     def sql(self, query: str, /, *parameters: Any, **named: Any) -> list[dict[str, Any]]:
         """Runs a SQLite query in the calling thread, and returns each row as a dict.
 
-        Each template has a table with the instance's `name` and a column for each stored field. All other entries are
-        in the table `entries`. Lists and objects are JSON text.
+        The tables are those of `crdtmesh sql`, without `events` and `calls`: one for each template and named actor,
+        with `name` and a column for each stored field, and `entries` for the rest. Lists and objects are JSON text.
 
         Args:
             parameters: the values for `?`.

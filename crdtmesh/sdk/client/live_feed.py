@@ -10,11 +10,11 @@ import asyncio
 import contextlib
 import math
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from crdtmesh.common.entry_keys import entry_key, split_entry_key
-from crdtmesh.sdk.entries.live_tables import DELETED, LiveTables
+from crdtmesh.sdk.entries.live_tables import DELETED, LiveTables, Row
 from crdtmesh.sdk.entries.read_values import readable
 from crdtmesh.sdk.entries.tables import Entry
 from crdtmesh.sdk.errors import (
@@ -29,10 +29,13 @@ from crdtmesh.sdk.errors import (
 from crdtmesh.sdk.transport.node_stream import NodeStream
 from crdtmesh.sdk.transport.resuming import Dialer, Resumed
 from crdtmesh.wire import values
-from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, state_pb2_grpc
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, state_pb2, state_pb2_grpc
 
 REFUSED_PAUSE_S: Final = 15.0
 """Pause before a refused watch is opened again. It is long because an attempt may cost the node a whole snapshot."""
+
+ACTORS_INTERVAL_S: Final = 5.0
+"""How often a copy without a template asks for the declared actors, to give each a table."""
 
 # Pause before a flush is repeated, so that the watch can notice the broken connection first.
 _FLUSH_PAUSE_S: Final = 0.05
@@ -44,6 +47,7 @@ class LiveFeed:
     Attributes:
         entries: the values by name and data type. An inner dict is replaced and never changed, so other threads can
             look up a name without a lock.
+        table_names: the table for each name of a declared actor or template. A renamed actor has several names.
         lock: held while a message is applied to `entries`.
         is_connected: the current call has delivered its whole snapshot.
         failure: why the entries are not being updated, unless that is only an outage.
@@ -53,7 +57,8 @@ class LiveFeed:
     def __init__(self, nodes: NodeStream, request: state_pb2.WatchStateRequest, parent: str, timeout_s: float) -> None:
         self.entries: dict[str, dict[str, Any]] = {}
         self.lock = threading.Lock()
-        self.tables = LiveTables(parent)
+        self.tables = LiveTables()
+        self.table_names: dict[str, str] = {}
         self.is_connected = False
         self.failure: Exception | None = None
         self.version = 0
@@ -69,7 +74,7 @@ class LiveFeed:
         self._token = ""
         # Entries from before the current snapshot that it has not reported yet.
         self._unconfirmed: set[Entry] = set()
-        self._task = asyncio.create_task(self._follow())
+        self._tasks = [asyncio.create_task(self._follow())]
 
     async def until(self, condition: Callable[[], bool]) -> None:
         """Waits until a condition on the attributes holds. Raises `failure` if there is one."""
@@ -96,6 +101,11 @@ class LiveFeed:
                     f"the node sent no entries for {self._timeout_s:g} s", outcome="not_applied"
                 ) from None
             self.check()
+        if self._parent:
+            self.tables.apply({}, {self._parent: self._parent})
+        else:
+            await self._read_actors()
+            self._tasks.append(asyncio.create_task(self._follow_actors()))
 
     async def sync(self, deadline: float) -> None:
         """Waits until all writes that the node and its peers have now are in the entries; see `LiveCopy.sync`."""
@@ -109,10 +119,11 @@ class LiveFeed:
 
     async def close(self) -> None:
         """Ends the watch, and frees the tables."""
-        self._task.cancel()
+        for task in self._tasks:
+            task.cancel()
         self._fail(NotConnected("the live copy was closed", outcome="not_applied"))
         self.tables.close()
-        await asyncio.wait({self._task})
+        await asyncio.wait(self._tasks)
 
     async def _flush(self, deadline: float) -> bool:
         """Flushes the current call, and waits for its messages. Returns False if that call ended first."""
@@ -176,13 +187,12 @@ class LiveFeed:
         return (name, key.type), readable(values.plain_from_value(change.value)[1])
 
     def _store(self, changes: dict[Entry, Any]) -> None:
-        rows: dict[Entry, Any] = {}
+        rows: dict[Row, Any] = {}
         with self.lock:
             for (name, type_name), value in changes.items():
                 types = {**self.entries.get(name, {}), type_name: value}
-                key = entry_key(name, self._parent)
                 for each, stored in types.items():  # the types of one instance share a row
-                    rows[key, each] = stored
+                    rows[self._row(name, each, self.table_names)] = stored
                 if value is DELETED:
                     del types[type_name]
                 if types:
@@ -190,6 +200,52 @@ class LiveFeed:
                 else:
                     self.entries.pop(name, None)
         self.tables.apply(rows)
+
+    def _row(self, key: str, type_name: str, table_names: dict[str, str]) -> Row:
+        if self._parent:
+            return Row((entry_key(key, self._parent), type_name))
+        name, template = split_entry_key(key)
+        if template:
+            return Row((entry_key(name, table_names.get(template, template)), type_name))
+        return Row((table_names.get(name, name), type_name), is_actor=name in table_names)
+
+    async def _follow_actors(self) -> None:
+        watch = self._tasks[0]
+        while not watch.done():
+            await asyncio.sleep(ACTORS_INTERVAL_S)
+            await self._read_actors()
+
+    async def _read_actors(self) -> None:
+        request = actors_pb2.ListActorsRequest(system=self._request.system)
+        deadline = asyncio.get_running_loop().time() + self._timeout_s
+        with contextlib.suppress(CallError):  # the watch reports outages, and the next poll tries again
+            response = await self._nodes.unary("Actors.List", request, deadline=deadline, metadata=())
+            self._declare([actor.id.name, *actor.other_names] for actor in response.actors if actor.state_type)
+
+    def _declare(self, actors: Iterable[list[str]]) -> None:
+        """Creates the tables of new actors, given all names of each, and moves rows that arrived earlier there."""
+        before, after = self.table_names, dict(self.table_names)
+        for names in actors:
+            if any(name.startswith(self._request.prefix) for name in names):
+                table = next((before[name] for name in names if name in before), names[0])
+                after.update(dict.fromkeys(names, table))
+        if after == before:
+            return
+        moves: dict[Row, Any] = {}
+        for key, types in self.entries.items():
+            for type_name, value in types.items():
+                old, new = self._row(key, type_name, before), self._row(key, type_name, after)
+                if old != new:
+                    moves.update({old: DELETED, new: value})
+        self.table_names = after
+        self.tables.apply(moves, after)
+        self._notify()
+
+    def key_of(self, name: str, template: str) -> str:
+        """Returns the key of an instance in `entries`, where a renamed template has its first name."""
+        table = self.table_names.get(template)
+        keys = (entry_key(name, other) for other, its_table in self.table_names.items() if its_table == table)
+        return next((key for key in keys if key in self.entries), entry_key(name, template))
 
     def _fail(self, error: Exception) -> None:
         self.failure = error

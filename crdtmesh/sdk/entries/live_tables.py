@@ -6,7 +6,7 @@ import re
 import sqlite3
 import threading
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.sqlite_values import distinct, only_reads, quoted
 from crdtmesh.sdk.entries.tables import Entry, Tables
@@ -19,29 +19,35 @@ _UNKNOWN_COLUMN: Final = re.compile(r"no such column: (?:.*\.)?(.+)")
 Parameters = Sequence[Any] | Mapping[str, Any]
 
 
+class Row(NamedTuple):
+    """Where an entry is stored. `is_actor` says that it is the state of a named actor, which has its own table."""
+
+    entry: Entry
+    is_actor: bool = False
+
+
 class LiveTables:
-    """An in-memory database with a row for each entry.
+    """An in-memory database with a row for each entry."""
 
-    Args:
-        template: the template whose table exists from the start; empty for none.
-    """
-
-    def __init__(self, template: str) -> None:
+    def __init__(self) -> None:
         self._database = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
         self._database_lock = threading.Lock()
         self._tables = Tables(self._database)
-        if template:
-            self._tables.declare(template, ())
         self._tables.commit()
-        self._has_had_rows = False
         # The latest values of the entries that changed during a query. The next update or query writes them.
-        self._pending: dict[Entry, Any] = {}
+        self._pending: dict[Row, Any] = {}
+        self._pending_names: dict[str, str] = {}
         self._pending_lock = threading.Lock()
 
-    def apply(self, changes: Mapping[Entry, Any]) -> None:
-        """Makes changes visible to later queries. Never waits for a query, which would stall the client's loop."""
+    def apply(self, changes: Mapping[Row, Any], table_names: Mapping[str, str] | None = None) -> None:
+        """Makes changes visible to later queries. Never waits for a query, which would stall the client's loop.
+
+        Args:
+            table_names: tables that must exist even without rows, by each name that queries may use for them.
+        """
         with self._pending_lock:
             self._pending.update(changes)
+            self._pending_names.update(table_names or {})
         if self._database_lock.acquire(blocking=False):
             try:
                 self._write_pending()
@@ -57,7 +63,7 @@ class LiveTables:
         with self._database_lock:
             self._write_pending()
             try:
-                return self._read(query, parameters) if self._has_had_rows else self._read_empty(query, parameters)
+                return self._read_with_assumed_columns(query, parameters)
             except sqlite3.DatabaseError as error:
                 if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_AUTH:
                     error.args = ("a live copy can only be read; change state through the client",)
@@ -74,14 +80,20 @@ class LiveTables:
     def _write_pending(self) -> None:
         with self._pending_lock:
             changes, self._pending = self._pending, {}
-        for entry, value in changes.items():
-            if value is DELETED:
-                self._tables.remove(entry)
+            names, self._pending_names = self._pending_names, {}
         # Deletions come first, because an instance whose data type has changed keeps its row.
-        for entry, value in changes.items():
+        for row, value in changes.items():
+            if value is DELETED:
+                self._tables.remove(row.entry, is_actor=row.is_actor)
+        for row, value in changes.items():
             if value is not DELETED:
-                self._tables.put(entry, value)
-                self._has_had_rows = True
+                self._tables.put(row.entry, value, is_actor=row.is_actor)
+        # Views come last, because a view hides the table of its name, from which rows may have just been moved.
+        for name, table in names.items():
+            self._tables.declare(table, ())
+            if name.casefold() != table.casefold():
+                view = f"{quoted(name)} AS SELECT * FROM main.{quoted(table)}"  # noqa: S608
+                self._database.execute(f"CREATE TEMP VIEW IF NOT EXISTS {view}")
         self._tables.commit()
 
     def _read(self, query: str, parameters: Parameters) -> list[dict[str, Any]]:
@@ -93,13 +105,11 @@ class LiveTables:
         finally:
             self._database.set_authorizer(None)
 
-    def _read_empty(self, query: str, parameters: Parameters) -> list[dict[str, Any]]:
-        """Runs a query before the first entry has defined the columns, with temporary columns for those that it names.
+    def _read_with_assumed_columns(self, query: str, parameters: Parameters) -> list[dict[str, Any]]:
+        """Runs a query, for which each empty table temporarily has the columns that the query needs.
 
-        Otherwise a correct program would fail until its first order arrives.
+        Columns come from the entries, so a correct query would otherwise fail until the first entry arrives.
         """
-        table = quoted(self._tables.names[-1])
-        added: set[str] = set()
         self._database.execute("BEGIN")
         try:
             while True:
@@ -107,15 +117,22 @@ class LiveTables:
                     return self._read(query, parameters)
                 except sqlite3.OperationalError as error:
                     unknown = _UNKNOWN_COLUMN.fullmatch(str(error))
-                    if unknown is None or unknown[1] in added:
+                    if unknown is None or not self._assume(unknown[1]):
                         raise
-                added.add(unknown[1])
-                self._database.execute(f"ALTER TABLE {table} ADD COLUMN {quoted(unknown[1])}")
         finally:
             self._database.rollback()
 
+    def _assume(self, column: str) -> bool:
+        """Adds a column to the first empty table that lacks it. Returns False if there is no such table."""
+        for table in self._tables.names:
+            has_rows = self._database.execute(f"SELECT 1 FROM main.{quoted(table)} LIMIT 1").fetchall()  # noqa: S608
+            if not has_rows and column.lower() not in map(str.lower, self._columns(table)):
+                self._database.execute(f"ALTER TABLE main.{quoted(table)} ADD COLUMN {quoted(column)}")
+                return True
+        return False
+
+    def _columns(self, table: str) -> list[str]:
+        return [name for (name,) in self._database.execute("SELECT name FROM pragma_table_info(?, 'main')", (table,))]
+
     def _schema(self) -> str:
-        columns = "SELECT group_concat(name, ', ') FROM pragma_table_info(?)"
-        return ", ".join(
-            f"{table} ({self._database.execute(columns, (table,)).fetchone()[0]})" for table in self._tables.names
-        )
+        return ", ".join(f"{table} ({', '.join(self._columns(table))})" for table in self._tables.names)

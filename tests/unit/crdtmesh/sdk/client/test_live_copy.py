@@ -1,0 +1,208 @@
+"""Live copies, with a node whose watch the test writes."""
+
+import asyncio
+import sqlite3
+import threading
+from dataclasses import dataclass
+
+import pytest
+
+from crdtmesh.sdk import LiveCopy, evolves
+from crdtmesh.sdk.client import live_feed
+from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, InvalidRequest, LimitReached
+from crdtmesh.sdk.modes import ANY_CLASS
+from crdtmesh.wire import payloads, values
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, state_pb2
+
+TOO_MANY = LimitReached("more than 100000 entries are selected", outcome="not_applied")
+
+
+class OldNode:
+    """Stands in for the connection to a node of version 0.2.0, for its channel, and for the call of its watch."""
+
+    address = "node"
+
+    def __init__(self):
+        self.channel = self
+        self.responses = asyncio.Queue()
+        self.actors = []
+
+    def live(self, of=ANY_CLASS, timeout_s=30):
+        return LiveCopy(self, None, state_pb2.WatchStateRequest(system="shop"), parent="", of=of, timeout_s=timeout_s)
+
+    def send(self, entries, *, begins=False, completes=False, type_name="LWWRegister"):
+        response = state_pb2.WatchStateResponse(snapshot_begins=int(begins), snapshot_complete=completes)
+        for key, value in entries.items():
+            kind = "DELETED" if value is None else "CHANGED"
+            change = response.changes.add(kind=kind, key={"key": key, "type": type_name})
+            if value is not None:
+                values.fill_value(change.value, type_name, value)
+        self.responses.put_nowait(response)
+
+    def snapshot(self, entries):
+        self.send(entries, begins=True, completes=True)
+
+    async def connected(self, deadline):
+        pass
+
+    async def unary(self, method, request, **_):
+        if method != "Actors.List":
+            raise InvalidRequest("Method not found!", outcome="not_applied")
+        return actors_pb2.ListActorsResponse(actors=[{"id": {"name": each}, "state_type": "T"} for each in self.actors])
+
+    def unary_stream(self, *_, **__):
+        return lambda request: self
+
+    unary_unary = unary_stream
+
+    def cancel(self):
+        pass
+
+    def __aiter__(self):
+        return self
+
+    async def __anext__(self):
+        response = await self.responses.get()
+        self.responses.task_done()
+        if isinstance(response, Exception):
+            raise response
+        return response
+
+
+@pytest.fixture
+def node():
+    return OldNode()
+
+
+async def test_entries_stay_readable_until_a_new_snapshot_is_complete(node):
+    node.snapshot({"a": 1, "b": 2})
+    async with node.live() as copy:
+        node.responses.put_nowait(ConnectionLost("broke", outcome="unknown"))
+        node.send({"a": 3}, begins=True)
+        await node.responses.join()
+        assert not copy.is_connected
+        assert {"a": 3, "b": 2} == copy
+
+        node.send({"c": 4}, completes=True)
+        await node.responses.join()
+        assert copy.is_connected
+        assert {"a": 3, "c": 4} == copy
+        assert [{"total": 7}] == copy.sql("SELECT sum(value) AS total FROM entries")
+
+
+async def test_copy_beyond_the_limit_refuses_to_open_and_to_answer_until_it_fits_again(node, monkeypatch):
+    node.responses.put_nowait(TOO_MANY)
+    with pytest.raises(LimitReached):
+        await node.live().__aenter__()
+
+    monkeypatch.setattr(live_feed, "REFUSED_PAUSE_S", 0)
+    node.snapshot({"a": 1})
+    async with node.live() as copy:
+        node.responses.put_nowait(TOO_MANY)
+        await node.responses.join()
+        for read in (lambda: copy.get("a"), lambda: copy.sql("SELECT 1"), copy.items):
+            with pytest.raises(LimitReached):
+                read()
+        node.snapshot({"a": 2})
+        await node.responses.join()
+        assert 2 == copy["a"]
+
+
+async def test_opening_times_out_if_the_snapshot_stalls(node):
+    node.send({"a": 1}, begins=True)
+    with pytest.raises(CallTimeout, match="sent no entries"):
+        await node.live(timeout_s=0.01).__aenter__()
+
+
+async def test_sync_names_the_version_that_it_needs(node):
+    node.snapshot({})
+    async with node.live() as copy:
+        with pytest.raises(InvalidRequest, match=r"0\.3\.0"):
+            await copy.sync()
+
+
+async def test_changes_end_when_the_copy_is_closed(node):
+    node.snapshot({})
+    async with node.live() as copy:
+        changes = copy.changes()
+        await anext(changes)
+        waiting = asyncio.ensure_future(anext(changes, "ended"))
+        await asyncio.sleep(0)
+    assert "ended" == await waiting
+
+
+async def test_actors_that_are_declared_later_get_their_tables(node, monkeypatch):
+    monkeypatch.setattr(live_feed, "ACTORS_INTERVAL_S", 0)
+    node.snapshot({"ledger": {"total": 5}})
+    async with node.live() as copy:
+        changes = copy.changes()
+        await anext(changes)
+        node.actors = ["ledger", "sale", "refund"]
+        await anext(changes)
+        assert [{"name": "ledger", "total": 5}] == copy.sql("SELECT * FROM ledger")
+        assert [] == copy.sql("SELECT * FROM entries")
+        assert [{"n": 0}] == copy.sql("SELECT count(till) AS n FROM sale s JOIN refund r ON r.item = s.item")
+
+
+@pytest.mark.parametrize(
+    ("query", "message"),
+    [
+        ("SELECT totl FROM sale", r"no such column: totl; .* sale \(name, total\)"),
+        ("SELECT * FROM sales", "no such table: sales; the tables are"),
+        ("DELETE FROM sale", "can only be read"),
+        ("COMMIT", "can only be read"),
+    ],
+)
+async def test_wrong_query_is_explained_and_changes_nothing(node, query, message):
+    node.snapshot({"sale\x1f1": {"total": 5}})
+    async with node.live() as copy:
+        with pytest.raises(sqlite3.Error, match=message):
+            copy.sql(query)
+        assert [{"name": "1", "total": 5}] == copy.sql("SELECT * FROM sale")
+
+
+async def test_query_in_another_thread_does_not_delay_changes(node):
+    began, may_end = threading.Event(), threading.Event()
+
+    class Slow:
+        def __conform__(self, protocol):
+            began.set()
+            return may_end.wait(30)
+
+    node.snapshot({"a": 1})
+    async with node.live() as copy:
+        query = asyncio.create_task(asyncio.to_thread(copy.sql, "SELECT value FROM entries WHERE ?", Slow()))
+        await asyncio.to_thread(began.wait, 30)
+        node.send({"a": 2})
+        await node.responses.join()
+        assert 2 == copy["a"]
+        may_end.set()
+        assert [{"value": 1}] == await query
+        assert [{"value": 2}] == copy.sql("SELECT value FROM entries")
+
+
+async def test_instance_with_two_types_is_ambiguous_until_one_is_deleted(node):
+    node.snapshot({"sale\x1f1": "text"})
+    node.send({"sale\x1f1": 5}, type_name="PNCounter")
+    async with node.live() as copy:
+        with pytest.raises(ValueError, match="several types"):
+            copy.get("1", parent="sale")
+        node.send({"sale\x1f1": None}, type_name="PNCounter")
+        await node.responses.join()
+        assert [{"value": "text"}] == copy.sql("SELECT value FROM sale")
+
+
+@evolves(upcast=lambda _, stored: {"cents": 100 * stored.pop("euros")})
+@dataclass
+class Price:
+    cents: int
+
+
+async def test_values_are_migrated_and_checked_against_their_class(node):
+    node.snapshot({"old": (*payloads.encode({"euros": 2}), {}), "other": "text"})
+    async with node.live(of=Price) as copy:
+        assert [Price(200), Price(200)] == [copy["old"], copy["old"]]
+        with pytest.raises(payloads.UnreadableAnswer, match="the value of 'other'"):
+            copy.get("other")
+        with pytest.raises(TypeError, match="expected a name as a str"):
+            copy.get(42)
