@@ -8,6 +8,8 @@ id, which is new for each run. Optional flags follow:
 - `;b=1`, `;k=1`, `;w=1`, `;o=1`, `;t=1`: abilities that earlier versions lack.
 - `;u=1`: the node has not caught up, and does not count toward quorum.
 - `;e=TIME`: its certificate expires soon, and can't be renewed automatically.
+- `;v=VERSION`, `;x=TIME`: its release and the end of its certificate, for display.
+- `;n=IDS`: the `short_id` of each live node to which it has no link, for display.
 """
 
 from __future__ import annotations
@@ -25,6 +27,10 @@ TAG_SIZE_BYTES_MAX: Final = 200
 VERSION: Final = "1"
 # Eleven digits stay within the years that a date can have.
 _TIME_S: Final = re.compile(r"[0-9]{1,11}")
+# With these two limits, a tag with all fields fits TAG_SIZE_BYTES_MAX.
+_RELEASE_LENGTH_MAX: Final = 16
+UNLINKED_MAX: Final = 6
+_SHORT_ID: Final = re.compile(r"[0-9a-f]{6}")
 _ABILITIES: Final = {
     "b": Ability.BALLOTS,
     "k": Ability.CALLS,
@@ -48,6 +54,9 @@ class MeshTag:
         abilities: the features that it supports and earlier versions lack.
         is_uncounted: it does not count toward quorum, because it has not caught up.
         expiry_s: when its certificate expires, in seconds since 1970, if an operator has to act; otherwise 0.
+        release: its version of crdtmesh; empty before 0.3.0, which also lacks the next two fields.
+        certificate_ends_s: when its certificate expires, in seconds since 1970; 0 without a certificate.
+        unlinked: the `short_id` of each live node to which it has no link; at most UNLINKED_MAX.
     """
 
     cluster: str
@@ -59,6 +68,14 @@ class MeshTag:
     abilities: frozenset[Ability] = ABILITIES
     is_uncounted: bool = False
     expiry_s: int = 0
+    release: str = ""
+    certificate_ends_s: int = 0
+    unlinked: tuple[str, ...] = ()
+
+    @property
+    def short_id(self) -> str:
+        """Six hexadecimal digits that stand for this node in other tags, which have no room for names."""
+        return self.start_id[:3].hex()
 
     @property
     def is_supported(self) -> bool:
@@ -73,6 +90,9 @@ class MeshTag:
         text += "".join(f";{letter}=1" for letter, ability in _ABILITIES.items() if ability in self.abilities)
         text += ";u=1" if self.is_uncounted else ""
         text += f";e={self.expiry_s}" if self.expiry_s else ""
+        text += f";v={self.release[:_RELEASE_LENGTH_MAX]}" if self.release else ""
+        text += f";x={self.certificate_ends_s}" if self.certificate_ends_s else ""
+        text += f";n={''.join(self.unlinked)}" if self.unlinked else ""
         assert len(text) <= TAG_SIZE_BYTES_MAX
         return text
 
@@ -109,5 +129,12 @@ def decode(text: str) -> MeshTag | None:
         has_store_outage=fields.get("d") == "1",
         abilities=frozenset(ability for letter, ability in _ABILITIES.items() if fields.get(letter) == "1"),
         is_uncounted=fields.get("u") == "1",
-        expiry_s=int(fields["e"]) if _TIME_S.fullmatch(fields.get("e", "")) else 0,
+        expiry_s=_time_s(fields.get("e", "")),
+        release=fields.get("v", "")[:_RELEASE_LENGTH_MAX],
+        certificate_ends_s=_time_s(fields.get("x", "")),
+        unlinked=tuple(_SHORT_ID.findall(fields.get("n", ""))[:UNLINKED_MAX]),
     )
+
+
+def _time_s(text: str) -> int:
+    return int(text) if _TIME_S.fullmatch(text) else 0

@@ -27,7 +27,7 @@ from crdtmesh.node.members.lags import QUERY, Lags
 from crdtmesh.node.members.own_address import OwnAddress
 from crdtmesh.node.members.remembered_peers import RememberedPeers
 from crdtmesh.node.members.retrying_mdns import RetryingMdns
-from crdtmesh.node.mesh_tag import TAG, MeshTag, decode
+from crdtmesh.node.mesh_tag import TAG, UNLINKED_MAX, MeshTag, decode
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.security.trust import Trust
 from crdtmesh.node.warnings.member_warnings import MemberWarnings
@@ -36,6 +36,7 @@ from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import NodeFiles
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.abilities import Ability
+from crdtmesh.version import __version__
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, PeerLag
 
 _LOG: Final = logging.getLogger(__name__)
@@ -83,7 +84,10 @@ class Membership:
         self._address_task: asyncio.Task[None] | None = None
         self._config = config
         self._security = security
+        tag = dataclasses.replace(tag, release=__version__, certificate_ends_s=int(security.expires_s or 0))
         self._tag = tag
+        # The short ids of the live nodes that had no link at the last check.
+        self._unlinked: set[str] = set()
         self._on_change = on_change
         self._ignores_outages = False
         # A node without discovery does not contact the peers of its last run either.
@@ -259,6 +263,7 @@ class Membership:
         """
         now_ns, wall_ms = time.monotonic_ns(), time.time_ns() // _MS_NS
         own = {self._config.name: now_ns}
+        names = {tag.short_id: member.name for member, tag in self._present()}
         views = []
         for member in sorted(self._agent.members(), key=lambda member: member.name):
             tags = member.tags
@@ -277,6 +282,13 @@ class Membership:
                     heard_at_ms=wall_ms - (now_ns - heard_ns) // _MS_NS if heard_ns else 0,
                 )
             )
+            if tag is not None:
+                view = views[-1]
+                view.version = tag.release
+                view.certificate_ends_s = tag.certificate_ends_s or tag.expiry_s
+                view.unlinked.extend(sorted(names[each] for each in tag.unlinked if each in names))
+                view.read_only = tag.is_read_only
+                view.catching_up = tag.is_uncounted
         return views
 
     def warnings(self, voters: Collection[str], *, linked: Collection[str]) -> list[str]:
@@ -372,11 +384,28 @@ class Membership:
             # Most nodes have caught up before the first check, so their gossip tag never changes.
             if self._replica is not None:
                 self._publish_tag(dataclasses.replace(self._tag, is_uncounted=not self._replica.is_reconciled))
+                self._share_missing_links(self._replica.lease.linked_peers())
             self._share_expiries()
+
+    def _share_missing_links(self, linked: Collection[str]) -> None:
+        """Announces the live nodes that had no link at two checks in a row, so that any node can show all links.
+
+        The second check keeps ordinary joins and crashes from changing the tags of all nodes.
+        """
+        reached = {self._config.name, *linked}
+        unlinked = {
+            tag.short_id
+            for member, tag in self._present()
+            if member.state is gossip.MemberState.ALIVE and member.name not in reached
+        }
+        lasting = sorted(unlinked & self._unlinked)
+        self._unlinked = unlinked
+        self._publish_tag(dataclasses.replace(self._tag, unlinked=tuple(lasting[:UNLINKED_MAX])))
 
     def _share_expiries(self) -> None:
         """Lets every node warn about a certificate that can't be renewed, because an operator may watch only one."""
-        self._publish_tag(dataclasses.replace(self._tag, expiry_s=self._security.announced_expiry_s()))
+        expiry_s, ends_s = self._security.announced_expiry_s(), int(self._security.expires_s or 0)
+        self._publish_tag(dataclasses.replace(self._tag, expiry_s=expiry_s, certificate_ends_s=ends_s))
         # Dead members are included, because a node stops gossiping when its certificate has expired.
         self._security.peer_expiries_s = {
             member.name: tag.expiry_s

@@ -96,6 +96,10 @@ class Member:
         state_ms: for how long it has been in this state, as the queried node saw it; 0 from older nodes.
         heard_at_ms: when the queried node last heard from the member, in milliseconds since 1970; 0 for never, and from
             older nodes.
+        version: its version of crdtmesh; empty if it or the queried node is older than 0.3.0.
+        certificate_ends_s: when its certificate expires, in seconds since 1970; 0 for none or unknown.
+        unlinked: up to six live nodes to which it has had no link for several seconds.
+        is_read_only, is_catching_up: why it does not count toward quorum at the moment.
     """
 
     name: str
@@ -107,6 +111,11 @@ class Member:
     start_id: str
     state_ms: int = 0
     heard_at_ms: int = 0
+    version: str = ""
+    certificate_ends_s: int = 0
+    unlinked: tuple[str, ...] = ()
+    is_read_only: bool = False
+    is_catching_up: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -183,12 +192,14 @@ class MajorityStatus:
         missing: the voters that are unreachable.
         may_be_away: how many voters may be unavailable at once, including the missing ones, without losing the
             majority.
+        is_lost: too few voters can confirm writes.
     """
 
     list: str = ""
     voters: tuple[str, ...] = ()
     missing: tuple[str, ...] = ()
     may_be_away: int = 0
+    is_lost: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -465,4 +476,5 @@ async def members_of(unary: Unary, timeout: float | None) -> list[Member]:
 async def status_of(unary: Unary, digests: bool, timeout: float | None) -> NodeStatus:
     """Asks the node for its status."""
     response = await unary("Cluster.Status", cluster_pb2.StatusRequest(digests=digests), timeout)
-    return read(NodeStatus, response)
+    majority = read(MajorityStatus, response.majority, is_lost=response.majority.is_lost)
+    return read(NodeStatus, response, majority=majority)

@@ -119,7 +119,16 @@ type Member struct {
 	// How long it has been in this state, as this node saw it.
 	StateMs uint64 `protobuf:"varint,8,opt,name=state_ms,json=stateMs,proto3" json:"state_ms,omitempty"`
 	// When this node last heard from it, in milliseconds since 1970; 0 for never. For a linked node, at most seconds ago.
-	HeardAtMs     uint64 `protobuf:"varint,9,opt,name=heard_at_ms,json=heardAtMs,proto3" json:"heard_at_ms,omitempty"`
+	HeardAtMs uint64 `protobuf:"varint,9,opt,name=heard_at_ms,json=heardAtMs,proto3" json:"heard_at_ms,omitempty"`
+	// Its version of crdtmesh; empty before 0.3.0.
+	Version string `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
+	// When its certificate expires, in seconds since 1970; 0 if it has none or has not announced the time.
+	CertificateEndsS uint64 `protobuf:"varint,11,opt,name=certificate_ends_s,json=certificateEndsS,proto3" json:"certificate_ends_s,omitempty"`
+	// Up to six live nodes to which it has had no link for several seconds. Known only if `version` is set.
+	Unlinked []string `protobuf:"bytes,12,rep,name=unlinked,proto3" json:"unlinked,omitempty"`
+	// It does not count toward quorum, because it cannot write to its store or has not caught up.
+	ReadOnly      bool `protobuf:"varint,13,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	CatchingUp    bool `protobuf:"varint,14,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,6 +224,41 @@ func (x *Member) GetHeardAtMs() uint64 {
 		return x.HeardAtMs
 	}
 	return 0
+}
+
+func (x *Member) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *Member) GetCertificateEndsS() uint64 {
+	if x != nil {
+		return x.CertificateEndsS
+	}
+	return 0
+}
+
+func (x *Member) GetUnlinked() []string {
+	if x != nil {
+		return x.Unlinked
+	}
+	return nil
+}
+
+func (x *Member) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
+func (x *Member) GetCatchingUp() bool {
+	if x != nil {
+		return x.CatchingUp
+	}
+	return false
 }
 
 type StatusRequest struct {
@@ -2231,7 +2275,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x19crdtmesh/v1/cluster.proto\x12\vcrdtmesh.v1\x1a\x17crdtmesh/v1/state.proto\x1a\x18crdtmesh/v1/values.proto\"\x10\n" +
 	"\x0eMembersRequest\"@\n" +
 	"\x0fMembersResponse\x12-\n" +
-	"\amembers\x18\x01 \x03(\v2\x13.crdtmesh.v1.MemberR\amembers\"\xc8\x02\n" +
+	"\amembers\x18\x01 \x03(\v2\x13.crdtmesh.v1.MemberR\amembers\"\xea\x03\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
@@ -2241,7 +2285,14 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x06linked\x18\x06 \x01(\bR\x06linked\x12\x19\n" +
 	"\bstart_id\x18\a \x01(\tR\astartId\x12\x19\n" +
 	"\bstate_ms\x18\b \x01(\x04R\astateMs\x12\x1e\n" +
-	"\vheard_at_ms\x18\t \x01(\x04R\theardAtMs\x1a7\n" +
+	"\vheard_at_ms\x18\t \x01(\x04R\theardAtMs\x12\x18\n" +
+	"\aversion\x18\n" +
+	" \x01(\tR\aversion\x12,\n" +
+	"\x12certificate_ends_s\x18\v \x01(\x04R\x10certificateEndsS\x12\x1a\n" +
+	"\bunlinked\x18\f \x03(\tR\bunlinked\x12\x1b\n" +
+	"\tread_only\x18\r \x01(\bR\breadOnly\x12\x1f\n" +
+	"\vcatching_up\x18\x0e \x01(\bR\n" +
+	"catchingUp\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +

@@ -2,7 +2,7 @@ import dataclasses
 
 import pytest
 
-from crdtmesh.node.mesh_tag import TAG_SIZE_BYTES_MAX, MeshTag, cluster_hash, decode
+from crdtmesh.node.mesh_tag import TAG_SIZE_BYTES_MAX, UNLINKED_MAX, MeshTag, cluster_hash, decode
 from crdtmesh.runtime.abilities import ABILITIES, Ability
 
 TAG = MeshTag(cluster=cluster_hash("shops"), start_id=bytes(range(16)), link_port=65_535, grpc_port=9980)
@@ -23,6 +23,13 @@ def test_tag_says_when_a_node_is_unreliable_for_its_peers(tag: MeshTag) -> None:
 @pytest.mark.parametrize("text", ["", "-1", "soon", "\N{SUPERSCRIPT TWO}", "9" * 12])
 def test_expiry_that_is_no_date_is_ignored(text: str) -> None:
     assert TAG == decode(f"{TAG.encode()};e={text}")
+
+
+def test_tag_with_every_field_at_its_longest_fits() -> None:
+    flags = {"is_read_only": True, "has_store_outage": True, "is_uncounted": True}
+    numbers = {"grpc_port": 65_535, "expiry_s": 10**11 - 1, "certificate_ends_s": 10**11 - 1}
+    tag = dataclasses.replace(TAG, **flags, **numbers, release="1" * 99, unlinked=(TAG.short_id,) * UNLINKED_MAX)
+    assert dataclasses.replace(tag, release="1" * 16) == decode(tag.encode())
 
 
 def test_fields_of_a_newer_node_are_skipped() -> None:

@@ -19,7 +19,7 @@ class MembersResponse(_message.Message):
     def __init__(self, members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("name", "state", "address", "incarnation", "tags", "linked", "start_id", "state_ms", "heard_at_ms")
+    __slots__ = ("name", "state", "address", "incarnation", "tags", "linked", "start_id", "state_ms", "heard_at_ms", "version", "certificate_ends_s", "unlinked", "read_only", "catching_up")
     class TagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -36,6 +36,11 @@ class Member(_message.Message):
     START_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_MS_FIELD_NUMBER: _ClassVar[int]
     HEARD_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    CERTIFICATE_ENDS_S_FIELD_NUMBER: _ClassVar[int]
+    UNLINKED_FIELD_NUMBER: _ClassVar[int]
+    READ_ONLY_FIELD_NUMBER: _ClassVar[int]
+    CATCHING_UP_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: str
     address: str
@@ -45,7 +50,12 @@ class Member(_message.Message):
     start_id: str
     state_ms: int
     heard_at_ms: int
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., address: _Optional[str] = ..., incarnation: _Optional[int] = ..., tags: _Optional[_Mapping[str, str]] = ..., linked: _Optional[bool] = ..., start_id: _Optional[str] = ..., state_ms: _Optional[int] = ..., heard_at_ms: _Optional[int] = ...) -> None: ...
+    version: str
+    certificate_ends_s: int
+    unlinked: _containers.RepeatedScalarFieldContainer[str]
+    read_only: bool
+    catching_up: bool
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., address: _Optional[str] = ..., incarnation: _Optional[int] = ..., tags: _Optional[_Mapping[str, str]] = ..., linked: _Optional[bool] = ..., start_id: _Optional[str] = ..., state_ms: _Optional[int] = ..., heard_at_ms: _Optional[int] = ..., version: _Optional[str] = ..., certificate_ends_s: _Optional[int] = ..., unlinked: _Optional[_Iterable[str]] = ..., read_only: _Optional[bool] = ..., catching_up: _Optional[bool] = ...) -> None: ...
 
 class StatusRequest(_message.Message):
     __slots__ = ("digests",)
