@@ -102,6 +102,9 @@ JOB_ENDED_METADATA: Final = "crdtmesh.job-ended"
 JOB_ERROR_METADATA: Final = "crdtmesh.job-error"
 """The key of a job's failure, passed to its reply action as a `crdtmesh.v1.CallFailure` in JSON."""
 
+VIA_METADATA: Final = "crdtmesh.via"
+"""The key of the nodes that have forwarded a call from mesh to mesh. It ends loops, and is not authenticated."""
+
 ONE_CALL: Final = frozenset(
     {
         ATTEMPT_METADATA,
@@ -131,6 +134,7 @@ NOT_INHERITED: Final = frozenset(
         RAISED_METADATA,
         SCOPE_METADATA,
         STORE_METADATA,
+        VIA_METADATA,
     }
 )
 """The keys that neither effects nor pipes and forwards inherit: the next call is another operation, on any node."""

@@ -24,6 +24,7 @@ from crdtmesh.common.durations import durability_ms, duration_ms
 from crdtmesh.common.levels import Level, LevelInvalid, parse_level
 from crdtmesh.common.networks import AllowedNetwork
 from crdtmesh.common.operating_system import SOCKET_PATH_SIZE_BYTES_MAX
+from crdtmesh.config.remotes import parse_remotes
 from crdtmesh.crdts.registry import built_in
 from crdtmesh.errors import ConfigError
 from crdtmesh.identity.files import IdentityFolder
@@ -157,6 +158,9 @@ class NodeConfig:
             one message per interval, and neighbours relay it, which saves bandwidth and adds latency. Must be the same
             on all nodes.
         drain_timeout_s: how long a shutdown waits for running jobs and calls, in seconds.
+        remote: `SYSTEM=tls:HOST:PORT` of actor systems in other meshes. Further addresses follow after commas.
+        remote_dir: their credentials: the CA in `SYSTEM.pem`, and `SYSTEM.token` or `SYSTEM.client.pem`. Default:
+            `IDENTITY_DIR/remote`.
     """
 
     name: str = field(default_factory=_default_name)
@@ -213,6 +217,8 @@ class NodeConfig:
     drain_timeout_s: float = 5.0
     api_loopback: bool = False
     certificate_renewal: bool = True
+    remote: tuple[str, ...] = ()
+    remote_dir: Path | None = None
 
     def __post_init__(self) -> None:
         for key in ("name", "cluster", "system"):
@@ -256,7 +262,14 @@ class NodeConfig:
                     f"origin_allow: expected the origin of a page as browsers send it, got {origin!r:.64}; for example "
                     "https://shop.example or http://localhost:5173"
                 )
-        _ = self.ttl_rules, self.durability_rules, self.type_rules, self.document_level, self.database
+        _ = (
+            self.ttl_rules,
+            self.durability_rules,
+            self.type_rules,
+            self.document_level,
+            self.database,
+            self.remote_systems,
+        )
         _check_pool(self.store_pool)
         if self.discovery == "dns" and not 1 <= len(self.join) <= DNS_NAMES_MAX:
             raise ConfigError(
@@ -300,6 +313,11 @@ class NodeConfig:
     def type_rules(self) -> tuple[tuple[str, str], ...]:
         """The `types` rules as pairs of actor pattern and data type."""
         return tuple(_rule("types", rule, built_in) for rule in self.types)
+
+    @property
+    def remote_systems(self) -> dict[str, list[str]]:
+        """The addresses of each system in `remote`."""
+        return parse_remotes(self.remote, own_system=self.system, is_insecure=self.insecure)
 
     @property
     def database(self) -> DatabaseUrl | None:

@@ -74,7 +74,7 @@ SPAWN_LOG_LEVELS: Final[Mapping[str, LogLevel]] = {
 }
 
 _PATHS: Final = (
-    *("data_dir", "socket", "http_socket", "protos", "identity_dir"),
+    *("data_dir", "socket", "http_socket", "protos", "identity_dir", "remote_dir"),
     *("authority", "certificate", "certificate_key", "gossip_keys", "store_password_file", "storage_key_file"),
 )
 
@@ -278,6 +278,12 @@ def _rules(value: Any) -> tuple[str, ...]:
     return _addresses(value)
 
 
+def _remotes(value: Any) -> tuple[str, ...]:
+    if isinstance(value, Mapping):
+        return tuple(f"{system}={','.join(_addresses(addresses))}" for system, addresses in value.items())
+    return _addresses(value)
+
+
 def _choice(*choices: str, **others: str) -> Any:
     """Returns a case-insensitive converter that accepts the `choices`, and the aliases in `others`."""
 
@@ -318,6 +324,7 @@ _CONVERTERS: Final[Mapping[str, Any]] = {
     **dict.fromkeys(COUNTS, _integer),
     **dict.fromkeys(("join", "callback_allow", "gossip_allow", "origin_allow"), _addresses),
     **dict.fromkeys(("ttl", "durability", "types"), _rules),
+    "remote": _remotes,
     "discovery": _choice(*get_args(Discovery)),
     "log_level": _choice(*get_args(LogLevel), warn="warning"),
     "api_auth": _choice(*get_args(ApiAuth)),
@@ -332,6 +339,7 @@ _EXPECTED: Final[Mapping[str, str]] = {
     "origin_allow": "expected a list of origins",
     "join": "expected a list of HOST:PORT",
     "discovery": f"expected one of {', '.join(get_args(Discovery))}",
+    "remote": "expected a list of SYSTEM=ADDRESS",
     "ttl": "expected a list of PATTERN=TIME",
     "types": "expected a list of PATTERN=TYPE",
     "durability": "expected a list of PATTERN=MODE",

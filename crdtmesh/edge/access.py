@@ -390,11 +390,19 @@ class Access:
             return None
         actor, system = ("", "") if caller is None else (caller.name, caller.system)
         attempt = Attempt(actor, system, action, principal.judged_as, target.name, target.system)
+        reason = self._check_policies(attempt, template)
+        return None if reason is None else Refusal(ErrorCode.FORBIDDEN, reason)
+
+    def check_effect(self, caller: ActorAddress, target: ActorAddress, action: str) -> str | None:
+        """Returns why the policies forbid an actor's effect for another mesh, or None. Its client counts as `local`."""
+        attempt = Attempt(caller.name, caller.system, action, LOCAL.judged_as, target.name, target.system)
+        return self._check_policies(attempt, target.parent)
+
+    def _check_policies(self, attempt: Attempt, template: str) -> str | None:
         reason = self.policies.refusal(attempt, template=template, renamed=self._renamed(attempt, template))
-        if reason is None:
-            return None
-        self.record_refusal("policy", reason=reason, **describe(attempt))
-        return Refusal(ErrorCode.FORBIDDEN, reason)
+        if reason is not None:
+            self.record_refusal("policy", reason=reason, **describe(attempt))
+        return reason
 
     def _all_names(self, system: str, actor: str, name: str) -> list[str]:
         return [name] if self.aliases is None else self.aliases.all_names(Alias(system, actor, name))

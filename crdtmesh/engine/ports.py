@@ -66,6 +66,7 @@ class Hooks:
         caught_up: this node has applied all replication events that a peer had for one actor system.
         reconciled: this node has applied all events, of every system, that a peer had when this node connected.
         offers_changed: the set of actors that this node offers has changed.
+        remote_calls_queued: there are calls to send to this system of another mesh.
         read_only: a commit failed, so no further update will be acknowledged.
         identity_needed: the replica needs a new replica id.
         rights_wanted: an update of a bounded counter was refused, because this node's share of the counter's bound (its
@@ -78,6 +79,7 @@ class Hooks:
     caught_up: Callable[[str], None] = lambda system: None
     reconciled: Callable[[], None] = lambda: None
     offers_changed: Callable[[], None] = lambda: None
+    remote_calls_queued: Callable[[str], None] = lambda system: None
     read_only: Callable[[str], None] = lambda reason: None
     identity_needed: Callable[[], None] = lambda: None
     rights_wanted: Callable[[EntryKey], None] = lambda key: None

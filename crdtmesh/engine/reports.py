@@ -23,6 +23,7 @@ from crdtmesh.runtime.events import (
     OffersChanged,
     OneWayCallFailed,
     PeerLost,
+    RemoteCallsQueued,
     StateConflict,
     TurnAbandoned,
 )
@@ -82,6 +83,8 @@ class Reports:
         """Counts or logs a notification from the actor runtime, or passes it to the node's hook for it."""
         if isinstance(event, OffersChanged):
             self._hooks.offers_changed()
+        elif isinstance(event, RemoteCallsQueued):
+            self._hooks.remote_calls_queued(event.system)
         elif isinstance(event, DefinitionsConflict):
             self._counters.definition_conflicts += 1
             if self._limit():

@@ -52,6 +52,7 @@ class Endpoints:
         self._closing = closing
         self.pending = PendingCalls(engine)
         security.access.aliases = engine.runtime.instances.aliases
+        engine.runtime.remote_systems.policy = security.access.check_effect
         self._spawn = SpawnApi(engine, self.pending, security.access)
 
     async def start_grpc(self, cluster: asyncio.Future[ClusterView], announcer: Announcer) -> None:

@@ -46,6 +46,7 @@ from crdtmesh.node.members.own_address import OwnAddress, link_port_taken
 from crdtmesh.node.members.version_check import VersionCheck
 from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
 from crdtmesh.node.phases import Phase
+from crdtmesh.node.remote.gateway import Gateway
 from crdtmesh.node.rights import counter_rights
 from crdtmesh.node.rights.own_rights import OwnRights, begin_run, forget_run, predecessors
 from crdtmesh.node.rights.rights_requests import RightsRequests
@@ -72,6 +73,7 @@ from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.version import __version__, is_compiled
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import (
     Member,
+    RemoteStatus,
     RevokeRequest,
     RevokeResponse,
     SourceLag,
@@ -276,8 +278,9 @@ class Node:
                 *self._storage.warnings(),
                 *views.expected_nodes_warnings(majority),
                 *self._pool.warnings(),
+                *self._gateway.warnings(),
                 *(self._endpoints.contracts.warnings if self._endpoints.contracts else ()),
-                *work_warnings(work, engine.runtime.is_hosted),
+                *work_warnings(work, engine.runtime.is_hosted, engine.runtime.remote_systems.names),
                 *views.warnings_of(
                     engine,
                     self._security,
@@ -290,6 +293,7 @@ class Node:
             work=[WorkStatus(**row._asdict()) for row in work.rows],
             consumer_lags=[SourceLag(**row._asdict()) for row in work.consumers],
             projection_lags=[SourceLag(**row._asdict()) for row in work.projections],
+            remotes=[RemoteStatus(**row._asdict()) for row in self._gateway.rows()],
             counters={**self._counters(), **self._engine.watches.sizes()},
         )
 
@@ -519,6 +523,13 @@ class Node:
         if self._phase is Phase.READ_ONLY:
             self._membership.went_read_only()
         self._start_store_tasks()
+        self._start_gateway()
+
+    def _start_gateway(self) -> None:
+        self._gateway = Gateway(self.config, self._engine, mesh_key=self._security.placement_key)
+        self._closing.push_async_callback(self._gateway.aclose)
+        self._announcer.announce_remote_systems()
+        self._gateway.start()
 
     # --- events
 
@@ -621,5 +632,6 @@ class Node:
             voters=self._voter_gauges(),
             room_bytes=self._storage.free_bytes(),
             nodes=self._membership.states(),
+            remotes=self._gateway.rows(),
             work=work_of(engine.runtime, wall_ms=wall_clock_ms()),
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
 from crdtmesh.node.warnings.table import Condition
@@ -106,12 +106,13 @@ def _is_stuck(row: WorkRow) -> bool:
     return bool(row.actor) and not row.running and row.oldest_s >= STUCK_S
 
 
-def work_warnings(work: Work, has_host: Callable[[str, str], bool]) -> Iterator[str]:
+def work_warnings(work: Work, has_host: Callable[[str, str], bool], remote: Collection[str] = ()) -> Iterator[str]:
     """Yields the warnings about dead letters, stuck work, and projections that are stuck or incomplete.
 
     Args:
         work: from `summarize`.
         has_host: whether a live node has a host for an actor, given its system and name.
+        remote: the systems of other meshes, whose hosts are not known here.
     """
     if failed := [row for row in work.rows if row.dead]:
         most = max(failed, key=lambda row: (bool(row.actor), row.dead))
@@ -119,7 +120,7 @@ def work_warnings(work: Work, has_host: Callable[[str, str], bool]) -> Iterator[
         share = "" if most.dead == total else f", {most.dead:,} of them"
         yield Condition.DEAD_LETTERS.says(count=_counted(total, "dead letter"), share=share, target=_target(most))
     for row in _oldest([row for row in work.rows if _is_stuck(row)]):
-        is_hosted = has_host(row.system, row.actor)
+        is_hosted = row.system in remote or has_host(row.system, row.actor)
         if is_hosted and row.kind != "job" and row.oldest_s < MAYBE_RUNNING_S:
             continue
         if is_hosted or row.kind != "message":  # a subscriber without a host has a warning of its own

@@ -255,6 +255,14 @@ call.failed
     A one-way call failed, such as a timer, an effect or a broadcast.
   > Look up its `code` under [errors](guides/errors.md#codes).
 
+remote.unavailable
+    No address of a remote system could be used. Its durable calls wait.
+  > Fix the network, or the file that `reason` names. The node keeps trying.
+
+remote.nats_ignored
+    A variable that turns on NATS in Spawn's proxy is set.
+  > Use the setting `remote` for calls to other meshes.
+
 actor.definition_conflict
     Two hosts declare the same actor differently.
   > Deploy the same version to all hosts.

@@ -23,6 +23,7 @@ from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
 from crdtmesh.common.operating_system import resident_bytes
+from crdtmesh.observability.remotes import RemoteRow, remote_families
 from crdtmesh.observability.work import Work, work_families
 
 if TYPE_CHECKING:
@@ -68,6 +69,7 @@ class Gauges(NamedTuple):
         nodes: number of this mesh's nodes, by state. Unlike `members`, it excludes Serf agents.
         work: the durable work of the whole mesh.
         is_application_down: the actors of `--actors` were refused, or are not running.
+        remotes: the systems of other meshes.
     """
 
     members: Mapping[str, int]
@@ -85,6 +87,7 @@ class Gauges(NamedTuple):
     nodes: Mapping[str, int] = MappingProxyType({})
     work: Work = Work()
     is_application_down: bool = False
+    remotes: Sequence[RemoteRow] = ()
 
 
 class Counts(NamedTuple):
@@ -290,6 +293,7 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
     yield GaugeMetricFamily("crdtmesh_replication_lag_events", "Most events that another node lacks.", events)
     yield GaugeMetricFamily("crdtmesh_replication_lag_seconds", "Age of the oldest event that a peer lacks.", seconds)
     yield from work_families(gauges.work)
+    yield from remote_families(gauges.remotes)
     if gauges.room_bytes is not None:
         yield GaugeMetricFamily(
             "crdtmesh_disk_free_bytes", "Free space on the disk of the data directory.", gauges.room_bytes

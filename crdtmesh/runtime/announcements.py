@@ -41,11 +41,17 @@ def is_entry_key(key: EntryKey) -> bool:
 
 
 def announcement(
-    start_id: bytes, offers: Offers, topics: Sequence[Topic] = (), *, is_latched: bool = False
+    start_id: bytes,
+    offers: Offers,
+    topics: Sequence[Topic] = (),
+    *,
+    is_latched: bool = False,
+    remote: Mapping[str, bool] | None = None,
 ) -> Operation:
     """Returns the operation that announces a node's actors and the topics that its clients subscribe to.
 
-    `is_latched` records that the node's `FeatureGate` is open permanently.
+    `is_latched` records that the node's `FeatureGate` is open permanently. `remote` has the systems of other meshes to
+    which the node is a gateway, and whether it is connected to each.
     """
     actors: list[PlainValue] = [
         [
@@ -88,6 +94,8 @@ def announcement(
         entry["retries"] = retries
     if topics:
         entry["topics"] = [list(topic) for topic in topics]
+    if remote:
+        entry["remote"] = [[system, is_connected] for system, is_connected in remote.items()]
     if is_latched:
         entry["latched"] = Ability.RELEASE_0_3.value
     return Operation("set", (entry,))
@@ -101,6 +109,7 @@ class _Entry(NamedTuple):
     topics: tuple[Topic, ...]
     abilities: frozenset[Ability]
     is_latched: bool
+    remote: dict[str, bool]
 
 
 class Announcements:
@@ -187,6 +196,23 @@ class Announcements:
         """
         return {node: entry.offers for node, entry in self._others() if node not in self.read_only}
 
+    def gateways(self) -> dict[str, dict[str, bool]]:
+        """Returns, for each remote system, the other nodes that have its setting, and whether each is connected.
+
+        Absent nodes are included, so that durable calls are accepted and kept while the only gateway is switched off.
+        """
+        working = self.offers()
+        found: dict[str, dict[str, bool]] = {}
+        for node, entry in self._entries.items():
+            if node != self._node:
+                for system, is_connected in entry.remote.items():
+                    found.setdefault(system, {})[node] = is_connected and node in working
+        return found
+
+    def was_gateway(self) -> bool:
+        """Whether this node's stored announcement names a remote system."""
+        return self._node in self._entries and bool(self._entries[self._node].remote)
+
     def ever_offered(self, actor: ActorAddress) -> bool:
         """Whether any node, live or not, included an actor in the last list of actors that it announced."""
         return any(offer.address == actor for entry in self._entries.values() for offer in entry.offers)
@@ -251,9 +277,12 @@ def _read(value: Any) -> _Entry | None:
         ]
         # Announcements from the first release have no "topics" field.
         topics = tuple(Topic(system, name) for system, name in value.get("topics", ()))
+        remote = {str(system): is_connected is True for system, is_connected in value.get("remote", ())}
     except (KeyError, TypeError, ValueError, AttributeError):
         return None
     if not isinstance(start, str):
         return None
     abilities = frozenset(ability for ability in Ability if value.get(ability.value) is True)
-    return _Entry(start, offers, topics, abilities, is_latched=value.get("latched") == Ability.RELEASE_0_3.value)
+    return _Entry(
+        start, offers, topics, abilities, is_latched=value.get("latched") == Ability.RELEASE_0_3.value, remote=remote
+    )

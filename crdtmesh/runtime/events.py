@@ -71,4 +71,19 @@ class OneWayCallFailed(NamedTuple):
     failure: CallFailure
 
 
-Event = OffersChanged | DefinitionsConflict | TurnAbandoned | PeerRejected | PeerLost | StateConflict | OneWayCallFailed
+class RemoteCallsQueued(NamedTuple):
+    """There are calls or cancellations to send to a system in another mesh."""
+
+    system: str
+
+
+Event = (
+    OffersChanged
+    | RemoteCallsQueued
+    | DefinitionsConflict
+    | TurnAbandoned
+    | PeerRejected
+    | PeerLost
+    | StateConflict
+    | OneWayCallFailed
+)

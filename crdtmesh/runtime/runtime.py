@@ -70,6 +70,7 @@ class Runtime:
         jobs: durable calls whose results are stored.
         instances: resolves addresses to actors and their templates.
         renames: translates between stored names and the names that hosts declare.
+        remote_systems, remote_calls: the actor systems of other meshes, and the calls for them.
         gate: says whether all members support the features that version 0.2.0 lacks.
     """
 
@@ -85,6 +86,8 @@ class Runtime:
         self._kernel = Kernel(options, placement=placement, replica=replica, now_ns=now_ns)
         parts = Parts(self._kernel, encode_state)
         self.gate = self._kernel.gate
+        self.remote_systems = self._kernel.remote_systems
+        self.remote_calls = parts.router.remote_calls
         self.instances = parts.instances
         self._channels = parts.channels
         self._scheduler = parts.scheduler
@@ -144,6 +147,7 @@ class Runtime:
         declared = self._type_rules.applied(declared)
         check_definitions(declared)
         check_types(declared)
+        self.remote_systems.check_registration(declared)
         plan = self.renames.plan(declared)
         self._conflicts.check(host, plan.names.definitions)
         return plan
@@ -200,6 +204,7 @@ class Runtime:
         """
         definitions = self._register(host, definitions)
         self._hosts.connect(host, definitions, keeps_state=keeps_state)
+        self._update_hosting()
         self._kernel.lease.hold(is_held=True)
         self._handoffs.host_connected()
         self._retire_replaced()
@@ -277,6 +282,7 @@ class Runtime:
         if (record := self._hosts.lose(host)) is None:
             return
         self.renames.host_lost(host)
+        self._update_hosting()
         self._kernel.unreadable.host_lost(host)
         self._channels.names_changed()
         self._kernel.lease.hold(is_held=bool(self._hosts.offers()))
@@ -500,7 +506,23 @@ class Runtime:
         self._links.check_soon()
         self._placement_changed()
 
+    def remote_changed(self, system: str, problem: str) -> None:
+        """Records why this node has no connection to a remote system; an empty `problem` means that it has one."""
+        before = self.remote_systems.announced()
+        self.remote_systems.set_problem(system, problem)
+        if problem:
+            self._router.place_again(self.remote_calls.take_unsent(system), now_ns=self._kernel.now_ns)
+        if self.remote_systems.announced() != before:
+            self._scheduler.owners_changed()
+            self._kernel.emit(OffersChanged())
+
+    def _update_hosting(self) -> None:
+        hosting = self._remote_offers.hosting()
+        hosting.update(dict.fromkeys(self._hosts.hosted_systems(), self._kernel.placement.node))
+        self.remote_systems.set_hosting(hosting)
+
     def _placement_changed(self) -> None:
+        self._update_hosting()
         self._router.validator.names_changed()
         self._channels.names_changed()
         self._channels.offers_changed()

@@ -77,7 +77,7 @@ class Parts:
         self.replies = Replies(kernel)
         self.hosts = Hosts(kernel.options.definitions_max, kernel.options.window_max)
         self.remote_offers = RemoteOffers()
-        self.instances = Instances(kernel.replica, self.hosts, self.remote_offers)
+        self.instances = Instances(kernel.replica, self.hosts, self.remote_offers, kernel.remote_systems)
         self.channels = Channels(kernel, self.instances)
         self.messages = DurableMessages(kernel, self.channels, self.instances)
         schedules = ScheduledCalls(kernel.replica, kernel.replica.replica_id.hex(), self.messages)

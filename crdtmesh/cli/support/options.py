@@ -93,6 +93,8 @@ _SETTINGS: Final[Mapping[str, str]] = {
         "0, to all nodes immediately."
     ),
     "drain_timeout_s": "How long a shutdown waits for running jobs and calls, in seconds.",
+    "remote": "An actor system in another mesh: billing=tls:10.0.0.5:9980; may be repeated, also for one system.",
+    "remote_dir": "Directory with SYSTEM.pem (its CA) and SYSTEM.token for each. Default: IDENTITY_DIR/remote.",
     "log_level": "Minimum level of log messages.",
 }
 """Help texts of the settings. Defaults that are plain values are taken from `NodeConfig`."""
@@ -103,6 +105,7 @@ _METAVARS: Final[Mapping[str, str]] = {
     **dict.fromkeys(("advertise", "api_bind"), "IP"),
     **dict.fromkeys(("api_rate_max", "expected_nodes", "activations_max"), "N"),
     "store": "URL",
+    "remote": "SYSTEM=ADDRESS",
     "store_pool": "NAME",
     "user_function_host": "HOST",
     "callback_allow": "NETWORK:PORT",

@@ -26,6 +26,7 @@ from crdtmesh.observability import logs
 from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.runtime.address import state_key
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.registry.remote_systems import only_local
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.tags import ON_CANCEL_METADATA, ON_OPEN_METADATA
 
@@ -58,6 +59,8 @@ class AnswerWatches:
         on_open, on_cancel = (_taken(request, name) for name in (ON_OPEN_METADATA, ON_CANCEL_METADATA))
         instances = self._engine.runtime.instances
         asked = invocation_from(request, system=self._system, wall_ms=0, is_exact=True)
+        if asked.actor.system in self._engine.runtime.remote_systems.names:
+            raise Failed(ErrorCode.INVALID_REQUEST, only_local("watches", asked.actor.system))
         actor = instances.resolve(instances.spawned(asked.actor, asked.templates))
         selection = Selection(system=actor.system, key=state_key(actor), prefix="", type_name="")
         stream = self._engine.watches.open(selection, interval_ns=INTERVAL_MS * _MS_NS, token="")

@@ -88,12 +88,23 @@ class Announcer:
         """Writes the actors that this node currently offers, and the topics that its clients subscribe to."""
         self._has_announced = True
         runtime = self._engine.runtime
-        said = announcement(self._start_id, runtime.offers(), runtime.topics(), is_latched=runtime.gate.is_latched)
+        said = announcement(
+            self._start_id,
+            runtime.offers(),
+            runtime.topics(),
+            is_latched=runtime.gate.is_latched,
+            remote=runtime.remote_systems.announced(),
+        )
         try:
             self._engine.replica.update(entry_key(self._node), [said], ticket=None, wall_ms=self._wall_ms())
         except ReplicationError as error:
             self._refused(str(error))
         self._engine.wake()
+
+    def announce_remote_systems(self) -> None:
+        """Announces the setting `remote`, or its removal, even if this node has no host and no connection."""
+        if self._engine.runtime.remote_systems.configured or self.announcements.was_gateway():
+            self.announce()
 
     def may_have_unsupported_member(self) -> bool:
         """Whether another member last ran version 0.1.0, or has never announced its version."""
@@ -140,6 +151,7 @@ class Announcer:
 
     def _refresh(self) -> None:
         said = self.announcements
+        self._engine.runtime.remote_systems.set_gateways(said.gateways())
         self._engine.runtime.remote_offers_changed(said.offers(), said.topics(), said.read_only)
         self._engine.wake()
 

@@ -286,6 +286,18 @@ class Condition(Enum):
         THIS_RUN,
     )
 
+    # --- other meshes
+
+    REMOTE_UNAVAILABLE = _Row(
+        "remote system {system!r} is unavailable, so its calls fail and its durable calls wait: {problem:.1000}",
+    )
+    REMOTE_THROUGH_PEER = _Row(
+        "this node reaches remote system {system!r} only through other nodes: {problem:.1000}",
+    )
+    NATS_IGNORED = _Row(
+        "{variable} is ignored, because nodes do not use NATS: {advice}", THIS_RUN, "remote.nats_ignored"
+    )
+
     # --- older versions
 
     UNSUPPORTED_VERSION = _Row(

@@ -37,6 +37,7 @@ from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.registry.remote_systems import only_local
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.turns.replies import Replies
@@ -343,6 +344,10 @@ class CallCommands:
     def schedule(self, caller: CallerId, call_id: int, cron: CronSchedule) -> None:
         """Creates a cron schedule, or replaces the argument of the schedule with the same actor, action and times."""
         turn = self._admit(caller, call_id, cron.actor, cron.action)
+        if turn is not None and cron.actor.system in self._kernel.remote_systems.names:
+            message = only_local("schedules", cron.actor.system)
+            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
+            return
         validator = self._router.validator
         if turn is None or validator.refuses_unknown(turn, cron.actor) or validator.refuses_action(turn):
             return

@@ -66,7 +66,8 @@ class CallQueue:
         now_ms = self._kernel.agreed_ms
         # `order_ms` only orders the queue. A call without a delay may carry a time from a clock that was far ahead. The
         # cap keeps such a call from staying last in line until that time.
-        task_list, order_ms = TaskList(CallKind.CALL, call.actor), min(call.at_ms, now_ms + DRIFT_MS_MAX)
+        order_ms = min(call.at_ms, now_ms + DRIFT_MS_MAX)
+        task_list = TaskList(CallKind.CALL, self._kernel.remote_systems.lane_of(call.actor))
         action = declared_as(call.actor), call.action
         # A due time in 1970 means "at once", so such a call's wait starts now.
         waits_ms = min(call.asked_ms, now_ms) if order_ms > _DAY_MS else now_ms

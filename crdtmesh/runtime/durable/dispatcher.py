@@ -27,7 +27,7 @@ from crdtmesh.runtime.durable.completions import Completions
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
 from crdtmesh.runtime.durable.partial_links import PartialLinks
-from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of
+from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of, waits_for_remote
 from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TaskGuard
@@ -35,6 +35,7 @@ from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.registry.remote_systems import LANES
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.turns.task_pins import pin_of
@@ -43,6 +44,13 @@ from crdtmesh.runtime.turns.task_pins import pin_of
 # default capacity of a mailbox and of a node, so tasks do not fill either, however many become due at once.
 IN_FLIGHT_PER_ACTOR_MAX: Final = 256
 IN_FLIGHT_MAX: Final = 16_384
+
+# The most calls in flight for one task list of a remote system. Many sites share a mailbox there, and a target
+# remembers only its last 1,024 operation ids.
+REMOTE_LANE_MAX: Final = 64
+
+REMOTE_RETRY_SPACING_NS: Final = 10_000_000
+"""A backlog that another mesh keeps refusing is retried at about one call per this interval, whatever its size."""
 
 SLICE: Final = 1_000
 """Bounds the work of starting tasks in one batch, so that the event loop is not blocked.
@@ -147,6 +155,10 @@ class Dispatcher:
         links.witnesses.listeners.append(self._parking.wake_all)
         self.attempts = Attempts()
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
+        # Slow remote systems can hold at most half of the tasks in flight.
+        self._remote = kernel.remote_systems
+        remote_lanes = LANES * max(1, len(self._remote.configured))
+        self._remote_lane_max = min(REMOTE_LANE_MAX, IN_FLIGHT_MAX // 2 // remote_lanes)
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight = 0
         # `_runs` has the tasks that have started and whose completion is not written yet. `_busy` counts them by queue.
@@ -316,7 +328,8 @@ class Dispatcher:
         if permit is Permit.NONE:
             return 0
         lane = self._lanes.get(task_list.actor)
-        room = min(self._per_actor_max - (0 if lane is None else lane.count), IN_FLIGHT_MAX - self._in_flight)
+        lane_max = self._remote_lane_max if task_list.actor.system in self._remote.names else self._per_actor_max
+        room = min(lane_max - (0 if lane is None else lane.count), IN_FLIGHT_MAX - self._in_flight)
         tasks = source.take(task_list, room, only_own=permit is Permit.OWN) if room > 0 else []
         if tasks:
             self._ownership.stand_in(queue)
@@ -324,7 +337,7 @@ class Dispatcher:
             self._admit(_Run(task_list, queue, task))
         if len(tasks) >= room:
             lane = self._lanes.get(task_list.actor)
-            if lane is not None and lane.count >= self._per_actor_max:
+            if lane is not None and lane.count >= lane_max:
                 lane.blocked[task_list] = None
             else:
                 self._parking.wake(task_list)
@@ -362,7 +375,7 @@ class Dispatcher:
         self._runs[task.key] = run
         self._busy[run.queue.name] += 1
         self._in_flight += 1
-        self._lanes.setdefault(task.actor, _Lane()).count += 1
+        self._lanes.setdefault(run.task_list.actor, _Lane()).count += 1
         metadata, failures, guard = task.metadata, self.attempts.find(task.key), None
         if routing := self._sources[run.task_list.kind].started(run.task_list, task):
             metadata = {**metadata, **routing}
@@ -370,7 +383,8 @@ class Dispatcher:
             metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
             if failures.raised:
                 metadata[RAISED_METADATA] = str(failures.raised)
-        if kernel.gate.is_open and JOB_METADATA not in metadata and not self._instances.has_state(run.queue.actor):
+        is_stateless = task.actor.system not in self._remote.names and not self._instances.has_state(run.queue.actor)
+        if kernel.gate.is_open and JOB_METADATA not in metadata and is_stateless:
             metadata = {**metadata, SCOPE_METADATA: ""}
         if run.queue.needs_majority and OPERATION_METADATA in metadata:
             run.pinned_in = EntryKey(task.actor.system, state_key(run.queue.actor), OPAQUE_TYPE)
@@ -427,6 +441,8 @@ class Dispatcher:
                 self._release(run)
         elif answer.code is ErrorCode.HOST_LOST:
             self._lost.append((run, answer))
+        elif run.task.actor.system in self._remote.names:
+            self._failed(run, answer, is_charged=not waits_for_remote(answer))
         else:
             # If the target's writes need a majority and this node has none, an unknown outcome is not the task's fault.
             # It is then not counted as an attempt.
@@ -438,13 +454,13 @@ class Dispatcher:
         self._sources[run.task_list.kind].ended(run.task_list, run.task, failure)
         run.number, self._has_news = 0, True
         self._in_flight -= 1
-        lane = self._lanes[run.task.actor]
+        lane = self._lanes[run.task_list.actor]
         lane.count -= 1
         blocked, lane.blocked = lane.blocked, {}
         for task_list in blocked:
             self._parking.wake(task_list)
         if not lane.count:
-            del self._lanes[run.task.actor]
+            del self._lanes[run.task_list.actor]
         if self._suspect == run.task.key:
             self._suspect = None
 
@@ -511,7 +527,10 @@ class Dispatcher:
     def _decide(self, run: _Run, failure: CallFailure, attempts: int, *, is_charged: bool) -> Retry | None:
         task, defaults = run.task, self._terms[run.task.about.kind].defaults
         if not is_charged:
-            return Retry(defaults.policy.backoff_ms * MS_NS, attempts)
+            delay_ns = defaults.policy.backoff_ms * MS_NS
+            if task.actor.system in self._remote.names:
+                delay_ns = max(delay_ns, len(self.attempts) * REMOTE_RETRY_SPACING_NS)
+            return Retry(delay_ns, attempts)
         actor = run.queue.actor
         remote = self._offers.offer(actor) or self._offers.offer_with_retries(actor)
         offer = (None if self._hosts.has_host(actor) else remote) or self._hosts.definition(actor)

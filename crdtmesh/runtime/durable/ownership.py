@@ -13,6 +13,8 @@ members change. The register changes in three ways:
 An actor whose opaque state is written under ballots needs no register: its activation's ballot fences other nodes, and
 the state remembers which tasks it has applied (`turns.task_pins`).
 
+The calls for a remote system form one queue, which the nodes with a connection to that system can own.
+
 Without a majority nobody can write a register. A node then runs the tasks that were submitted at it, or all tasks if it
 is one of exactly two voters. It lists the affected queues in its replicated *stand-in* set. When a queue's owner
 returns, the owner waits until the queue has left that set. `partial_links` covers a node that has no majority,
@@ -158,6 +160,7 @@ class Ownership:
         self._instances = instances
         self._hosts = instances.hosts
         self._offers = instances.remote_offers
+        self._remote = kernel.remote_systems
         self._workflows = workflows
         self._routes = routes
         self._wake = wake
@@ -175,6 +178,8 @@ class Ownership:
     def queue_of(self, task_list: TaskList) -> Queue:
         """Returns the queue, that is, the unit of ownership, that contains an actor's tasks."""
         system, name, _ = actor = task_list.actor
+        if system in self._remote.names:
+            return _recorded_queue(ActorAddress(system, ""))
         is_pool = self._instances.is_pool(actor)
         actor = ActorAddress(system, name) if is_pool else self._instances.resolve(actor)
         if self._needs_majority(actor):
@@ -293,7 +298,7 @@ class Ownership:
                 return False
         elif holding is not None:
             holding.unwanted_ns = None
-        if not self._hosts.has_host(queue.actor):
+        if not self._can_run(queue.actor):
             return False
         if holding is None:
             self._write(name, record, self._node, record.previous)
@@ -304,7 +309,7 @@ class Ownership:
         """Whether this node has a link to the proposed owner, or cannot run the queue and knows that node to work."""
         if node in self._routes.reachable:
             return True
-        return not self._hosts.has_host(queue.actor) and self._witnesses.has_majority(node)
+        return not self._can_run(queue.actor) and self._witnesses.has_majority(node)
 
     def _may_replace(self, owner: str) -> bool:
         """Whether this node may replace a queue's owner.
@@ -348,8 +353,20 @@ class Ownership:
 
     def _proposed(self, hashed: ActorAddress, actor: ActorAddress) -> str:
         """Returns the rendezvous hash's winner among the nodes that host the actor; empty if no node does."""
-        own = (self._node,) if self._hosts.has_host(actor) else ()
-        return self._kernel.placement.winner(hashed, (*self._offers.nodes(actor), *own))
+        own = (self._node,) if self._can_run(actor) else ()
+        return self._kernel.placement.winner(hashed, (*self._able_peers(actor), *own))
+
+    def _can_run(self, actor: ActorAddress) -> bool:
+        """Whether this node has a host for an actor, or a connection to its mesh."""
+        return self._hosts.has_host(actor) or self._remote.is_connected(actor.system)
+
+    def _able_peers(self, actor: ActorAddress) -> tuple[str, ...]:
+        """Returns the other live nodes that have a host for an actor, or a connection to its mesh."""
+        if actor.system not in self._remote.names:
+            return self._offers.nodes(actor)
+        gateways = self._remote.connected_gateways(actor.system)
+        preferred = tuple([node for node in gateways if node not in self._offers.minority])
+        return preferred if preferred or self._can_run(actor) else tuple(gateways)
 
     def _record(self, name: str) -> _Record | None:
         match current(self._kernel.replica.read(_register(name)))[0]:
@@ -386,13 +403,13 @@ class Ownership:
     # --- without a majority
 
     def _without_majority(self, queue: Queue, *, is_survivor: bool) -> Permit:
-        remote = any(node in self._routes.reachable for node in self._offers.nodes(queue.actor))
-        if queue.needs_majority or not (remote or self._hosts.has_host(queue.actor)):
+        remote = any(node in self._routes.reachable for node in self._able_peers(queue.actor))
+        if queue.needs_majority or not (remote or self._can_run(queue.actor)):
             return Permit.NONE
         if is_survivor:
             return Permit.ALL
         majority = self._links.majority_nodes()
-        if majority is None or not majority.isdisjoint(self._offers.nodes(queue.actor)):
+        if majority is None or not majority.isdisjoint(self._able_peers(queue.actor)):
             return Permit.NONE
         return Permit.OWN
 

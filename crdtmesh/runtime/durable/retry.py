@@ -129,6 +129,17 @@ def decide(
     return Retry(backoff_ns(policy, attempts, name), attempts) if attempts < limit else None
 
 
+def waits_for_remote(failure: CallFailure) -> bool:
+    """Whether a call for another mesh is retried without limit, although the same failure would count locally.
+
+    The network between sites may break any number of times. The other mesh's policies and releases are changed by other
+    people, perhaps days later.
+    """
+    if failure.outcome is Outcome.UNKNOWN:
+        return failure.code in (ErrorCode.PEER_LOST, ErrorCode.DRAINING)
+    return is_transient(failure) or failure.code in (ErrorCode.FORBIDDEN, ErrorCode.UNKNOWN_ACTION)
+
+
 def is_transient(failure: CallFailure) -> bool:
     """Whether a failure changed nothing and was not caused by the task."""
     return failure.outcome is Outcome.NOT_APPLIED and failure.code in _TRANSIENT

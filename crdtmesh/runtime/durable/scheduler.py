@@ -415,7 +415,7 @@ class Scheduler:
     def _dead_letter_unknown(self, task_list: TaskList) -> None:
         """Dead-letters the overdue calls of an actor that no host has declared, on any node."""
         kernel, actor = self._kernel, task_list.actor
-        if kernel.now_ns < self._started_ns + UNKNOWN_ACTOR_NS:
+        if kernel.now_ns < self._started_ns + UNKNOWN_ACTOR_NS or actor.system in kernel.remote_systems.names:
             return
         keys = self._queue.overdue(task_list, kernel.agreed_ms - UPGRADE_MS_MAX, SLICE // 16)
         if not keys or not kernel.lease.may_take_over or self._is_declared(actor):

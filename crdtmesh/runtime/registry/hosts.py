@@ -150,6 +150,10 @@ class Hosts:
         """Names of all known actors of a system."""
         return (address.name for address in self._definitions if address.system == system)
 
+    def hosted_systems(self) -> set[str]:
+        """Returns the systems that have a connected host."""
+        return {address.system for address in self._hosts_of}
+
     def systems(self) -> Iterator[str]:
         """Yields the system name of each known actor, with duplicates."""
         return (address.system for address in self._definitions)

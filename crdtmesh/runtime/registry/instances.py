@@ -27,6 +27,7 @@ from crdtmesh.runtime.registry.aliases import Aliases
 from crdtmesh.runtime.registry.hosts import Hosts
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+from crdtmesh.runtime.registry.remote_systems import RemoteSystems, remote_address
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 
@@ -46,7 +47,10 @@ class Instances:
         provisional: this node's provisional activations, by system and name. `Lifecycle` adds and removes them.
     """
 
-    def __init__(self, replica: Replica, hosts: Hosts, remote_offers: RemoteOffers) -> None:
+    def __init__(
+        self, replica: Replica, hosts: Hosts, remote_offers: RemoteOffers, remote_systems: RemoteSystems
+    ) -> None:
+        self._remote_systems = remote_systems
         self._replica = replica
         self._pooled_count = 0
         self.aliases = Aliases(replica)
@@ -109,6 +113,8 @@ class Instances:
         """
         if not templates:
             return actor
+        if actor.system in self._remote_systems.names:
+            return remote_address(actor, templates)
         if self.is_shadowed(actor):
             return actor._replace(parent="")
         for template in templates:

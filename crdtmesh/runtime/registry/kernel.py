@@ -21,6 +21,7 @@ from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.registry.remote_systems import RemoteSystems
 from crdtmesh.runtime.registry.unreadable_work import UnreadableWork
 from crdtmesh.runtime.state.history.rows import ViewTable
 from gossip.timers import Timers
@@ -77,6 +78,7 @@ class Kernel:
         name_of: returns the display name of a turn's caller.
         lease: says whether this node has a majority, and so which stored calls and jobs it may start.
         gate: says whether all members support the features that version 0.2.0 lacks.
+        remote_systems: the actor systems that run in other meshes.
         unreadable: the queued work that local hosts could not read.
         crashes: decides which task is blamed for a host's crash.
         takes_tasks: False once the node is shutting down, and starts no further durable call or message.
@@ -95,6 +97,7 @@ class Kernel:
         self.awaited_rights: frozenset[EntryKey] = frozenset()
         self.view_tables: dict[ActorAddress, ViewTable] = {}
         self.gate: Final = FeatureGate()
+        self.remote_systems: Final = RemoteSystems(options.remote_systems, self.gate)
         self.unreadable: Final = UnreadableWork()
         self.crashes: Final = CrashBlame()
         self._started_ns: Final = now_ns

@@ -151,6 +151,10 @@ class RemoteOffers:
         """Returns the names of the actors of a system that other nodes host."""
         return (address.name for address in self._offers if address.system == system)
 
+    def hosting(self) -> dict[str, str]:
+        """Returns the systems that other nodes host, each with the name of one such node."""
+        return {address.system: nodes[0] for address, nodes in self._nodes.items()}
+
     def systems(self) -> Iterable[str]:
         """Yields the system name of each actor that another node hosts, with duplicates."""
         return (address.system for address in self._offers)

@@ -12,6 +12,7 @@ from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.remote_calls import RemoteCalls
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
@@ -20,13 +21,23 @@ from crdtmesh.runtime.turns.replies import Replies
 class CallCancellation:
     """Times out and cancels the calls of one node."""
 
-    def __init__(self, kernel: Kernel, replies: Replies, turns: Turns, routes: PeerCalls, lifecycle: Lifecycle) -> None:
+    def __init__(
+        self,
+        kernel: Kernel,
+        replies: Replies,
+        turns: Turns,
+        routes: PeerCalls,
+        lifecycle: Lifecycle,
+        *,
+        remote_calls: RemoteCalls,
+    ) -> None:
         self._kernel = kernel
         self._live = kernel.live
         self._replies = replies
         self._turns = turns
         self._deadlines = turns.deadlines
         self._routes = routes
+        self._remote_calls = remote_calls
         self._lifecycle = lifecycle
         self._unblocked: list[Activation] = []
 
@@ -84,6 +95,8 @@ class CallCancellation:
             if activation.runs_concurrently and activation.mailbox[0] is turn:
                 self._unblocked.append(activation)
             activation.mailbox.remove(turn)
+        else:
+            self._remote_calls.cancel(turn)
 
     def _resume_unblocked(self) -> None:
         """Resumes the mailboxes whose first call was cancelled or has timed out, if the actor runs turns concurrently.
@@ -110,5 +123,6 @@ class CallCancellation:
             self._turns.watch(turn)
         else:
             self._routes.cancel(turn)
+            self._remote_calls.cancel(turn)
             turn.phase = TurnPhase.DONE
             del self._live[turn.number]

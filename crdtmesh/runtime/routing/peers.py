@@ -169,7 +169,9 @@ class PeerCalls:
             turn = peer.sent.pop(number, None)
             if turn is None:
                 continue
-            if code in MOVED and outcome is Outcome.NOT_APPLIED and turn.is_wanted:
+            # The error of a remote system would be the same through any other gateway.
+            is_remote = code is not ErrorCode.DRAINING and turn.call[1].system in self._kernel.remote_systems.names
+            if code in MOVED and not is_remote and outcome is Outcome.NOT_APPLIED and turn.is_wanted:
                 turn.phase = TurnPhase.QUEUED
                 turn.tried = (*turn.tried, peer.name)
                 moved.append(turn)

@@ -33,6 +33,7 @@ from crdtmesh.runtime.registry.records import Activation, Caller, CallTuple, Hos
 from crdtmesh.runtime.routing.cancellation import CallCancellation
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.remote_calls import RemoteCalls
 from crdtmesh.runtime.routing.state_edits import for_hosts
 from crdtmesh.runtime.routing.targets import TargetSelector, may_wait
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED, Unplaced
@@ -50,6 +51,7 @@ class Router:
 
     Attributes:
         validator: checks the actor and action of a call.
+        remote_calls: the calls for systems in other meshes.
         cancellation: times out and cancels calls.
         is_draining: the node is shutting down, and admits only its own calls.
     """
@@ -81,7 +83,8 @@ class Router:
         self._numbers = turns.numbers
         self._lifecycle = lifecycle
         self.validator = Validator(kernel, replies, turns.state_access, instances)
-        self.cancellation = CallCancellation(kernel, replies, turns, routes, lifecycle)
+        self.remote_calls = RemoteCalls(kernel, replies, routes, self._unplaced)
+        self.cancellation = CallCancellation(kernel, replies, turns, routes, lifecycle, remote_calls=self.remote_calls)
         self.is_draining = False
 
     # --- in
@@ -271,6 +274,9 @@ class Router:
             return
         if turn.node and turn.caller is not None and turn.caller.id is None and self._place_consumer(turn, now_ns):
             return
+        if turn.call[1].system in self._kernel.remote_systems.names:
+            self._place_remote(turn, now_ns)
+            return
         address = self._instances.resolve(turn.call[1])
         action = self._instances.aliases.action(address, turn.call[2])
         if address is not turn.call[1] or action != turn.call[2]:
@@ -278,7 +284,7 @@ class Router:
         if self._holds_or_refuses(turn, address, now_ns):
             return
         if turn.call[6] is not None and turn.call[6].scheduled_ms:
-            self._schedule(turn, now_ns)
+            self._schedule(turn, now_ns, checks_action=turn.is_clients_own)
             return
         activation = self._lifecycle.activations.get(address)
         if activation is None and self._kernel.awaits_rights(address) and self._unplaced.wait(turn, now_ns):
@@ -292,6 +298,16 @@ class Router:
                 self._place_nowhere(turn, place.peer, now_ns)
         else:
             self._place_here(turn, host, activation, now_ns)
+
+    def _place_remote(self, turn: Turn, now_ns: int) -> None:
+        """Forwards a call to another mesh. A durable call is first stored in this mesh."""
+        if self.remote_calls.refuses(turn):
+            return
+        extra = turn.call[6]
+        if extra is not None and extra.scheduled_ms:
+            self._schedule(turn, now_ns, checks_action=False)
+        else:
+            self.remote_calls.place(turn, now_ns)
 
     def _place_here(self, turn: Turn, host: Host, activation: Activation | None, now_ns: int) -> None:
         """Queues a turn at its actor's activation, which is created on `host` if there is none."""
@@ -363,10 +379,10 @@ class Router:
         message = f"node {self._placement.node} has {count} actors in memory, all busy (activations_max); call later"
         self._replies.fail(turn, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, message)
 
-    def _schedule(self, turn: Turn, now_ns: int) -> None:
+    def _schedule(self, turn: Turn, now_ns: int, *, checks_action: bool) -> None:
         """Passes on a delayed call or a job for storage.
 
-        The call fails if its due time or id is invalid, or if it is a client's call and the actor lacks the action.
+        The call fails if its due time or id is invalid, or with `checks_action` if the actor lacks the action.
         """
         extra = turn.call[6]
         assert extra is not None
@@ -374,7 +390,7 @@ class Router:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, problem)
             return
         is_job = JOB_METADATA in extra.metadata
-        if not turn.is_clients_own or not self.validator.refuses_action(turn, () if is_job else READ_ACTIONS):
+        if not checks_action or not self.validator.refuses_action(turn, () if is_job else READ_ACTIONS):
             self._kernel.delegate(Need.SUBMIT if is_job else Need.LATER, turn, now_ns)
 
     def owns(self, address: ActorAddress) -> bool:

@@ -205,6 +205,12 @@ def turn_name(actor: Sequence[str], operation: str) -> str:
     return blake2b("\0".join((*actor, operation)).encode(), digest_size=_TURN_BYTES).hexdigest()
 
 
+def is_call_name(operation_id: str) -> bool:
+    """Whether an operation id has the format of `call_name`."""
+    turn, _, call = operation_id.partition("-")
+    return len(turn) == 2 * _TURN_BYTES and len(call) == 2 * _CALL_BYTES and not (turn + call).strip("0123456789abcdef")
+
+
 def call_name(turn: str, number: int, actor: Sequence[str], action: str, payload: bytes) -> str:
     """Returns an outbox call's operation id. It differs if a retried turn requests a different call instead."""
     asked = "\0".join((str(number), *actor, action)).encode()

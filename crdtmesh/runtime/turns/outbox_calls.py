@@ -125,6 +125,10 @@ class OutboxCalls:
     def refusal(self, turn: Turn, workflow: Workflow) -> tuple[ErrorCode, str] | None:
         """Returns why the durable calls, jobs or message that a turn requests cannot be stored, or None if they can."""
         for effect in workflow.effects:
+            if effect.action != CANCEL_ACTION and (
+                refusal := self._kernel.remote_systems.effect_refusal(turn.call[1], effect)
+            ):
+                return refusal
             if effect.metadata and (unsupported := self._unsupported(turn, effect)):
                 return ErrorCode.INVALID_REQUEST, unsupported
             if effect.scheduled_ms and (

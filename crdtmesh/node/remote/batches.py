@@ -1,0 +1,110 @@
+"""Converts between the runtime's calls and the batches of another mesh's `Actors.InvokeStream`."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import NamedTuple
+
+from crdtmesh.common.call_metadata import CALLER_METADATA, VIA_METADATA, WAITING_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.nested_calls import FAMILY_CHARS, NESTED_METADATA, parse_nested
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallExtra, CallFailure
+from crdtmesh.runtime.routing.remote_calls import RemoteBatch
+from crdtmesh.runtime.state.durable_calls import is_call_name
+from crdtmesh.wire.columns import BoundNames, NameBinder, bound, column
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+
+
+class Origin(NamedTuple):
+    """The sender of forwarded calls.
+
+    Attributes:
+        name: `CLUSTER/NODE`, for the error message of a loop.
+        mesh_key: equal on all nodes of this mesh, and different in other meshes.
+    """
+
+    name: str
+    mesh_key: bytes
+
+    def metadata(self, extra: CallExtra | None) -> dict[str, str]:
+        """Returns a call's metadata for the other mesh. The caller's name is not sent, as it cannot be verified."""
+        if extra is None:
+            return {VIA_METADATA: self.name}
+        metadata = dict(extra.metadata)
+        metadata.pop(CALLER_METADATA, None)
+        metadata[VIA_METADATA] = f"{metadata.get(VIA_METADATA, '')} {self.name}".lstrip()
+        if extra.is_kept or extra.caller is not None:
+            # Marks the call as an actor's. A stateless target would refuse a client's call that has an operation id.
+            metadata.setdefault(WAITING_METADATA, "")
+        if extra.caller is not None and OPERATION_METADATA in metadata:
+            self._scope_derived_id(metadata)
+        return metadata
+
+    def _scope_derived_id(self, metadata: dict[str, str]) -> None:
+        """Makes an operation id that was derived from a turn unique to this mesh. A program's own id is kept.
+
+        Two shops that run the same code derive equal ids, for example from the same occurrence of a schedule. The head
+        office would drop the second shop's call as a duplicate.
+        """
+        derived = metadata[OPERATION_METADATA]
+        nested = parse_nested(metadata.get(NESTED_METADATA, ""), derived)
+        if nested is None and not is_call_name(derived):
+            return
+        scoped = self._hash(derived[:FAMILY_CHARS])[:FAMILY_CHARS] + self._hash(derived)[FAMILY_CHARS:]
+        metadata[OPERATION_METADATA] = scoped
+        if nested is not None:
+            metadata[NESTED_METADATA] = nested._replace(operation_id=scoped, earlier_id="").encoded()
+
+    def _hash(self, text: str) -> str:
+        return hashlib.blake2b(self.mesh_key + text.encode(), digest_size=16).hexdigest()
+
+
+class StreamCodec:
+    """Encodes the calls and decodes the replies of one stream, on which each name is sent only once."""
+
+    def __init__(self, origin: Origin) -> None:
+        self._origin = origin
+        self._ours = NameBinder()
+        self._theirs = BoundNames(ActorAddress)
+
+    def encode(self, batch: RemoteBatch) -> actors_pb2.CallBatch:
+        """Returns the message for a batch."""
+        if not batch.calls:
+            return actors_pb2.CallBatch(cancelled=batch.cancelled)
+        ids, actors, actions, type_urls, payloads, timeouts_ms, extras = zip(*batch.calls, strict=True)
+        message = actors_pb2.CallBatch(
+            id=ids,
+            actor=self._ours.actors.of_all(actors),
+            action=self._ours.actions.of_all(actions),
+            type_url=self._ours.type_urls.of_all(type_urls),
+            payload=payloads,
+            timeout_ms=timeouts_ms,
+            cancelled=batch.cancelled or None,
+            bindings=self._ours.take_new() or None,  # last, because the other fields bind the new names
+        )
+        for number, extra in zip(ids, extras, strict=True):
+            message.extras.add(id=number, metadata=self._origin.metadata(extra))
+        return message
+
+    def decode(self, batch: actors_pb2.ReplyBatch) -> tuple[list[tuple[int, str, bytes]], list[CallFailure]]:
+        """Returns a message's replies as (id, type URL, payload), and its failures.
+
+        Raises:
+            MalformedBatch: the other node has violated the protocol.
+        """
+        self._theirs.bind(batch.bindings)
+        count = len(batch.id)
+        type_urls = column(bound(self._theirs.type_urls, batch.type_url, "type_url"), count, "", "type_url")
+        payloads = column(batch.payload, count, b"", "payload")
+        return list(zip(batch.id, type_urls, payloads, strict=True)), [_failure(each) for each in batch.failures]
+
+
+def _failure(failure: actors_pb2.CallFailure) -> CallFailure:
+    try:
+        code = ErrorCode(failure.code)
+    except ValueError:  # the other mesh runs a later version
+        code = ErrorCode.HANDLER_ERROR
+    outcome = Outcome.NOT_APPLIED if int(failure.outcome) == Outcome.NOT_APPLIED else Outcome.UNKNOWN
+    return CallFailure(failure.id, code, outcome, failure.message, failure.refusal)

@@ -1,0 +1,42 @@
+"""The files in `remote_dir` with which this node authenticates to one remote system."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from pathlib import Path
+
+from crdtmesh.sdk.transport.connection import Credentials, read_token
+
+
+class CredentialFiles:
+    """`SYSTEM.pem` has the other mesh's CA. `SYSTEM.token` or `SYSTEM.client.pem` identifies this mesh to it."""
+
+    def __init__(self, folder: Path, system: str) -> None:
+        self._authority = folder / f"{system}.pem"
+        self._token = folder / f"{system}.token"
+        self._certificate = folder / f"{system}.client.pem"
+
+    def read(self) -> Credentials:
+        """Returns the current credentials.
+
+        Raises:
+            NotTrusted: the token is needed, and cannot be read.
+        """
+        certificate = self._certificate if os.access(self._certificate, os.F_OK) else None
+        uses_token = certificate is None or os.access(self._token, os.F_OK)
+        token = read_token(self._token) if uses_token else ""
+        return Credentials(authority=self._authority, token=token, certificate=certificate)
+
+    def rejection(self, credentials: Credentials) -> str:
+        """Returns the cause and the remedy if the other mesh rejects these credentials."""
+        kind, path = ("token", self._token) if credentials.token else ("certificate", self._certificate)
+        return f"the {kind} in {path} has expired, was revoked, or is unknown there; replace it"
+
+    def contents(self) -> dict[Path, bytes]:
+        """Returns the readable files. Unlike their times, this stays equal when Kubernetes rewrites a volume."""
+        found = {}
+        for path in (self._authority, self._token, self._certificate):
+            with contextlib.suppress(OSError):
+                found[path] = path.read_bytes()
+        return found

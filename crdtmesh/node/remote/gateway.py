@@ -1,0 +1,92 @@
+"""Starts a node's connections to remote systems, and describes them for `status` and the metrics."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections import Counter
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from crdtmesh.config.remotes import nats_advice
+from crdtmesh.config.settings import NodeConfig
+from crdtmesh.engine.engine import Engine
+from crdtmesh.node.background import end_task, start_task
+from crdtmesh.node.remote.batches import Origin
+from crdtmesh.node.warnings.active import ActiveWarnings
+from crdtmesh.node.warnings.table import Condition
+from crdtmesh.observability.remotes import RemoteRow
+
+if TYPE_CHECKING:
+    from crdtmesh.node.remote.connection import Connection
+
+
+class Gateway:
+    """The connections of one node. A node without the setting `remote` has none, but still shows the backlog."""
+
+    def __init__(self, config: NodeConfig, engine: Engine, *, mesh_key: bytes) -> None:
+        self._config = config
+        self._engine = engine
+        self._systems = engine.runtime.remote_systems
+        self._origin = Origin(f"{config.cluster}/{config.name}", mesh_key + config.cluster.encode())
+        self._connections: dict[str, Connection] = {}
+        self._tasks: list[asyncio.Task[None]] = []
+        self._noted = ActiveWarnings()
+
+    def start(self) -> None:
+        """Begins to connect. The node starts even if the other meshes, or the credentials, are missing."""
+        for variable, advice in nats_advice(os.environ, has_remotes=bool(self._config.remote)).items():
+            self._noted.note(Condition.NATS_IGNORED, variable, variable=variable, advice=advice)
+        if not self._config.remote:
+            return
+        # Imported late, so that other nodes do not load the SDK.
+        from crdtmesh.node.remote.connection import Connection
+        from crdtmesh.node.remote.credentials import CredentialFiles
+
+        folder = self._config.remote_dir or self._config.identity.path / "remote"
+        for system, addresses in self._config.remote_systems.items():
+            files = CredentialFiles(folder, system)
+            self._connections[system] = Connection(system, addresses, files, self._origin, self._engine)
+            self._tasks.append(start_task(self._connections[system].run(), name=f"remote {system}"))
+        self._engine.hooks.remote_calls_queued = lambda system: self._connections[system].wake()
+
+    async def aclose(self) -> None:
+        """Closes the connections."""
+        await asyncio.gather(*map(end_task, self._tasks))
+
+    def rows(self) -> list[RemoteRow]:
+        """Returns the connection and the backlog of each remote system."""
+        if not self._systems.names:
+            return []
+        now_ms = self._engine.agreed_ms()
+        backlog: Counter[str] = Counter()
+        oldest_ms: dict[str, int] = {}
+        for count in self._engine.runtime.calls.counts():
+            system = count.actor.system
+            backlog[system] += count.waiting + count.running
+            oldest_ms[system] = min(oldest_ms.get(system, now_ms), count.oldest_due_ms or now_ms)
+        return [
+            self._row(system)._replace(
+                backlog=backlog[system], oldest_s=(now_ms - oldest_ms.get(system, now_ms)) / 1000
+            )
+            for system in sorted(self._systems.names)
+        ]
+
+    def _row(self, system: str) -> RemoteRow:
+        systems = self._systems
+        problem = systems.problem(system)
+        if systems.is_connected(system):
+            return RemoteRow(system, connected=True, route=self._connections[system].address)
+        if gateways := systems.connected_gateways(system):
+            return RemoteRow(system, connected=True, route=f"through {', '.join(gateways)}", problem=problem)
+        if system not in systems.configured:
+            problem = f"see crdtmesh status on {', '.join(systems.gateways(system))}"
+        return RemoteRow(system, connected=False, problem=problem)
+
+    def warnings(self) -> Iterator[str]:
+        """Yields the warnings for `status`."""
+        yield from self._noted.shown()
+        for row in map(self._row, sorted(self._systems.names)):
+            if row.problem:
+                condition = Condition.REMOTE_THROUGH_PEER if row.connected else Condition.REMOTE_UNAVAILABLE
+                yield condition.says(system=row.system, problem=row.problem)
