@@ -122,20 +122,47 @@ class Client(ClientMethods[Blocking]):
 
     @overload
     def actor(
-        self, system: str, name: str, *, parent: str = "", timeout: float | None = None, node: str = ""
+        self,
+        system: str,
+        name: str,
+        *,
+        parent: str = "",
+        timeout: float | None = None,
+        node: str = "",
+        operation_id: str = "",
+        existing: bool = False,
     ) -> ActorProxy: ...
     @overload
     def actor(
-        self, system: type[A], name: str, *, parent: str = "", timeout: float | None = None, node: str = ""
+        self,
+        system: type[A],
+        name: str,
+        *,
+        parent: str = "",
+        timeout: float | None = None,
+        node: str = "",
+        operation_id: str = "",
+        existing: bool = False,
     ) -> type[A]: ...
-    def actor(self, system: Any, name: str, *, parent: str = "", timeout: float | None = None, node: str = "") -> Any:
+    def actor(
+        self,
+        system: Any,
+        name: str,
+        *,
+        parent: str = "",
+        timeout: float | None = None,
+        node: str = "",
+        operation_id: str = "",
+        existing: bool = False,
+    ) -> Any:
         """Returns a proxy whose methods call the actor's actions: `client.actor("shops", "shopping-list").add("milk")`.
 
         `client.actor(ShoppingList, "list-monday")` knows the actions of the class.
         """
+        invoker = self._invoker(node, operation_id, existing=existing)
         if isinstance(system, type):
-            return DeclaredProxy(self._at(node), system, declared_ref(system, name, parent), timeout)
-        return ActorProxy(self._at(node), proxies.ActorProxy(self, ActorRef(system, name, parent), timeout))
+            return DeclaredProxy(invoker, system, declared_ref(system, name, parent), timeout)
+        return ActorProxy(invoker, proxies.ActorProxy(self, ActorRef(system, name, parent), timeout))
 
 
 class StateClient(StateMethods[Blocking]):

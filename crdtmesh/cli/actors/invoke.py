@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 @click.option(
     "--parent", default="", metavar="TEMPLATE", help="The actor's template. The instance is spawned if necessary."
 )
+@click.option("--existing", is_flag=True, help="Refuse the call if the instance does not exist.")
 @click.option(
     "--operation-id",
     default="",
@@ -57,6 +58,7 @@ async def command(  # noqa: PLR0913 - one for each option
     cron: str | None,
     zone: str | None,
     parent: str,
+    existing: bool,
     operation_id: str,
     node: str,
     everywhere: bool,
@@ -80,12 +82,12 @@ async def command(  # noqa: PLR0913 - one for each option
     if value is None and argument is not None:
         value = NULL
     if everywhere:
-        if is_async or at or delay or call_id or cron or zone or operation_id or write or node:
+        if is_async or at or delay or call_id or cron or zone or operation_id or write or node or existing:
             raise ConfigError("--everywhere can't be combined with the other options of a call")
         await _everywhere(client, (system, name, parent), action, value, output=output)
         return
     if cron is not None or zone is not None:
-        if is_async or at or delay or call_id or operation_id or write or node or cron is None:
+        if is_async or at or delay or call_id or operation_id or write or node or existing or cron is None:
             raise ConfigError("--cron can be combined only with --zone and --parent, and --zone needs --cron")
         await schedule(client, (system, name, parent), action, value, cron=cron, zone=zone, output=output)
         return
@@ -93,13 +95,23 @@ async def command(  # noqa: PLR0913 - one for each option
         if write is not None or operation_id or node:
             words = "need a call that waits for its result; leave out --async, --at, --delay and --call-id"
             raise ConfigError(f"--write, --operation-id and --node {words}")
-        await _send(client, (system, name, parent), action, value, at=at, delay=delay, call_id=call_id)
+        await _send(
+            client, (system, name, parent), action, value, at=at, delay=delay, call_id=call_id, existing=existing
+        )
         word = "queued" if at is None and delay is None and not call_id else "scheduled"
         click.echo(json.dumps({word: True}) if output == "json" else word)
         return
     try:
         answer = await client.invoke(
-            system, name, action, value, parent=parent, write=write, operation_id=operation_id, node=node
+            system,
+            name,
+            action,
+            value,
+            parent=parent,
+            write=write,
+            operation_id=operation_id,
+            node=node,
+            existing=existing,
         )
     except UnknownActor as error:
         raise UnknownActor(f"{error}{other_system(actor)}", outcome=error.outcome) from None
@@ -141,11 +153,14 @@ async def _send(
     at: str | None,
     delay: str | None,
     call_id: str,
+    existing: bool,
 ) -> None:
     system, name, parent = actor
     time, delay_s = parse_due(at, delay)
     try:
-        await client.send(system, name, action, value, parent=parent, at=time, delay=delay_s, call_id=call_id)
+        await client.send(
+            system, name, action, value, parent=parent, at=time, delay=delay_s, call_id=call_id, existing=existing
+        )
     except ValueError as error:
         if str(error).startswith("call_id"):
             raise ConfigError(f"--call-id{str(error).removeprefix('call_id')}") from None

@@ -129,6 +129,15 @@ class Signature:
                 raise ArgumentUnreadable(f"{self.action}: {error}") from None
         return arguments
 
+    def read_outcome(self, type_url: str, payload: bytes) -> tuple[Any, ...]:
+        """Like `read`, for a job's reply action, which may ignore the result.
+
+        Without a result, required parameters get None whatever their annotation, so that a failure always arrives.
+        """
+        if self.parameters and not payloads.is_nothing(type_url):
+            return self.read(type_url, payload, is_queued=True)
+        return tuple(None if each.default is MISSING else each.default for each in self.parameters)
+
     def _for_queued_work(self) -> Signature:
         if self._queued is None:
             strict = [replace(each, check=check_for(each.annotation, Purpose.QUEUED)) for each in self.parameters]

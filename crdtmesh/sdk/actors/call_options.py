@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import functools
+import json
 from collections.abc import Mapping
 from typing import Any, cast
 
-from crdtmesh.common.call_metadata import STORE_METADATA
+from crdtmesh.common.call_metadata import EXISTING_METADATA, STORE_METADATA
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVEL_METADATA, LevelInvalid, parse_level
 from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for
 from crdtmesh.sdk.actors.context import AnswerT
+from crdtmesh.sdk.errors import CallError, InvalidRequest, error_for
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import apply_notes
 
 
 def with_terms(
-    metadata: Mapping[str, str] | None, write: str | None, operation_id: str, node: str = ""
+    metadata: Mapping[str, str] | None, write: str | None, operation_id: str, node: str = "", *, existing: bool = False
 ) -> Mapping[str, str] | None:
-    """Returns the metadata with the call's write level, operation id and target node added.
+    """Returns the metadata with the call's write level, operation id, target node and `existing` added.
 
     Raises:
         ValueError: `write` is not a consistency level.
@@ -25,9 +27,26 @@ def with_terms(
     terms: dict[str, str] = {NODE_METADATA: node} if node else {}
     if operation_id:
         terms[OPERATION_METADATA] = operation_id
+    if existing:
+        terms[EXISTING_METADATA] = "true"
     if write is not None:
         terms[WRITE_LEVEL_METADATA] = checked_level(write)
     return {**(metadata or {}), **terms} if terms else metadata
+
+
+def needs_newer_node(option: str) -> CallError:
+    """Returns the error for an option that was not sent, because a node of version 0.2.0 would ignore it."""
+    return InvalidRequest(f"{option} needs version 0.3.0 on all nodes", outcome="not_applied")
+
+
+def job_error(text: str) -> CallError:
+    """Decodes the failure that a node passes to a job's reply action."""
+    from crdtmesh.sdk.transport.calls import error_code, outcome_of
+
+    failure = json.loads(text)
+    return error_for(
+        error_code(failure["code"]), failure["message"], outcome_of(failure["outcome"]), failure["refusal"]
+    )
 
 
 def with_store_level(metadata: Mapping[str, str] | None, write: str | None) -> Mapping[str, str] | None:

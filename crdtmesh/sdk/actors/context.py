@@ -11,11 +11,15 @@ from crdtmesh.common.call_metadata import (
     ATTEMPT_METADATA,
     CANCEL_ACTION,
     FAILURE_METADATA,
+    JOB_ANSWERS_METADATA,
+    JOB_ENDED_METADATA,
+    JOB_ERROR_METADATA,
     JOB_METADATA,
     MESSAGE_METADATA,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk.actors.own_name import Others, OwnName
+from crdtmesh.sdk.actors.typed_calls import typed_effect, typed_turn_submit
 from crdtmesh.sdk.transport.refs import ActorRef
 
 if TYPE_CHECKING:
@@ -29,6 +33,8 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.actors.effects import RequestedEffects
     from crdtmesh.sdk.actors.progress import Progress
     from crdtmesh.sdk.actors.responses import Response
+    from crdtmesh.sdk.actors.typed_actions import Callee
+    from crdtmesh.sdk.errors import CallError
 
     StateT = TypeVar("StateT", default=Any)
     AnswerT = TypeVar("AnswerT", default=Any)
@@ -147,11 +153,21 @@ class Context(Generic[StateT]):
 
     @property
     def failure(self) -> str:
-        """Why a subscriber could not handle a durable message, which became a dead letter; empty if it succeeded.
-
-        Set only in the action that receives subscribers' results (`broadcast(answers=...)`).
-        """
+        """In a reply action (`answers=`): why the job or the durable message has failed; empty if it succeeded."""
         return self.metadata.get(FAILURE_METADATA, "")
+
+    @property
+    def error(self) -> CallError | None:
+        """In a job's reply action: the error that `job.result()` raises, such as `Refused`; None if it succeeded."""
+        from crdtmesh.sdk.actors.call_options import job_error
+
+        text = self.metadata.get(JOB_ERROR_METADATA)
+        return None if text is None else job_error(text)
+
+    @property
+    def job_id(self) -> str:
+        """The id of the running job or, in a reply action, of the job that has ended; otherwise empty."""
+        return self.metadata.get(JOB_ENDED_METADATA, "") if self.steps is None else self.operation_id
 
     @property
     def message_id(self) -> str:
@@ -212,6 +228,7 @@ class Context(Generic[StateT]):
             raise TypeError('ctx.emit needs an actor with history="90d" or so; in a test, call it by ActorTestKit')
         self.state = self.journal.emit(self.state, event)
 
+    @typed_effect
     def effect(  # noqa: PLR0913 - options by name
         self,
         actor: str,
@@ -223,9 +240,17 @@ class Context(Generic[StateT]):
         delay: float | None = None,
         keep: bool = False,
         call_id: str = "",
+        existing: bool = False,
+        operation_id: str = "",
+        system: str = "",
         metadata: Mapping[str, str] | None = None,
     ) -> None:
-        """Requests a one-way call to an actor of this system, which starts after this turn is committed.
+        """Requests a one-way call to an actor, which starts after this turn is committed.
+
+            ctx.effect(Stock.put_back, 2, name="milk", keep=True)
+
+        An action and its positional arguments may replace `actor`, `action` and `payload`, so that type checkers check
+        the call. `name` then selects the actor or instance. The default is this actor, or the class's only actor.
 
         Args:
             actor: the actor's name, which may be this actor.
@@ -236,6 +261,9 @@ class Context(Generic[StateT]):
             delay: in seconds, instead of a time.
             keep: makes the call durable without delaying it; the same as `delay=0`.
             call_id: makes the call durable, and names it for `cancel_call`. It replaces a waiting call with this id.
+            existing: fail the call instead of spawning the instance. A durable call then becomes a dead letter.
+            operation_id: an idempotency key. A stateful actor applies calls with the same id once.
+            system: the actor system of the target; by default that of this actor.
             metadata: passed on to the handler.
 
         Raises:
@@ -244,11 +272,17 @@ class Context(Generic[StateT]):
         """
         if keep and at is None and delay is None:
             delay = 0
-        target = ActorRef(self.system, actor, self._template_of(actor, parent))
+        if existing or operation_id:
+            from crdtmesh.sdk.actors.call_options import with_terms
+
+            metadata = with_terms(metadata, None, operation_id, existing=existing)
+        if system in ("", self.system):
+            parent = self._template_of(actor, parent)
+        target = ActorRef(system or self.system, actor, parent)
         self._asked().effect(target, action, payload, at=at, delay=delay, call_id=call_id, metadata=metadata)
 
-    def cancel_call(self, call_id: str) -> None:
-        """Cancels the waiting call that has this `call_id` in this system, if this turn is committed.
+    def cancel_call(self, call_id: str, *, system: str = "") -> None:
+        """Cancels the waiting call that has this `call_id` in this system or in `system`, if this turn is committed.
 
         Nothing happens if there is no such call, or if it has started. A call that has not reached this node yet, as
         during a partition, is not cancelled.
@@ -258,8 +292,9 @@ class Context(Generic[StateT]):
         """
         if not call_id:
             raise ValueError("expected the id of a call, got an empty text")
-        self.effect(self.actor, CANCEL_ACTION, call_id=call_id)
+        self.effect(self.actor, CANCEL_ACTION, call_id=call_id, system=system)
 
+    @typed_turn_submit
     def submit(  # noqa: PLR0913 - options by name
         self,
         actor: str,
@@ -267,6 +302,8 @@ class Context(Generic[StateT]):
         payload: Any = None,
         *,
         parent: str = "",
+        system: str = "",
+        answers: str | Callee[Any] = "",
         job_id: str = "",
         priority: int = 0,
         result_ttl: str | float | None = None,
@@ -277,7 +314,11 @@ class Context(Generic[StateT]):
     ) -> str:
         """Submits a job after this turn is committed; see `client.submit`.
 
-        The arguments are those of `effect` and of `client.submit`.
+            ctx.submit(Cashier.charge, payment, answers=Order.charged)
+
+        `answers` is an action of this actor, which is called durably when the job has ended in any way. Its argument is
+        the result, or None if the job has failed; see `error` and `job_id`. The other arguments are those of `effect`
+        and of `client.submit`.
 
         Returns:
             The job's id, which the action can store in its state or return.
@@ -286,12 +327,15 @@ class Context(Generic[StateT]):
             PayloadError: the payload can't be serialized.
             ValueError: as for `effect`, or the id, a duration or the priority is invalid.
         """
+        from crdtmesh.sdk.actors.action_targets import own_action_name
         from crdtmesh.sdk.actors.effects import check_job_limits, job_metadata
 
         named = job_metadata(job_id, result_ttl, timeout, metadata, priority)
         check_job_limits(named)
+        if answers:
+            named[JOB_ANSWERS_METADATA] = answers if isinstance(answers, str) else own_action_name(answers, self.ref)
         keep = at is None and delay is None
-        self.effect(actor, action, payload, parent=parent, at=at, delay=delay, keep=keep, metadata=named)
+        self.effect(actor, action, payload, parent=parent, system=system, at=at, delay=delay, keep=keep, metadata=named)
         return named[JOB_METADATA]
 
     def broadcast(

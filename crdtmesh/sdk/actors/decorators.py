@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import inspect
 import warnings
 from collections.abc import Callable, Coroutine, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, overload
 
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
@@ -42,6 +43,7 @@ class Marks:
         followed_as: the method's earlier names, from `@follows(was=...)`.
         is_in_order: durable messages are delivered one at a time, in order.
         prefetch: the most messages that a host holds; 0 for the default.
+        owners: the actors that have this method as an action.
     """
 
     name: str | None = None
@@ -55,6 +57,7 @@ class Marks:
     followed_as: tuple[str, ...] = ()
     is_in_order: bool = False
     prefetch: int = 0
+    owners: list[ActionOwner] = field(default_factory=list)
 
 
 @overload
@@ -238,9 +241,20 @@ class Declaration(NamedTuple):
     is_template: bool
 
 
+class ActionOwner(NamedTuple):
+    """An actor, and the attribute of its class under which it has an action."""
+
+    declaration: Declaration
+    actor_class: type
+    attribute: str
+
+
 def mark_declared(actor_class: type, declaration: Declaration) -> None:
-    """Records on a class that it was declared as this actor, so that callers can refer to the actor by class."""
+    """Records a declaration on a class and its actions, so that callers can refer to the actor by either."""
     setattr(actor_class, _DECLARATIONS, (*declarations_of(actor_class), declaration))
+    for attribute in dir(actor_class):
+        if (marks := marks_of(inspect.getattr_static(actor_class, attribute))) is not None:
+            marks.owners.append(ActionOwner(declaration, actor_class, attribute))
 
 
 def declarations_of(actor_class: type) -> tuple[Declaration, ...]:

@@ -17,7 +17,16 @@ A = TypeVar("A")
 class Others(Protocol):
     """The interface through which a turn calls other actors."""
 
-    def actor(self, system: Any, name: str, *, parent: str, timeout: float | None, operation_id: str = "") -> Any:
+    def actor(
+        self,
+        system: Any,
+        name: str,
+        *,
+        parent: str,
+        timeout: float | None,
+        operation_id: str = "",
+        existing: bool = False,
+    ) -> Any:
         """Returns a proxy for another actor."""
         ...
 
@@ -56,14 +65,35 @@ class OwnName(str):
 
     @overload
     def __call__(
-        self, system: str, name: str, *, parent: str = "", timeout: float | None = None, operation_id: str = ""
+        self,
+        system: str,
+        name: str,
+        *,
+        parent: str = "",
+        timeout: float | None = None,
+        operation_id: str = "",
+        existing: bool = False,
     ) -> ActorProxy: ...
     @overload
     def __call__(
-        self, system: type[A], name: str, *, parent: str = "", timeout: float | None = None, operation_id: str = ""
+        self,
+        system: type[A],
+        name: str,
+        *,
+        parent: str = "",
+        timeout: float | None = None,
+        operation_id: str = "",
+        existing: bool = False,
     ) -> A: ...
     def __call__(
-        self, system: Any, name: str, *, parent: str = "", timeout: float | None = None, operation_id: str = ""
+        self,
+        system: Any,
+        name: str,
+        *,
+        parent: str = "",
+        timeout: float | None = None,
+        operation_id: str = "",
+        existing: bool = False,
     ) -> Any:
         """Returns a proxy whose methods call another actor's actions, like `client.actor`.
 
@@ -80,6 +110,7 @@ class OwnName(str):
             timeout: the timeout of each call in seconds, which cannot extend this turn's deadline.
             operation_id: identifies the calls among the attempts of this turn, in place of their arguments. Use it if
                 an argument contains a timestamp or a random id.
+            existing: if the instance does not exist, raise `Refused` with the reason "unknown_instance".
 
         Raises:
             DefinitionError: the class declares no such actor, or several.
@@ -88,4 +119,6 @@ class OwnName(str):
         if self._calls is None:
             words = f"action {self._action}: only an async action that a host runs can wait for another actor"
             raise RuntimeError(f"{words}; declare it by `async def`, or use ctx.effect")
-        return self._calls.actor(system, name, parent=parent, timeout=timeout, operation_id=operation_id)
+        return self._calls.actor(
+            system, name, parent=parent, timeout=timeout, operation_id=operation_id, existing=existing
+        )

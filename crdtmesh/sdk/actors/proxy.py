@@ -26,6 +26,23 @@ class Invoker(Protocol):
         ...
 
 
+class OneOperation:
+    """Makes a call with an operation id, and its retries. Another action would be skipped as a duplicate."""
+
+    def __init__(self, invoke: Callable[..., Any], operation_id: str) -> None:
+        self._invoke = invoke
+        self._operation_id = operation_id
+        self._action = ""
+
+    def invoke(self, system: str, actor: str, action: str, argument: Any = None, **options: Any) -> Any:
+        """Calls an action, or raises `ValueError` if the id was used for another action."""
+        if self._action not in ("", action):
+            used = f"operation id {self._operation_id!r:.64} belongs to the call of {self._action}"
+            raise ValueError(f"{used}; call client.actor again for {action}")
+        self._action = action
+        return self._invoke(system, actor, action, argument, operation_id=self._operation_id, **options)
+
+
 class ActorProxy:
     """An actor whose actions are methods; see `Client.actor`."""
 

@@ -30,6 +30,7 @@ from crdtmesh.common.durations import duration_ms
 from crdtmesh.common.levels import LevelInvalid, parse_level
 from crdtmesh.sdk.actors.applies import NO_APPLIERS, Appliers, appliers_of
 from crdtmesh.sdk.actors.binding import MISSING, Signature
+from crdtmesh.sdk.actors.context_hints import contradiction
 from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, marks_of
 from crdtmesh.sdk.actors.evolution import earlier_names
 from crdtmesh.sdk.actors.folding import folding_methods
@@ -244,6 +245,7 @@ class System:
             state, initial = options.state, options.initial
             if any(action.follows for action in actions.values()):
                 state, initial = _projection_state(actor_class, options)
+            _warn_of_wrong_contexts(actor_class, options.annotation or (None if state is None else Any))
             methods = checking_methods(
                 {
                     name: (each.signature, each.call)
@@ -305,6 +307,7 @@ class _Options(NamedTuple):
     settings: Mapping[str, str]
     channels: tuple[str, ...]
     idle_timeout_ms: int
+    annotation: Any
 
     @classmethod
     def checked(
@@ -336,6 +339,7 @@ class _Options(NamedTuple):
             MappingProxyType(settings),
             topics,
             0 if idle_timeout is None else max(1, round(idle_timeout * 1_000)),
+            kind if isinstance(state, str) else state,
         )
 
 
@@ -410,6 +414,13 @@ def _actions_of(actor_class: type) -> Mapping[str, ActionSpec]:
         raise DefinitionError(f"{actor_class.__name__}: no action; mark its methods with @action")
     _check_renames(actor_class.__name__, "action", {name: spec.was for name, spec in found.items()})
     return MappingProxyType(found)
+
+
+def _warn_of_wrong_contexts(actor_class: type, state: Any) -> None:
+    for attribute in dir(actor_class):
+        method = inspect.getattr_static(actor_class, attribute)
+        if marks_of(method) is not None and (problem := contradiction(method, state)):
+            warnings.warn(f"{actor_class.__name__}.{attribute}: {problem}", stacklevel=3)
 
 
 def _warn_of_hidden_action(actor_class: type, attribute: str) -> None:

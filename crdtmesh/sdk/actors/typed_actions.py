@@ -20,6 +20,17 @@ R_co = TypeVar("R_co", covariant=True)
 Answer_co = TypeVar("Answer_co", covariant=True)
 """The action's result as a caller gets it, after any `await`."""
 A = TypeVar("A")
+Signature_co = TypeVar("Signature_co", covariant=True)
+
+
+class Callee(Protocol[Signature_co]):
+    """An action that is passed to `send`, `submit` or `effect`.
+
+    Its member exists only for type checkers, which cannot infer parameters from an overloaded `__call__`.
+    """
+
+    @property
+    def _as_called(self) -> Signature_co: ...
 
 
 class Action(Protocol[P, R_co, Answer_co]):
@@ -43,6 +54,9 @@ class Action(Protocol[P, R_co, Answer_co]):
 class OfObject(Protocol[P, R_co, Answer_co]):
     """An action accessed on an instance: the actor in its host, or the proxy of the asyncio client."""
 
+    @property
+    def _as_called(self) -> Callable[P, Answer_co]: ...
+
     @overload
     def __call__(self, ctx: Context[Any], /, *arguments: P.args, **named: P.kwargs) -> R_co: ...
     @overload
@@ -51,6 +65,9 @@ class OfObject(Protocol[P, R_co, Answer_co]):
 
 class OfClass(Protocol[P, R_co, Answer_co]):
     """An action accessed on the class: the unbound method, or the proxy of the blocking client."""
+
+    @property
+    def _as_called(self) -> Callable[P, Answer_co]: ...
 
     @property
     def __name__(self) -> str:

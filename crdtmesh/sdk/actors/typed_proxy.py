@@ -68,7 +68,7 @@ class DeclaredProxy:
         self._timeout = timeout
 
     def __getattr__(self, attribute: str) -> Callable[..., Any]:
-        action = _action_of(self._actor_class, attribute)
+        action = action_of(self._actor_class, attribute)
 
         def call(*values: Any, **named: Any) -> Any:
             system, name, parent = self._ref
@@ -103,7 +103,8 @@ class _Action(NamedTuple):
 
 
 @functools.lru_cache(maxsize=4_096)  # one entry per class and action
-def _action_of(actor_class: type, attribute: str) -> _Action:
+def action_of(actor_class: type, attribute: str) -> _Action:
+    """Returns an action as callers see it, or raises `AttributeError`."""
     method = inspect.getattr_static(actor_class, attribute, None)
     marks = marks_of(method)
     if marks is None or not callable(method):

@@ -44,13 +44,39 @@ class Client(ClientMethods[Awaited]):
 
     @overload
     def actor(
-        self, system: str, name: str, *, parent: str = "", timeout: float | None = None, node: str = ""
+        self,
+        system: str,
+        name: str,
+        *,
+        parent: str = "",
+        timeout: float | None = None,
+        node: str = "",
+        operation_id: str = "",
+        existing: bool = False,
     ) -> ActorProxy: ...
     @overload
     def actor(
-        self, system: type[A], name: str, *, parent: str = "", timeout: float | None = None, node: str = ""
+        self,
+        system: type[A],
+        name: str,
+        *,
+        parent: str = "",
+        timeout: float | None = None,
+        node: str = "",
+        operation_id: str = "",
+        existing: bool = False,
     ) -> A: ...
-    def actor(self, system: Any, name: str, *, parent: str = "", timeout: float | None = None, node: str = "") -> Any:
+    def actor(
+        self,
+        system: Any,
+        name: str,
+        *,
+        parent: str = "",
+        timeout: float | None = None,
+        node: str = "",
+        operation_id: str = "",
+        existing: bool = False,
+    ) -> Any:
         """Returns a proxy whose methods call the actor's actions: `await client.actor("shops", "list").add("milk")`.
 
         If you pass the actor's class instead of the system, as in `client.actor(ShoppingList, "list-monday")`, type
@@ -65,11 +91,14 @@ class Client(ClientMethods[Awaited]):
             parent: the actor's template; the instance is spawned if necessary. Not needed with a class.
             timeout: of each call, in seconds; the client's default if None.
             node: the node that must run the calls; any node if empty.
+            operation_id: an idempotency key, as in `invoke`. Such a proxy is for one call and its retries.
+            existing: if the instance does not exist, raise `Refused` with the reason "unknown_instance".
 
         Raises:
             DefinitionError: the class declares no such actor, or several.
         """
-        return proxy_of(self._at(node), system, name, parent, timeout)
+        invoker = self._invoker(node, operation_id, existing=existing)
+        return proxy_of(invoker, system, name, parent, timeout)
 
     async def __aenter__(self) -> Self:
         self._stream.start()

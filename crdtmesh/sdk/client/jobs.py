@@ -6,10 +6,11 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncGenerator
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple
 
 from crdtmesh.common.call_metadata import JOB_NEW_METADATA
 from crdtmesh.sdk.actors.call_options import answer_as
+from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.errors import (
     CallError,
     CallTimeout,
@@ -55,17 +56,7 @@ class JobStep(NamedTuple):
         return f"{self.fraction:.0%} {self.text}".replace("%", " %").rstrip()
 
 
-class JobStatus(NamedTuple):
-    """The current state of a job.
-
-    Attributes:
-        phase: "waiting" (for its due time, a retry or a free slot), "running", "done" or "failed".
-        step: the last step that its handler reported.
-        node: the node that owns the job.
-        actor, action: the target of the call; the actor as `SYSTEM/NAME`.
-        error: why the job failed; None in other phases.
-    """
-
+class _StatusFields(NamedTuple):
     phase: str
     step: JobStep
     node: str
@@ -74,7 +65,24 @@ class JobStatus(NamedTuple):
     error: CallError | None
 
 
-class Job(OfBoth[AnyMode]):
+class JobStatus(_StatusFields):
+    """The current state of a job. As a tuple, it has the first six attributes.
+
+    Attributes:
+        phase: "waiting" (for its due time, a retry or a free slot), "running", "done" or "failed".
+        step: the last step that its handler reported.
+        node: the node that owns the job.
+        actor, action: the target of the call; the actor as `SYSTEM/NAME`.
+        error: why the job failed; None in other phases.
+        attempt: the number of attempts that have started.
+        traceback: where the handler of a failed job raised its error. Only operators get it.
+    """
+
+    attempt: int = 0
+    traceback: str = ""
+
+
+class Job(OfBoth[AnyMode], Generic[AnyMode, AnswerT]):
     """A durable call whose result is stored. Any program can look it up with `client.job(id)`.
 
     Every method raises `UnknownJob` if the id is unknown, and another `CallError` if no node answers within the
@@ -86,15 +94,21 @@ class Job(OfBoth[AnyMode]):
 
     __slots__ = ("_returns", "_timeout_s", "_unary", "id")
 
+    if not TYPE_CHECKING:
+
+        def __class_getitem__(cls, types):
+            """Accepts `Job[Awaited]` without a result type. Type variables have defaults only from Python 3.13."""
+            return super().__class_getitem__(types if isinstance(types, tuple) else (types, Any))
+
     def __init__(self, unary: Unary, run: Runner | None, job: str, *, timeout_s: float, returns: Any = Any) -> None:
         self.id = job
         self._unary = unary
         self._run = run
         self._timeout_s = timeout_s
-        self._returns = returns
+        self._returns: type[AnswerT] = returns
 
     @method
-    async def result(self, timeout: float | None = None) -> Any:
+    async def result(self, timeout: float | None = None) -> AnswerT:
         """Waits for the job to end, and returns its result. Every call reports the same outcome.
 
         Args:
@@ -138,7 +152,10 @@ class Job(OfBoth[AnyMode]):
         state = await ask(self, actors_pb2.JobRequest(id=self.id))
         error = error_in(state) if state.phase == "failed" else None
         actor = f"{state.actor.system}/{state.actor.name}"
-        return JobStatus(state.phase, JobStep(state.fraction, state.text), state.node, actor, state.action, error)
+        status = JobStatus(state.phase, JobStep(state.fraction, state.text), state.node, actor, state.action, error)
+        status.attempt = state.attempt
+        status.traceback = state.traceback
+        return status
 
     @method
     async def cancel(self) -> None:

@@ -19,9 +19,11 @@ from typing import Any, TypeVar, Unpack
 
 from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA
 from crdtmesh.common.entry_keys import entry_key
-from crdtmesh.sdk.actors.call_options import answer_as, checked_level, with_store_level, with_terms
+from crdtmesh.sdk.actors.call_options import answer_as, checked_level, needs_newer_node, with_store_level, with_terms
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.actors.effects import invocation, job_metadata
+from crdtmesh.sdk.actors.proxy import OneOperation
+from crdtmesh.sdk.actors.typed_calls import typed_send, typed_submit
 from crdtmesh.sdk.client.answer_watch import watched
 from crdtmesh.sdk.client.cluster import (
     ActorInfo,
@@ -83,6 +85,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             raise ValueError(f"expected a positive in_flight_max, got {in_flight_max}")
         self.addresses = addresses
         self.timeout = timeout
+        self._checked_address = ""
         self._stream = self._stream_class(addresses, in_flight_max=in_flight_max, hint=hint)
 
     @property
@@ -104,6 +107,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         write: str | None = None,
         operation_id: str = "",
         node: str = "",
+        existing: bool = False,
         returns: type[AnswerT] = ANY_CLASS,
     ) -> AnswerT:
         """Calls an action and waits for its result.
@@ -122,6 +126,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             operation_id: an idempotency key. If the outcome is unknown, retry with the same id. A retry returns the
                 first result, or None if that exceeded 256 bytes.
             node: the node that must run the call; any node if empty. Not allowed for actors with opaque state.
+            existing: if the instance does not exist, raise `Refused` with the reason "unknown_instance".
             returns: the class of the result, such as a dataclass.
 
         Returns:
@@ -134,20 +139,33 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             ValueError: `write` is not a consistency level; nothing was sent.
         """
         type_url, payload = payloads.encode(argument)
+        if existing:
+            await self._require_existing_support(timeout)
         type_url, payload = await self._stream.call(
             ActorRef(system, actor, parent),
             action,
             type_url=type_url,
             payload=payload,
             deadline=deadline_in(self.timeout if timeout is None else timeout, self._stream.loop),
-            metadata=with_terms(metadata, write, operation_id, node),
+            metadata=with_terms(metadata, write, operation_id, node, existing=existing),
         )
         return answer_as(type_url, payload, returns, action, may_repeat=bool(operation_id))
 
-    def _at(self, node: str) -> Any:
-        """Returns this client, or if `node` is given, a wrapper whose `invoke` runs calls on that node."""
+    async def _require_existing_support(self, timeout: float | None) -> None:
+        """Asks each node once for its version, because an older node would ignore `existing` and run the call."""
+        if self.address != self._checked_address:
+            status = await self.unary("Cluster.Status", cluster_pb2.StatusRequest(), timeout)
+            if status.version.startswith(("0.1.", "0.2.")):
+                raise needs_newer_node("existing=")
+            self._checked_address = self.address or ""
+
+    def _invoker(self, node: str, operation_id: str, *, existing: bool) -> Any:
+        """Returns the object whose `invoke` makes the calls of a proxy with these options."""
         client: Any = self
-        return SimpleNamespace(invoke=partial(client.invoke, node=node)) if node else client
+        if not (node or operation_id or existing):
+            return client
+        invoke = partial(client.invoke, node=node, existing=existing)
+        return OneOperation(invoke, operation_id) if operation_id else SimpleNamespace(invoke=invoke)
 
     @method
     async def everywhere(
@@ -261,8 +279,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         in_order: bool = False,
         prefetch: int = 0,
         patience: float | None = None,
-        returns: Any = Any,
-    ) -> AsyncGenerator[ChannelMessage, None]:
+        returns: type[AnswerT] = ANY_CLASS,
+    ) -> AsyncGenerator[ChannelMessage[AnswerT], None]:
         """Yields the messages that actors broadcast, and clients publish, on a topic.
 
             async for message in client.subscribe("shops", "sold"):
@@ -390,7 +408,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @method
     async def instances(self, system: str = "", *, parent: str = "", timeout: float | None = None) -> list[ActorRef]:
-        """Returns the instances that were spawned or called, optionally only those of one system or template."""
+        """Returns the instances that were spawned or called successfully, optionally of one system or template."""
         return await instances_of(self.unary, system, parent, timeout)
 
     @stream
@@ -603,7 +621,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         """
         return await status_of(self.unary, digests, timeout)
 
-    @method
+    @typed_send
     async def send(  # noqa: PLR0913 - options by name
         self,
         system: str,
@@ -615,11 +633,18 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         at: datetime | None = None,
         delay: float | None = None,
         call_id: str = "",
+        existing: bool = False,
+        operation_id: str = "",
         write: str | None = None,
         timeout: float | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> None:
         """Makes a one-way call, and returns when the call is in the actor's mailbox.
+
+            await client.send(Order.cancel, "too late", name="42", delay=60)
+
+        An action and its positional arguments may replace the first four parameters, so that type checkers check the
+        call. `name` then selects the instance, or one of the actors of the class.
 
         With `at` or `delay`, the call is durable, and this returns when it is on the node's disk. The node that has the
         actor at the due time makes the call, and it is retried if that node fails.
@@ -634,6 +659,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             at: when to make the call, with a time zone; None for now.
             delay: in seconds, instead of a time.
             call_id: makes the call durable, and names it for `cancel_call`. It replaces a waiting call with this id.
+            existing: fail the call instead of spawning the instance. A durable call then becomes a dead letter.
+            operation_id: an idempotency key. A stateful actor applies calls with the same id once.
             write: makes the call durable, and waits until it is stored at this consistency level; see `submit`.
             timeout: for handing the call over, in seconds; the client's default if None.
             metadata: passed on to the handler.
@@ -646,12 +673,14 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         target = ActorRef(system, actor, parent)
         if write is not None and at is None and delay is None:
             delay = 0.0
-        metadata = with_store_level(metadata, write)
+        if existing:
+            await self._require_existing_support(timeout)
+        metadata = with_store_level(with_terms(metadata, None, operation_id, existing=existing), write)
         request = invocation(target, action, argument, at=at, delay=delay, metadata=metadata, call_id=call_id)
         response = await send(self.unary, request, timeout)
         require_stored(write, response.status.message)
 
-    @method
+    @typed_submit
     async def submit(  # noqa: PLR0913 - options by name
         self,
         system: str,
@@ -669,13 +698,16 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         delay: float | None = None,
         metadata: Mapping[str, str] | None = None,
         returns: type[AnswerT] = ANY_CLASS,
-    ) -> Job[Mode]:
+    ) -> Job[Mode, AnswerT]:
         """Submits a job: a durable call whose result is stored for any program that knows its id.
 
             job = await client.submit("media", "render", "encode", "film.mov")
             async for step in job.progress():
                 print(step)
             print(await job.result())
+
+        As with `send`, you can pass the action itself: `submit(Render.encode, "film.mov")`. The result then has the
+        class that the action declares.
 
         The actor must be stateless. The job runs concurrently with its other calls, for as long as it takes. If the
         host is stopped or lost, the job starts again under the same id, which is `ctx.operation_id`. `@action(limit=2)`
@@ -715,7 +747,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         require_stored(write, response.status.message)
         return Job(self.unary, self._run, named[JOB_METADATA], timeout_s=self.timeout, returns=returns)
 
-    def job(self, job_id: str, *, returns: type[AnswerT] = ANY_CLASS) -> Job[Mode]:
+    def job(self, job_id: str, *, returns: type[AnswerT] = ANY_CLASS) -> Job[Mode, AnswerT]:
         """Returns a handle for a job that any program has submitted.
 
         Args:

@@ -7,10 +7,11 @@ import contextlib
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from functools import partial
-from typing import Any, Final, NamedTuple, Self
+from typing import Any, Final, Generic, NamedTuple, Self
 
 import grpc.aio
 
+from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.blocked_loop import BLOCKED_S, catch_up
 from crdtmesh.sdk.transport.messages import message_of
@@ -31,13 +32,13 @@ Take = Callable[[Any, "str | None"], None]
 """Reports the outcome of a message to the node: a result, or the reason why it was rejected."""
 
 
-class _Sent(NamedTuple):
-    value: Any
+class _Sent(NamedTuple, Generic[AnswerT]):
+    value: AnswerT
     publisher: ActorRef
     lagged: int
 
 
-class ChannelMessage(_Sent):
+class ChannelMessage(_Sent[AnswerT]):
     """A message that an actor or a client has sent to a topic.
 
     Attributes:

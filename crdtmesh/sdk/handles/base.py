@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, cast
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.sdk.handles.records import Records
 from crdtmesh.sdk.live.registry import live_type
 from crdtmesh.sdk.modes import OfBoth, Runner, method
 from crdtmesh.sdk.names import nearest
@@ -42,11 +43,12 @@ class HandleOptions(TypedDict, total=False):
 class Handle(OfBoth[Mode], Generic[Mode, Value]):
     """One entry of replicated state. Methods that change it return its new value, unless `without_value` is set.
 
-    Values have the same format as `ctx.state.value` in a handler.
+    Values have the same format as `ctx.state.value` in a handler. An `operation_id` makes a change safe to retry, as in
+    `client.state.update`.
     """
 
     def __init__(
-        self, state: StateClient, run: Runner | None, names: tuple[str, str, str], options: HandleOptions
+        self, state: StateClient, run: Runner | None, names: tuple[str, str, str], options: HandleOptions, of: Any = Any
     ) -> None:
         """Creates a handle; nothing is sent.
 
@@ -55,6 +57,7 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
             run: runs a coroutine to its end for the blocking client; None for the asyncio client.
             names: system, key and data type.
             options: apply to all calls of the handle.
+            of: the class of the elements or values.
 
         Raises:
             DefinitionError: there is no such type.
@@ -66,6 +69,7 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
         self._state = state
         self._run = run
         self._names = names
+        self._records = Records(of, names)
         self._kind = live_type(names[2])
         self._read_level, self._write_level = options.pop("read", None), options.pop("write", None)
         self._ttl, self._is_silent = options.pop("ttl", None), options.pop("without_value", False)
@@ -82,12 +86,13 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
         """Deletes the entry, except for concurrent changes. Returns whether it existed."""
         return await self._state.delete(*self._names, write=self._write_level, **self._shared)
 
-    async def _do(self, name: str, *arguments: Any) -> Value:
-        operation = Operation(name, arguments)
+    async def _do(self, name: str, *arguments: Any, operation_id: str) -> Value:
+        operation = Operation(name, self._records.stored(arguments))
         _, value = await self._state.update(
             *self._names,
             operation,
             write=self._write_level,
+            operation_id=operation_id,
             ttl=self._ttl,
             without_value=self._is_silent,
             **self._shared,
@@ -97,7 +102,7 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
     def _value(self, value: PlainValue) -> Value:
         live = self._kind()
         live.load_value(value)
-        return cast("Value", live.value)
+        return cast("Value", self._records.read(live.value))
 
     def __repr__(self) -> str:
         system, key, type_name = self._names

@@ -29,7 +29,8 @@ class Handles(abc.ABC, Generic[Mode]):
 
     Each method takes a system and a key, and the options of `HandleOptions`: `parent`, `read`, `write`, `session`,
     `timeout`, `ttl`, `without_value`. `kind` is the data type where several have the same operations. `of` is the class
-    of the elements or values, for type checkers: `client.set("shops", "list", of=str)`. Making a handle sends nothing.
+    of the elements or values: `client.set("shops", "list", of=str)`. A dataclass or a Pydantic model is stored as a map
+    of its fields, and read as an object. Other classes only inform type checkers. Making a handle sends nothing.
     """
 
     _run: Runner | None
@@ -88,8 +89,7 @@ class Handles(abc.ABC, Generic[Mode]):
         **options: Unpack[HandleOptions],
     ) -> types.SetHandle[Mode, T]:
         """A set: `client.set("shops", "list").add("milk")`."""
-        del of
-        return types.SetHandle(*self._state_and_runner(), (system, key, kind), options)
+        return types.SetHandle(*self._state_and_runner(), (system, key, kind), options, of)
 
     def register(
         self,
@@ -101,8 +101,7 @@ class Handles(abc.ABC, Generic[Mode]):
         **options: Unpack[HandleOptions],
     ) -> types.RegisterHandle[Mode, T]:
         """A register, which holds one value: `client.register("shops", "price").set(95)`."""
-        del of
-        return types.RegisterHandle(*self._state_and_runner(), (system, key, kind), options)
+        return types.RegisterHandle(*self._state_and_runner(), (system, key, kind), options, of)
 
     def multi_value(
         self,
@@ -113,8 +112,7 @@ class Handles(abc.ABC, Generic[Mode]):
         **options: Unpack[HandleOptions],
     ) -> types.MultiValueHandle[Mode, T]:
         """A register that keeps all values that were written concurrently, an `MVRegister`."""
-        del of
-        return types.MultiValueHandle(*self._state_and_runner(), (system, key, "MVRegister"), options)
+        return types.MultiValueHandle(*self._state_and_runner(), (system, key, "MVRegister"), options, of)
 
     def flag(
         self, system: str, key: str, *, kind: Flags = "EWFlag", **options: Unpack[HandleOptions]
@@ -131,8 +129,7 @@ class Handles(abc.ABC, Generic[Mode]):
         **options: Unpack[HandleOptions],
     ) -> types.MapHandle[Mode, T]:
         """A map from text to values, an `LWWMap`: `client.map("shops", "prices", of=int).put("milk", 95)`."""
-        del of
-        return types.MapHandle(*self._state_and_runner(), (system, key, "LWWMap"), options)
+        return types.MapHandle(*self._state_and_runner(), (system, key, "LWWMap"), options, of)
 
     def counter_map(self, system: str, key: str, **options: Unpack[HandleOptions]) -> types.CounterMapHandle[Mode]:
         """A map from text to counters, a `PNCounterMap`."""
@@ -147,8 +144,7 @@ class Handles(abc.ABC, Generic[Mode]):
         **options: Unpack[HandleOptions],
     ) -> types.MultiMapHandle[Mode, T]:
         """A map from text to sets of values, an `ORMultiMap`."""
-        del of
-        return types.MultiMapHandle(*self._state_and_runner(), (system, key, "ORMultiMap"), options)
+        return types.MultiMapHandle(*self._state_and_runner(), (system, key, "ORMultiMap"), options, of)
 
     def mixed_map(
         self, system: str, key: str, *, kind: MixedMaps = "ORMap", **options: Unpack[HandleOptions]

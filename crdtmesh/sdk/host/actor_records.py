@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from typing import Any, Final, NamedTuple
 
+from crdtmesh.common.call_metadata import JOB_ENDED_METADATA
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.actors.applies import Journal
 from crdtmesh.sdk.actors.context import Context
@@ -116,6 +117,8 @@ class Route:
         if extra is not None and self.action.name == _RESOLVE_ACTION:
             type_url, payload = self._present_sibling(type_url, payload, extra)
         is_queued = extra is not None and extra.is_queued
+        if extra is not None and is_queued and JOB_ENDED_METADATA in extra.metadata:
+            return self.action.signature.read_outcome(type_url, payload)
         arguments = self.action.signature.read(type_url, payload, is_queued=is_queued)
         if is_json and len(payload) <= _ARGUMENTS_SIZE_BYTES_MAX and _SCALARS.issuperset(map(type, arguments)):
             if len(self.arguments) >= _ARGUMENTS_MAX:

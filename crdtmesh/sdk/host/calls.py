@@ -18,10 +18,10 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from crdtmesh.common import nested_calls
-from crdtmesh.common.call_metadata import RAISED_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import EXISTING_METADATA, RAISED_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.observability import logs
-from crdtmesh.sdk.actors.call_options import answer_as
+from crdtmesh.sdk.actors.call_options import answer_as, needs_newer_node
 from crdtmesh.sdk.actors.context import AnswerT, Context
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.typed_proxy import commands_of, proxy_of
@@ -66,10 +66,12 @@ class HostCalls:
     Attributes:
         run: identifies the node's current process, received at registration; empty if an older node sends none.
         aliases: the stored names of renamed actors and actions, received at registration.
+        is_node_older: the node has version 0.2.0, which ignores the options that came later.
     """
 
     def __init__(self, endpoint: str) -> None:
         self.run = ""
+        self.is_node_older = False
         self.aliases: dict[str, str] = {}
         self._endpoint = endpoint
         self._warned: set[tuple[str, str, str]] = set()
@@ -130,10 +132,22 @@ class TurnCalls:
         self._retry = retry
         self._ids: CallIds | None = None
 
-    def actor(self, system: Any, name: str, *, parent: str, timeout: float | None, operation_id: str = "") -> Any:
+    def actor(
+        self,
+        system: Any,
+        name: str,
+        *,
+        parent: str,
+        timeout: float | None,
+        operation_id: str = "",
+        existing: bool = False,
+    ) -> Any:
         """Returns a proxy for another actor; see `OwnName`."""
         commands = commands_of(system) if isinstance(system, type) else frozenset()
-        caller: Any = SimpleNamespace(invoke=partial(self.invoke, operation_id=operation_id, commands=commands))
+        if existing and self._host.is_node_older:
+            raise needs_newer_node("existing=")
+        invoke = partial(self.invoke, operation_id=operation_id, existing=existing, commands=commands)
+        caller: Any = SimpleNamespace(invoke=invoke)
         return proxy_of(caller, system, name, parent, timeout)
 
     def history(self) -> AsyncGenerator[actors_pb2.HistoryResponse, None]:
@@ -156,6 +170,7 @@ class TurnCalls:
         timeout: float | None = None,  # noqa: ASYNC109 - travels to the node
         returns: type[AnswerT] = ANY_CLASS,
         operation_id: str = "",
+        existing: bool = False,
         commands: frozenset[str] = frozenset(),
     ) -> AnswerT:
         """Calls an action and waits for its answer. `commands` are the actions that are known to return nothing.
@@ -174,6 +189,8 @@ class TurnCalls:
             deadline = min(deadline, asyncio.get_running_loop().time() + timeout)
         type_url, payload = payloads.encode(argument)
         metadata = {WAITING_METADATA: self._waiting_turns()}
+        if existing:
+            metadata[EXISTING_METADATA] = "true"
         if self._context.operation_id:
             if self._ids is None:
                 self._ids = CallIds(

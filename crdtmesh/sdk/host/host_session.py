@@ -169,6 +169,7 @@ class HostSession:
         if not first.knows_renames and any(WAS_TAG in actor.metadata.tags for actor in declared):
             # An older node would run the actor with an empty state.
             raise RegistrationRefused(f"the actors of {self._system.name!r}: was= needs version 0.3.0 on all nodes")
+        self._calls.is_node_older = not first.knows_renames
         self._calls.run = first.node
         self._calls.aliases = dict(first.aliases)
         self.is_registered = True

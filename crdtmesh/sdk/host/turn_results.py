@@ -6,9 +6,11 @@ import asyncio
 import logging
 from typing import Any, Final
 
+from crdtmesh.common.call_metadata import EXISTING_METADATA, JOB_ANSWERS_METADATA
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
 from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.binding import ArgumentUnreadable, BindingError
+from crdtmesh.sdk.actors.call_options import needs_newer_node
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.opaque import StateUnreadable
 from crdtmesh.sdk.actors.responses import answered, refused
@@ -17,6 +19,7 @@ from crdtmesh.sdk.actors.system import ActionSpec
 from crdtmesh.sdk.errors import Refused
 from crdtmesh.sdk.host.actor_records import ActorRecord
 from crdtmesh.sdk.host.answers import ANSWER_SIZE_BYTES_MAX, Answers
+from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, traceback_of
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.wire import payloads, values
@@ -35,9 +38,11 @@ class TurnResults:
 
     Args:
         answers: the queue of unsent results.
+        calls: knows the version of the node.
     """
 
-    def __init__(self, answers: Answers) -> None:
+    def __init__(self, answers: Answers, calls: HostCalls) -> None:
+        self._calls = calls
         self._answers = answers
         self._now_s = asyncio.get_running_loop().time
         self._logged_at = -_LOG_PERIOD_S
@@ -52,6 +57,8 @@ class TurnResults:
                 is_delegated = context.asks is not None and context.asks.is_delegated
                 result = answered(context.response, result, is_delegated=is_delegated)
             effects = _effects(record, turn, context)
+            if effects is not None and self._calls.is_node_older:
+                _refuse_newer_options(effects)
             type_url, payload, mutations = _encode(record.state, result, effects)
             self._answers.add(turn, type_url, payload, mutations, effects)
         except Exception as error:
@@ -99,6 +106,14 @@ class TurnResults:
             # The caller gets the message; the traceback is logged here.
             self._logged_at = now
             logs.event(log, logging.WARNING, "turn.failed", exc_info=error, actor=record.spec.name)
+
+
+def _refuse_newer_options(effects: pb.TurnEffects) -> None:
+    for effect in effects.workflow.effects:
+        if JOB_ANSWERS_METADATA in effect.request.metadata:
+            raise needs_newer_node("ctx.submit(answers=)")
+        if EXISTING_METADATA in effect.request.metadata:
+            raise needs_newer_node("existing=")
 
 
 def _check_unassigned(record: ActorRecord, context: Context[Any]) -> None:

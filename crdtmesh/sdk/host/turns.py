@@ -92,7 +92,7 @@ class Turns:
         self._threaded: set[int] = set()
         self.answers = Answers()
         self._now_s = asyncio.get_running_loop().time
-        self._results = TurnResults(self.answers)
+        self._results = TurnResults(self.answers, calls)
         self._table = ActorTable(system, users)
         self._calls = calls
         self._answered = answered
