@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import binascii
 import datetime as dt
+import hmac
 import json
 import secrets
 from collections.abc import Mapping
@@ -17,6 +18,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.controller import names
 from crdtmesh.controller.fields import MISSING_SECRET, Rejected
+from crdtmesh.controller.remotes import Outside
 from crdtmesh.controller.resources import AUTOSCALER_MAX_DEFAULT, ActorSystem
 from crdtmesh.identity import keys, tokens
 from crdtmesh.identity.authority import Authority, expiry, new_request
@@ -49,11 +51,15 @@ _DATABASE_ENTRIES: Final = (
 
 
 class Keys(NamedTuple):
-    """The entries of a system's Secrets for the authority, for clients and for Prometheus."""
+    """The entries of a system's Secrets for the authority, for clients and for Prometheus.
+
+    `callers` are the other systems whose tokens its nodes accept.
+    """
 
     authority: Files
     client: Files
     metrics: Files
+    callers: tuple[str, ...] = ()
 
 
 def authority_files(system: str, existing: Files, *, now: dt.datetime) -> dict[str, bytes]:
@@ -92,6 +98,35 @@ def client_files(authority: Files, existing: Files) -> dict[str, bytes]:
     return {AUTHORITY: authority[AUTHORITY], "token": existing.get("token") or _new_token()}
 
 
+def partner_files(partner: str, partner_keys: Keys, caller: str) -> dict[str, bytes]:
+    """Returns the files of `remote_dir` with which `caller` reaches another system of this cluster."""
+    return {
+        f"{partner}.pem": partner_keys.authority[AUTHORITY],
+        f"{partner}.token": _caller_token(partner_keys, caller),
+    }
+
+
+def outside_files(system: Outside, given: Files) -> dict[str, bytes]:
+    """Returns the files of `remote_dir` for a system elsewhere, from the entries of the Secret that it names.
+
+    Raises:
+        Rejected: an entry is missing.
+    """
+    if not (given.get(AUTHORITY) and given.get("token")):
+        message = f"remote system {system.name}: expected a Secret {system.credentials} with {AUTHORITY} and token"
+        raise Rejected(message, MISSING_SECRET)
+    return {f"{system.name}.pem": given[AUTHORITY], f"{system.name}.token": given["token"]}
+
+
+def _caller_token(called: Keys, caller: str) -> bytes:
+    """Derives a caller's token, so that the passes of both systems agree without writing each other's Secrets.
+
+    It changes with the client token, but the holders of that token cannot compute it.
+    """
+    digest = hmac.digest(called.authority[_AUTHORITY_KEY], called.client["token"] + caller.encode(), "sha256")
+    return tokens.token_text(digest).encode()
+
+
 def identity_files(
     system: str, host: str, pods: int, system_keys: Keys, existing: Files, *, now: dt.datetime
 ) -> dict[str, bytes]:
@@ -109,6 +144,7 @@ def identity_files(
             (CONTROLLER_NAME, "operator", authority[CONTROLLER_TOKEN]),
             ("client", "client", system_keys.client["token"]),
             ("metrics", "reader", system_keys.metrics["token"]),
+            *((f"system-{caller}", "client", _caller_token(system_keys, caller)) for caller in system_keys.callers),
         )
     ]
     found = {key: authority[key] for key in _SHARED}

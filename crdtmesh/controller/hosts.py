@@ -62,12 +62,14 @@ class HostWriter:
     Args:
         node_image: the default image of nodes.
         store: hash of the system's store settings.
+        remote: the nodes' setting of that name.
     """
 
-    def __init__(self, api: Api, *, node_image: str, store: str) -> None:
+    def __init__(self, api: Api, *, node_image: str, store: str, remote: str) -> None:
         self._api = api
         self._node_image = node_image
         self._store = store
+        self._remote = remote
 
     async def admit(self, host: Host, *, replicas_max: int) -> None:
         """Sets a wanted host's `spec` if all of its objects can be written, and its `rejection` otherwise."""
@@ -127,7 +129,7 @@ class HostWriter:
             host.stateful_set = await managed.write(self._api, wanted, live)
 
     def _objects(self, spec: ActorHost, replicas: int) -> list[Json]:
-        return objects.host_objects(spec, replicas, node_image=self._node_image, store=self._store)
+        return objects.host_objects(spec, replicas, node_image=self._node_image, store=self._store, remote=self._remote)
 
     async def _write_identity(self, host: Host, replicas: int, keys: Keys, now: dt.datetime) -> None:
         name = names.identity_secret(host.name)

@@ -11,6 +11,9 @@ GROUP: Final = "spawn-eigr.io"
 API_VERSION: Final = f"{GROUP}/v1"
 DEFAULT_SYSTEM: Final = "spawn-system"
 
+# The names of a system's own Services have a prefix of 7 characters.
+SYSTEM_NAME_MAX: Final = 56
+
 SCALE_KIND: Final = "ActorHostScale"
 
 MANAGER: Final = "crdtmesh"
@@ -64,6 +67,11 @@ def discovery_service(system: str) -> str:
     return f"system-{system}"
 
 
+def remote_service(system: str) -> str:
+    """Returns the name of the Service at which other systems reach the ready pods of all hosts."""
+    return f"remote-{system}"
+
+
 def service_account(system: str) -> str:
     """Returns the name of the pods' service account."""
     return f"{system}-sa"
@@ -94,6 +102,11 @@ def store_secret(system: str) -> str:
     return f"{system}-store"
 
 
+def remote_secret(system: str) -> str:
+    """Returns the name of the Secret with which a system's nodes call other systems."""
+    return f"{system}-remote-credentials"
+
+
 def identity_secret(host: str) -> str:
     """Returns the name of the Secret with the certificates of a host's nodes."""
     return f"{host}-node-identity"
@@ -101,4 +114,6 @@ def identity_secret(host: str) -> str:
 
 def is_private_secret(name: str, system: str) -> bool:
     """Returns True for the Secrets that an application's container must not read."""
-    return name in (authority_secret(system), store_secret(system)) or name.endswith(identity_secret(""))
+    return name in (authority_secret(system), store_secret(system), remote_secret(system)) or name.endswith(
+        identity_secret("")
+    )

@@ -47,13 +47,23 @@ def system_objects(system: str) -> list[Json]:
     ]
 
 
-def host_objects(host: ActorHost, replicas: int, *, node_image: str, store: str, is_managed: bool = True) -> list[Json]:
+def remote_service(system: str) -> Json:
+    """Returns the Service at which other systems call this one."""
+    ports = [{"name": "proxy-grpc", "port": names.GRPC_PORT, "protocol": "TCP"}]
+    spec = {"selector": names.labels(system), "ports": ports}
+    return _object("v1", "Service", names.remote_service(system), system, spec=spec)
+
+
+def host_objects(
+    host: ActorHost, replicas: int, *, node_image: str, store: str, remote: str = "", is_managed: bool = True
+) -> list[Json]:
     """Returns a host's StatefulSet, then its Service and, if it has one, its autoscaler.
 
     Args:
         replicas: the size of the StatefulSet, which lags behind that of the host while voters are retired.
         node_image: used unless the host names its own.
         store: the result of `store_hash`.
+        remote: the nodes' setting of that name.
         is_managed: False if no controller runs. Kubernetes then replaces the pods and scales the StatefulSet itself.
 
     Raises:
@@ -70,7 +80,7 @@ def host_objects(host: ActorHost, replicas: int, *, node_image: str, store: str,
         # The controller replaces pods itself, because rolling updates of two hosts could stop two voters at once.
         "updateStrategy": {"type": "OnDelete" if is_managed else "RollingUpdate"},
         "selector": {"matchLabels": pods},
-        "template": pod_template(host, node_image=node_image, store_hash=store),
+        "template": pod_template(host, node_image=node_image, store_hash=store, remote=remote),
         "volumeClaimTemplates": [{"metadata": {"name": names.DATA_VOLUME}, "spec": claim}],
     }
     found = [

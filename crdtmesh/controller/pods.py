@@ -24,6 +24,8 @@ GRACE_PERIOD_S: Final = 300
 NODE_COMMAND: Final = ("tini", "--", "crdtmesh", "controller", "node")
 
 _IDENTITY_VOLUME: Final = f"{names.VOLUME_PREFIX}identity"
+_REMOTE_VOLUME: Final = f"{names.VOLUME_PREFIX}remote"
+_REMOTE_FOLDER: Final = "/remote"
 _SPAWN_SHARED_FOLDER: Final = str(PurePosixPath(names.PROTOS_PATH).parent)
 _RESTRICTED: Final = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
 _NODE_RESOURCES: Final = {"requests": {"cpu": "100m", "memory": "128Mi"}}
@@ -33,18 +35,26 @@ _APPLICATION_RESOURCES: Final = {"requests": {"cpu": "100m"}}
 _DERIVED_VARIABLES: Final = ("CRDTMESH_VOTES", "CRDTMESH_EXPECTED_NODES")
 
 
-def pod_template(host: ActorHost, *, node_image: str, store_hash: str) -> Json:
+def pod_template(host: ActorHost, *, node_image: str, store_hash: str, remote: str = "") -> Json:
     """Returns the template of a host's StatefulSet.
 
     Args:
         node_image: used unless the host names its own.
         store_hash: changes with the store settings, so that the pods are replaced when these change.
+        remote: the nodes' setting of that name; empty if they call no other system.
 
     Raises:
         Rejected: the resource sets a label, or a variable of the node, that the controller must control.
     """
     shared = _shared_mounts(host)
     node = _node(host, host.node_image or node_image, shared)
+    if remote:
+        variables = [
+            {"name": "CRDTMESH_REMOTE", "value": remote},
+            {"name": "CRDTMESH_REMOTE_DIR", "value": _REMOTE_FOLDER},
+        ]
+        node["env"] = _extended(variables, node["env"], "spec.node.env")
+        node["volumeMounts"].append({"name": _REMOTE_VOLUME, "mountPath": _REMOTE_FOLDER, "readOnly": True})
     if host.is_embedded:
         containers = {"containers": [_embedded(host, node)]}
     else:
@@ -56,6 +66,10 @@ def pod_template(host: ActorHost, *, node_image: str, store_hash: str) -> Json:
         *({"name": mount["name"], "emptyDir": {}} for mount in shared if mount["name"].startswith(names.VOLUME_PREFIX)),
         *host.pod.get("volumes", ()),
     ]
+    if remote:
+        # Optional, because the pods of a rejected host may outlive the Secret.
+        credentials = {"secretName": names.remote_secret(host.system), "defaultMode": 0o440, "optional": True}
+        volumes.append({"name": _REMOTE_VOLUME, "secret": credentials})
     spread = {
         "maxSkew": 1,
         "topologyKey": "kubernetes.io/hostname",

@@ -18,6 +18,7 @@ from crdtmesh.controller.activators import read_activator
 from crdtmesh.controller.credentials import Files
 from crdtmesh.controller.fields import Fields, Rejected
 from crdtmesh.controller.names import Json
+from crdtmesh.controller.remotes import Connections, connections_of
 from crdtmesh.controller.resources import ActorHost, ActorSystem, read_host, read_system
 from crdtmesh.controller.scaling import HostSize, VoterPlan, choose_voters
 from crdtmesh.identity.files import read_secret, write_secret
@@ -171,23 +172,30 @@ def render(documents: Sequence[Json], *, node_image: str, secrets: Path | None =
             raise Rejected(f"{subject}: {rejection}", rejection.reason) from None
     for host in hosts.values():
         systems.setdefault(host.system, ActorSystem(name=host.system))
+    opt_ins = {name: system.opt_in for name, system in systems.items()}
     found: list[Json] = []
     for system in systems.values():
+        connections = connections_of(system.name, opt_ins)
+        notes += [f"ActorSystem {system.name}: ignored: {each}" for each in connections.notes]
         own = [host for host in hosts.values() if host.system == system.name]
-        keys = [] if secrets is None else list(_secrets(system, own, secrets / system.name, documents))
-        found += _system(system, own, keys, node_image)
+        keys = [] if secrets is None else list(_secrets(system, own, connections, secrets, documents))
+        found += _system(system, own, keys, node_image, connections.setting)
     if secrets is None and hosts:
         notes.append("the pods need Secrets, which --secrets FOLDER adds")
     return Rendered(found, notes)
 
 
-def _system(system: ActorSystem, hosts: Sequence[ActorHost], secrets: list[Json], node_image: str) -> Iterator[Json]:
+def _system(
+    system: ActorSystem, hosts: Sequence[ActorHost], secrets: list[Json], node_image: str, remote: str
+) -> Iterator[Json]:
     voters = choose_voters([HostSize(host.name, host.replicas, 0) for host in hosts])
     stores = (each for each in secrets if each["metadata"]["name"] == names.store_secret(system.name))
     store = objects.store_hash(objects.files_in(next(stores, None)))
     yield objects.namespace(system.name)
     yield from secrets
     yield from objects.system_objects(system.name)
+    if remote:
+        yield objects.remote_service(system.name)
     yield objects.voters_config(system.name, VoterPlan(tuple(voters), voters[0] if len(voters) == 1 else ""))
     for host in hosts:
         # Without a controller nothing retires voters, so the autoscaler must not remove their pods.
@@ -195,30 +203,38 @@ def _system(system: ActorSystem, hosts: Sequence[ActorHost], secrets: list[Json]
         scaler = host.autoscaler and host.autoscaler._replace(least=max(host.autoscaler.least, own_voters))
         try:
             yield from objects.host_objects(
-                replace(host, autoscaler=scaler), host.replicas, node_image=node_image, store=store, is_managed=False
+                replace(host, autoscaler=scaler),
+                host.replicas,
+                node_image=node_image,
+                store=store,
+                remote=remote,
+                is_managed=False,
             )
         except Rejected as rejection:
             raise Rejected(f"ActorHost {host.name}: {rejection}", rejection.reason) from None
 
 
 def _secrets(
-    system: ActorSystem, hosts: Sequence[ActorHost], folder: Path, documents: Sequence[Json]
+    system: ActorSystem, hosts: Sequence[ActorHost], connections: Connections, root: Path, documents: Sequence[Json]
 ) -> Iterator[Json]:
     """Yields the Secrets that pods and clients need. The authority's key stays in the folder."""
     name, now = system.name, dt.datetime.now(dt.UTC)
-    given = _credentials(system, documents)
-    authority = _kept(
-        folder / names.authority_secret(name), lambda old: credentials.authority_files(name, old, now=now)
-    )
-    client = _kept(folder / names.client_secret(name), lambda old: credentials.client_files(authority, old))
-    metrics = _kept(folder / names.metrics_secret(name), lambda old: credentials.client_files(authority, old))
-    keys = credentials.Keys(authority, client, metrics)
+    folder = root / name
+    given = _given_secret(system, system.credentials, documents) if system.credentials else {}
+    keys = _keys(name, root, now)._replace(callers=connections.partners)
     store = _kept(
         folder / names.store_secret(name), lambda old: credentials.store_variables(system, given, old, has_data=True)
     )
-    yield objects.secret(names.client_secret(name), name, client)
-    yield objects.secret(names.metrics_secret(name), name, metrics)
+    yield objects.secret(names.client_secret(name), name, keys.client)
+    yield objects.secret(names.metrics_secret(name), name, keys.metrics)
     yield objects.secret(names.store_secret(name), name, store)
+    if connections.setting:
+        files: dict[str, bytes] = {}
+        for partner in connections.partners:
+            files |= credentials.partner_files(partner, _keys(partner, root, now), name)
+        for each in connections.outside:
+            files |= credentials.outside_files(each, _given_secret(system, each.credentials, documents))
+        yield objects.secret(names.remote_secret(name), name, files)
     for host in hosts:
         pods = max(host.replicas, host.autoscaler.most if host.autoscaler else 0)
 
@@ -227,6 +243,16 @@ def _secrets(
 
         secret = names.identity_secret(host.name)
         yield objects.secret(secret, name, _kept(folder / secret, identity), host.name)
+
+
+def _keys(name: str, root: Path, now: dt.datetime) -> credentials.Keys:
+    folder = root / name
+    authority = _kept(
+        folder / names.authority_secret(name), lambda old: credentials.authority_files(name, old, now=now)
+    )
+    client = _kept(folder / names.client_secret(name), lambda old: credentials.client_files(authority, old))
+    metrics = _kept(folder / names.metrics_secret(name), lambda old: credentials.client_files(authority, old))
+    return credentials.Keys(authority, client, metrics)
 
 
 def _kept(folder: Path, renewed: Callable[[Files], Files]) -> Files:
@@ -241,18 +267,16 @@ def _kept(folder: Path, renewed: Callable[[Files], Files]) -> Files:
     return new
 
 
-def _credentials(system: ActorSystem, documents: Sequence[Json]) -> Files:
-    if not system.credentials:
-        return {}
+def _given_secret(system: ActorSystem, name: str, documents: Sequence[Json]) -> Files:
     for document in documents:
-        if _subject(document) == f"Secret {system.credentials}":
+        if _subject(document) == f"Secret {name}":
             fields = Fields(document, _subject(document))
             plain = {key: str(value).encode() for key, value in fields.section("stringData").values.items()}
             try:
                 return {**objects.files_in({"data": fields.section("data").values}), **plain}
             except (ValueError, TypeError):
                 raise Rejected(f"{fields.path}: the values of data must be base64") from None
-    raise Rejected(f"ActorSystem {system.name}: --secrets needs the Secret {system.credentials} among the files")
+    raise Rejected(f"ActorSystem {system.name}: --secrets needs the Secret {name} among the files")
 
 
 def _subject(document: Json) -> str:

@@ -17,6 +17,7 @@ from crdtmesh.config.sources import SPAWN_LOG_LEVELS, SPAWN_SOCKET
 from crdtmesh.controller import names
 from crdtmesh.controller.fields import UNSUPPORTED, Fields, Rejected, dns_label, object_name
 from crdtmesh.controller.names import Json
+from crdtmesh.controller.remotes import OptIn, read_opt_in
 
 # A mesh has at most 257 nodes.
 REPLICAS_MAX: Final = 257
@@ -24,8 +25,6 @@ AUTOSCALER_MAX_DEFAULT: Final = 10
 
 # A StatefulSet's name and an 11-character revision suffix must fit in a label of 63 characters.
 _HOST_NAME_MAX: Final = 52
-# The discovery Service's name has a prefix of 7 characters.
-_SYSTEM_NAME_MAX: Final = 56
 
 _PATH: Final = re.compile(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*){2,}")
 _SPAWN_PROXY_IMAGE: Final = re.compile(r"(.*/)?eigr/spawn-proxy([:@].*)?")
@@ -63,6 +62,7 @@ class ActorSystem:
         store: `native`, `postgres` or `mariadb`.
         credentials: name of the Secret with the database's credentials; empty for `native`.
         is_encrypted: whether a native store gets a storage key. A database always gets one.
+        opt_in: the systems with which it exchanges calls.
         ignored: one message for each field that has no effect.
     """
 
@@ -72,6 +72,7 @@ class ActorSystem:
     uses_ssl: bool = False
     verifies_ssl: bool = False
     is_encrypted: bool = False
+    opt_in: OptIn = field(default_factory=OptIn)
     ignored: tuple[str, ...] = ()
 
 
@@ -140,7 +141,7 @@ def system_name(name: str, path: str) -> str:
     """
     if name.startswith("kube-"):
         raise Rejected(f"{path}: Kubernetes reserves namespaces that begin with kube-, got {name!r:.80}")
-    return dns_label(name, path, length_max=_SYSTEM_NAME_MAX)
+    return dns_label(name, path, length_max=names.SYSTEM_NAME_MAX)
 
 
 def annotated_system(resource: Json) -> str:
@@ -155,9 +156,17 @@ def read_system(resource: Json) -> ActorSystem:
         Rejected: names the first field that cannot be used.
     """
     name = system_name(Fields(resource.get("metadata"), "metadata").text("name"), "metadata.name")
-    spec = Fields(resource.get("spec"), "spec", ("cluster", "statestore"))
+    spec = Fields(resource.get("spec"), "spec", ("cluster", "statestore", "externalInvocation"))
     cluster = spec.section("cluster", ("kind", "cookie", "features"))
-    ignored = [f"{cluster.path}.{key} (nodes always use their own TLS links)" for key in cluster.values]
+    ignored = [
+        f"{cluster.path}.{key} (nodes always use their own TLS links)" for key in cluster.values if key != "features"
+    ]
+    if "features" in cluster:
+        ignored.append(f"{cluster.path}.features (except enabled of nats or multiCluster, which connects systems)")
+    if "externalConnectorRef" in spec.section("externalInvocation"):
+        ignored.append(
+            "spec.externalInvocation.externalConnectorRef (no broker is used; for other clusters, set remotes)"
+        )
     store = spec.section("statestore", ("type", "credentialsSecretRef", "pool", "ssl", "ssl_verify", "encrypted"))
     kind = _STORE_TYPES.get(store.text("type", "native").lower())
     if kind is None:
@@ -178,6 +187,7 @@ def read_system(resource: Json) -> ActorSystem:
         uses_ssl=store.flag("ssl"),
         verifies_ssl=store.flag("ssl_verify"),
         is_encrypted=store.flag("encrypted"),
+        opt_in=read_opt_in(name, spec),
         ignored=tuple(ignored),
     )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime as dt
 from typing import Final
 
@@ -10,6 +11,7 @@ from crdtmesh.controller.api import Api
 from crdtmesh.controller.credentials import Files, Keys
 from crdtmesh.controller.fields import CONFLICT, MISSING_SECRET, Rejected
 from crdtmesh.controller.observation import is_deleted
+from crdtmesh.controller.remotes import Connections
 from crdtmesh.controller.resources import ActorSystem
 
 # Spawn's operator reads credentials from its own namespace.
@@ -77,12 +79,51 @@ async def ensure_store(api: Api, system: ActorSystem, *, has_data: bool) -> str:
     return objects.store_hash(variables)
 
 
+async def ensure_remotes(api: Api, system: str, connections: Connections, *, now: dt.datetime) -> None:
+    """Writes the Service for other systems, and the credentials for calling them, or removes both if unused.
+
+    Raises:
+        Rejected: the Secret of a system in another cluster is missing or incomplete.
+    """
+    if not connections.setting:
+        await _remove_remotes(api, system)
+        return
+    files: dict[str, bytes] = {}
+    for partner in connections.partners:
+        with contextlib.suppress(Rejected):  # the partner's own pass reports that its keys are damaged
+            files |= await _partner_files(api, partner, system, now)
+    for each in connections.outside:
+        files |= credentials.outside_files(each, objects.files_in(await api.get("Secret", system, each.credentials)))
+    await managed.ensure(api, objects.secret(names.remote_secret(system), system, files))
+    await managed.ensure(api, objects.remote_service(system))
+
+
+async def _partner_files(api: Api, partner: str, caller: str, now: dt.datetime) -> Files:
+    """Returns the credentials for a partner, or none if its first pass has not created its keys yet."""
+    authority = objects.files_in(await managed.read(api, "Secret", partner, names.authority_secret(partner)))
+    client = objects.files_in(await managed.read(api, "Secret", partner, names.client_secret(partner)))
+    if not authority or "token" not in client:
+        return {}
+    checked = credentials.authority_files(partner, authority, now=now)
+    return credentials.partner_files(partner, Keys(checked, client, metrics={}), caller)
+
+
+async def _remove_remotes(api: Api, system: str) -> None:
+    await managed.remove(api, "Secret", system, names.remote_secret(system))
+    service = await api.get("Service", system, names.remote_service(system))
+    if service is not None and names.HOST_LABEL not in service["metadata"].get(
+        "labels", {}
+    ):  # a host may have the name
+        await managed.remove(api, "Service", system, names.remote_service(system))
+
+
 async def remove(api: Api, system: str) -> None:
     """Deletes a system's shared objects. The namespace, keys and voter plan stay, so its volumes can be used again."""
     for each in objects.system_objects(system):
         await managed.remove(api, each["kind"], system, each["metadata"]["name"])
     for name in (names.client_secret(system), names.metrics_secret(system)):
         await managed.remove(api, "Secret", system, name)
+    await _remove_remotes(api, system)
 
 
 async def _credentials(api: Api, system: ActorSystem) -> Files:

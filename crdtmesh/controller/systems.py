@@ -28,10 +28,11 @@ from crdtmesh.controller import (
 from crdtmesh.controller.api import Api, ApiError
 from crdtmesh.controller.conditions import DELETING, Condition, conditions_of, ready
 from crdtmesh.controller.credentials import Keys
-from crdtmesh.controller.fields import Rejected
+from crdtmesh.controller.fields import Fields, Rejected
 from crdtmesh.controller.hosts import Host, HostWriter
 from crdtmesh.controller.names import Json
 from crdtmesh.controller.observation import is_deleted
+from crdtmesh.controller.remotes import Connections, OptIn, connections_of, read_opt_in
 from crdtmesh.controller.resources import REPLICAS_MAX, ActorSystem, read_system, system_name
 from crdtmesh.controller.scaling import Action, Decision, NodeReport, Pod, Step
 
@@ -39,6 +40,16 @@ from crdtmesh.controller.scaling import Action, Decision, NodeReport, Pod, Step
 DEFAULT_SYSTEM_DELAY: Final = dt.timedelta(seconds=3)
 # A node that is ready and does not respond for this long is behind a NetworkPolicy, or has other keys.
 UNREACHABLE_AFTER: Final = dt.timedelta(seconds=60)
+
+
+def _opt_ins(systems: list[Json]) -> dict[str, OptIn]:
+    """Reads only the opt-in of each system, so that a mistake in another field does not disconnect it."""
+    found = {}
+    for system in systems:
+        with contextlib.suppress(Rejected):  # its own pass reports this
+            name = system_name(system["metadata"]["name"], "metadata.name")
+            found[name] = read_opt_in(name, Fields(system.get("spec"), "spec"))
+    return found
 
 
 class SystemPass:
@@ -63,6 +74,7 @@ class SystemPass:
         self._ignored: tuple[str, ...] = ()
         self._rejection: Rejected | None = None
         self._refusal = ""
+        self._connections = Connections()
 
     async def run(self) -> bool:
         """Brings the system one step closer to its resources. Returns True if there is nothing left to wait for.
@@ -96,6 +108,7 @@ class SystemPass:
     async def _read_resources(self) -> None:
         systems = await self._api.list("ActorSystem")
         self._system = next((each for each in systems if each["metadata"]["name"] == self._name), None)
+        self._connections = connections_of(self._name, _opt_ins(systems))
         own = [each for each in await self._api.list("ActorHost") if hosts.system_of(each) == self._name]
         for resource in sorted(own, key=lambda each: (each["metadata"]["creationTimestamp"], each["metadata"]["name"])):
             self._host(resource["metadata"]["name"]).resource = resource
@@ -135,6 +148,7 @@ class SystemPass:
         volumes = await self._read_claims()
         await shared.ensure_namespace(api, name, has_data=bool(volumes))
         keys = await shared.ensure_keys(api, name, has_data=bool(volumes), now=self._now)
+        keys = keys._replace(callers=self._connections.partners)
         writer = await self._admit(has_data=bool(volumes))
 
         await self._observe(keys)
@@ -172,12 +186,13 @@ class SystemPass:
         try:
             system = self._read_system()
             store = await shared.ensure_store(self._api, system, has_data=has_data)
-            self._ignored = system.ignored
+            self._ignored = system.ignored + self._connections.notes
             for each in objects.system_objects(self._name):
                 await managed.ensure(self._api, each)
+            await shared.ensure_remotes(self._api, self._name, self._connections, now=self._now)
         except Rejected as rejection:
             self._rejection = rejection
-        writer = HostWriter(self._api, node_image=self._node_image, store=store)
+        writer = HostWriter(self._api, node_image=self._node_image, store=store, remote=self._connections.setting)
         for host in self._hosts.values():
             if host.resource is None or not host.is_wanted:
                 continue

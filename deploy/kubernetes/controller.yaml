@@ -44,6 +44,12 @@ spec:
                         A Secret in the system's namespace or in eigr-functions, with host, username and password, and
                         optionally port, database and encryptionKey.
                     encrypted: {type: boolean, description: Encrypt a native store with a generated key.}
+                externalInvocation:
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  description: >-
+                    With enabled true, the system exchanges calls with the others that opt in, or only with those in
+                    the list systems. The list remotes names systems in other clusters.
             status:
               type: object
               x-kubernetes-preserve-unknown-fields: true

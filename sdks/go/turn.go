@@ -54,6 +54,9 @@ func (t *Turn) MessageID() string { return t.metadata["crdtmesh.message"] }
 // Actor names another actor of the same system, for the methods of Turn or for [Call].
 func (t *Turn) Actor(name string) Actor { return t.self.mesh.Actor(t.self.name.system, name) }
 
+// ActorIn names an actor of another system, which may run in another mesh, for [Turn.Effect] or for [Call].
+func (t *Turn) ActorIn(system, name string) Actor { return t.self.mesh.Actor(system, name) }
+
 // Effect requests a one-way call, which starts after this turn is committed. With [After] or [AtTime], the call is
 // durable and survives restarts and node failures.
 func (t *Turn) Effect(actor Actor, action string, argument any, options ...CallOption) {
@@ -71,6 +74,11 @@ func (t *Turn) Effect(actor Actor, action string, argument any, options ...CallO
 // CancelCall cancels the waiting call of this system that was made [WithCallID], if this turn is committed. Nothing happens if there is
 // no such call, or if it has started.
 func (t *Turn) CancelCall(id string) { t.Effect(t.self, "crdtmesh.cancel-call", nil, WithCallID(id)) }
+
+// CancelCallIn is like [Turn.CancelCall], for a call to an actor of another system.
+func (t *Turn) CancelCallIn(system, id string) {
+	t.Effect(t.ActorIn(system, t.self.name.name), "crdtmesh.cancel-call", nil, WithCallID(id))
+}
 
 // BroadcastOption is an option of [Turn.Broadcast].
 type BroadcastOption func(*Turn)

@@ -1,0 +1,44 @@
+"""The metadata of forwarded calls."""
+
+from crdtmesh.common.call_metadata import CALLER_METADATA, VIA_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
+from crdtmesh.node.remote.batches import Origin
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.state.durable_calls import call_name, turn_name
+
+TILL = ActorAddress("shop", "till")
+NORTH = Origin("shop/a", b"north")
+SOUTH = Origin("shop/a", b"south")
+
+
+def forwarded_id(origin: Origin, operation_id: str) -> str:
+    return origin.metadata(CallExtra({OPERATION_METADATA: operation_id}, TILL, is_kept=True))[OPERATION_METADATA]
+
+
+def test_derived_id_differs_between_meshes_and_not_between_their_nodes() -> None:
+    derived = call_name(turn_name(TILL, "sale-1"), 0, ("office", "ledger", ""), "book", b"")
+
+    assert forwarded_id(NORTH, derived) != forwarded_id(SOUTH, derived)
+    assert forwarded_id(NORTH, derived) == forwarded_id(NORTH._replace(name="shop/b"), derived)
+
+
+def test_id_that_a_program_chose_is_kept() -> None:
+    assert "sale-1" == forwarded_id(NORTH, "sale-1")
+
+
+def test_description_of_a_nested_call_follows_its_scoped_id() -> None:
+    nested = NestedCall("a" * 32, "b" * 32, is_command=True)
+
+    sent = NORTH.metadata(CallExtra({OPERATION_METADATA: nested.operation_id, NESTED_METADATA: nested.encoded()}, TILL))
+
+    scoped = sent[OPERATION_METADATA]
+    assert nested.operation_id != scoped
+    assert NestedCall(scoped, is_command=True) == parse_nested(sent[NESTED_METADATA], scoped)
+
+
+def test_path_grows_and_the_clients_name_stays_behind() -> None:
+    extra = CallExtra({VIA_METADATA: "till/t", CALLER_METADATA: "operator/root"}, None)
+
+    assert {VIA_METADATA: "till/t shop/a"} == NORTH.metadata(extra)
