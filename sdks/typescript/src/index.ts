@@ -1,5 +1,6 @@
 export { type ActorOptions, actor, type Hosted, Stateless } from './actors.js'
 export { LWWMap, ORSet } from './collections.js'
+export type { Entries, EntryName, NamedEntry, WatchEvent } from './entries.js'
 export {
   InsufficientRights,
   MeshError,

@@ -14,6 +14,7 @@ import { afterStall } from './blocked.js'
 import { Calls } from './calls.js'
 import { Connection, type Credentials } from './connection.js'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
+import { Entries } from './entries.js'
 import { MeshError as Failure, type MeshError, notApplied, Untrusted } from './errors.js'
 import type { ActorName } from './handles.js'
 import { type HistoryEvent, type HistoryOptions, history } from './history.js'
@@ -28,6 +29,7 @@ import { StateEntry } from './state.js'
 import { openStream, type Stream } from './stream.js'
 import { type ConsumeOptions, consume, type KeptMessage, type Message, subscribe } from './subscribe.js'
 import type { Transport } from './transport.js'
+import type { Value } from './values.js'
 import { Actors, type CallBatchSchema, PublishRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
 import { State } from './wire/crdtmesh/v1/state_pb.js'
 import { Tickets } from './wire/crdtmesh/v1/tickets_pb.js'
@@ -310,6 +312,13 @@ export class Mesh implements Transport {
   /** The entry under a key, such as `home/visits`; an actor's state is the entry under its name. */
   state(path: string): StateEntry {
     return new StateEntry(this, ...split(path))
+  }
+
+  /** The entries of a system (`shop`), or those with a key prefix (`shop/stock/`), to list or to watch. */
+  entries<T = Value>(path: string): Entries<T> {
+    const [system, ...prefix] = path.split('/')
+    if (!system) throw new TypeError(`expected SYSTEM or SYSTEM/PREFIX, got ${JSON.stringify(path)}`)
+    return new Entries(this, system, prefix.join('/'))
   }
 
   /**
