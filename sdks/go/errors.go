@@ -127,7 +127,10 @@ func statusError(ctx context.Context, err error) error {
 	case connect.CodeUnimplemented:
 		return notApplied("invalid_request", "the node is older than this SDK (%s) and doesn't know the call: %s", Version, status.Message())
 	case connect.CodeInvalidArgument:
-		return notApplied("invalid_request", "%s", status.Message())
+		// Connect also gives this code to its own error for a connection that breaks while a response is read.
+		if connect.IsWireError(err) {
+			return notApplied("invalid_request", "%s", status.Message())
+		}
 	case connect.CodeUnauthenticated, connect.CodePermissionDenied:
 		return notApplied("forbidden", "%s", status.Message())
 	}

@@ -236,7 +236,7 @@ func answerError(answer *wire.UnaryAnswer) error {
 	if answer.GetStatus() == 0 {
 		return nil
 	}
-	status := connect.NewError(connect.Code(answer.GetStatus()), errors.New(answer.GetMessage()))
+	status := connect.NewWireError(connect.Code(answer.GetStatus()), errors.New(answer.GetMessage()))
 	for name, value := range answer.GetTrailers() {
 		status.Meta().Set(name, value)
 	}
