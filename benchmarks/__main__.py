@@ -24,6 +24,7 @@ from crdtmesh.config.settings import nearest
 BENCHMARKS: Final = (
     "local_call",
     "views",
+    "live_copy",
     "states",
     "sdks",
     "kept_work",
