@@ -209,6 +209,7 @@ class Parts:
                 Need.FIRST_BALLOT: (self.handoffs.begin,),
                 Need.VIEW: (self.views.take,),
                 Need.CREATE: (self.lifecycle.create,),
+                Need.FOLD: (self.lifecycle.activate_to_fold,),
                 Need.ACTIVATED: (self.scheduler.activated, self.channels.activated),
             }
         )

@@ -123,6 +123,7 @@ class RetentionSweep:
             if not isinstance(answer, CallFailure):
                 self._truncate(state, history_ms, writes - 1)
 
+        kernel.delegate(Need.FOLD, address_of(state.system, state.key), kernel.now_ns)
         self._workflows.change(Update(state, (), wants_value=False), (), now_ns=kernel.now_ns, done=go_on)
 
 

@@ -55,6 +55,8 @@ class Need(enum.Enum):
     """Request an activation's first ballot, once its actor has finished its running task on another node."""
     CREATE = enum.auto()
     """Record the instance of a provisional activation, because a call has succeeded. Takes the `Activation`."""
+    FOLD = enum.auto()
+    """Activate an actor if its host must replay its expired history events. Takes the actor's address."""
     ACTIVATED = enum.auto()
     """Start the timers and subscriptions of an actor that has just been activated. Takes its definition."""
 

@@ -15,7 +15,7 @@ from typing import Final
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as
-from crdtmesh.runtime.definition import ActorDefinition, StateKind
+from crdtmesh.runtime.definition import FOLD_ACTION, ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import TurnAbandoned
 from crdtmesh.runtime.messages import HostId
@@ -167,7 +167,11 @@ class Lifecycle:
         """
         if len(self.by_key) >= self._activations_max and not self.evict(1, now_ns=now_ns):
             return None
-        definition = ActorDefinition(address=address_of(key.system, key.key), is_stateful=True)
+        address = address_of(key.system, key.key)
+        declared = self._hosts.definition(address)
+        # Without a host, only a history that needs no base snapshot can be truncated.
+        history_ms = 0 if declared is None or FOLD_ACTION in declared.actions else declared.history_ms
+        definition = ActorDefinition(address=address, is_stateful=True, history_ms=history_ms)
         activation = Activation(definition, self._nobody, now_ns=now_ns)
         activation.key = key
         with suppress(ReplicationError):  # a read-only node reports the error in its reply to the update
@@ -196,6 +200,12 @@ class Lifecycle:
         )
         host = self._hosts.choose(address)
         if is_ours and host is not None:
+            self.activate(host.definition(address), host, now_ns=now_ns)
+
+    def activate_to_fold(self, address: ActorAddress, now_ns: int) -> None:
+        """Activates a passivated actor if its host must compute a base snapshot before its history is truncated."""
+        host = None if address in self.activations else self._hosts.choose(address)
+        if host is not None and FOLD_ACTION in host.definition(address).actions:
             self.activate(host.definition(address), host, now_ns=now_ns)
 
     def _remember(self, instance: ActorAddress) -> None:

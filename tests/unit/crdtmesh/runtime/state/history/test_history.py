@@ -286,6 +286,20 @@ def test_events_of_an_idle_actor_expire(actions: set[str]) -> None:
     assert state == node.value(CART_KEY)
 
 
+@pytest.mark.parametrize("actions", [{"add"}, {"add", FOLD_ACTION}], ids=["calls", "folded"])
+def test_events_of_a_passivated_actor_expire(actions: set[str]) -> None:
+    hour_ms = 3_600_000
+    node, host = keeping(actions=frozenset(actions), history_ms=2 * hour_ms)
+    put(node, host, 0, "old")
+    node.advance(hour_ms)
+    assert 0 == node.runtime.active
+    node.advance(2 * hour_ms)
+    for turn in host.take():
+        host.answer([(turn.number, "", b"", TurnEffects(beginning=BaseSnapshot(1, "t", b"folded")))], [])
+    assert [] == names(node)
+    assert (FOLD_ACTION in actions) == bool(node.runtime.active)
+
+
 def test_blocks_are_removed_with_their_expired_state() -> None:
     node, host = keeping(history_ms=3_600_000)
     for number in range(BLOCK + PART + 3):
