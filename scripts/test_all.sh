@@ -15,6 +15,7 @@ COMPILED_TESTS=(
     tests/property/test_http_request.py
     tests/unit/crdtmesh/edge/contracts/test_transcoding.py
     tests/unit/crdtmesh/edge/documents/test_messages.py
+    tests/unit/crdtmesh/testing/test_system.py
     tests/unit/crdtmesh/wire
     tests/unit/crdtmesh/edge/adapters
     # The simulator's record of cron claims relies on how compiled code treats a subclass of dict.
@@ -97,6 +98,7 @@ stage "contract, conformance, interop" \
 stage "e2e" e2e tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
 stage "stores" e2e tests/stores
 stage "kubernetes" kubernetes
+stage "example shop" pytest examples/shop
 stage "web UI" env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "editors, sdks" sdks
 stage "mypy for macOS and Windows" scripts/check_platforms.sh

@@ -1,6 +1,7 @@
 """Test kits: `ActorTestKit` for actors, and property-based checks for replicated data types.
 
-`ActorTestKit(system)` runs actors without a node, and has no further dependencies.
+`ActorTestKit(system)` runs actors without a node, and `ActorTestKit.running(system)` also runs their durable work.
+Neither has further dependencies.
 
 `check_laws` checks the lattice laws of a data type, and `check_convergence` runs random histories with partitions,
 duplicates and reordering:
@@ -28,16 +29,19 @@ if TYPE_CHECKING:
     from crdtmesh.testing.histories import Event, History, Recorder
     from crdtmesh.testing.product import Product
     from crdtmesh.testing.strategies import operation
+    from crdtmesh.testing.system.kit import NotSettled, SystemKit
     from crdtmesh.testing.worlds import Step, World
 
 __all__ = [
     "ActorTestKit",
     "Event",
     "History",
+    "NotSettled",
     "Product",
     "ProjectionFailed",
     "Recorder",
     "Step",
+    "SystemKit",
     "World",
     "check_convergence",
     "check_laws",
@@ -48,10 +52,12 @@ _MODULES: Final = {
     "ActorTestKit": "actors",
     "Event": "histories",
     "History": "histories",
+    "NotSettled": "system.kit",
     "Product": "product",
     "ProjectionFailed": "actors",
     "Recorder": "histories",
     "Step": "worlds",
+    "SystemKit": "system.kit",
     "World": "worlds",
     "check_convergence": "checks",
     "check_laws": "checks",

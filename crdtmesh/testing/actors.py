@@ -19,6 +19,7 @@ import itertools
 import time
 from collections import Counter, deque
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any, NamedTuple, TypeVar, overload
 
 from crdtmesh.common.call_metadata import EVENT_METADATA, JOB_METADATA, NOT_INHERITED, WAITING_METADATA
@@ -40,6 +41,8 @@ from crdtmesh.sdk.host.turns import TIMEOUT_DEFAULT_S, Turns
 from crdtmesh.sdk.modes import ANY_CLASS
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.testing.actor_states import ActorStates
+from crdtmesh.testing.system import kit as system_kit
+from crdtmesh.testing.system.kit import SystemKit
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
@@ -103,6 +106,8 @@ class ProjectionFailed(AssertionError):
 class ActorTestKit:
     """The actors of one system, in this process and in the event loop of the test.
 
+    This kit only records durable work. To run it, use `ActorTestKit.running`.
+
     Args:
         system: the system under test. Calls to other systems raise `UnknownActor`.
 
@@ -126,6 +131,30 @@ class ActorTestKit:
         self._places: dict[ActorRef, int] = {}  # the sequence number of each actor's latest event
         self._undelivered: deque[_Delivery] = deque()
         self._is_delivering = False
+
+    @staticmethod
+    def running(
+        system: System, *others: System, now: datetime | None = None, deliver_twice: bool = False, timeout: float = 10.0
+    ) -> contextlib.AbstractAsyncContextManager[SystemKit]:
+        """Runs actors on the production runtime, in memory, with a clock that only the test moves.
+
+            async with ActorTestKit.running(system) as kit:
+                await kit.actor(Users, "users").register("ada")
+                await kit.advance("1d")
+
+        Args:
+            system: the system under test.
+            others: further systems that it calls.
+            now: the clock's first time, with a time zone; the present if None.
+            deliver_twice: runs the handler of each durable call, job, durable message, cron occurrence and projection
+                twice, as a failover can. A CRDT is then updated twice, and a single-writer state once.
+            timeout: the limit in real seconds for each call, and for each wait until running handlers have ended.
+
+        Raises:
+            RegistrationRefused: a node would not accept the actors.
+            ValueError: `now` has no time zone.
+        """
+        return system_kit.running((system, *others), now=now, deliver_twice=deliver_twice, timeout_s=timeout)
 
     @functools.cached_property
     def _turns(self) -> Turns:

@@ -37,6 +37,7 @@ These are the classes of `ctx.state` in an actor with [CRDT state](../guides/act
 # The usual name of an instance, for the headings of its methods. Other classes use their own name.
 _INSTANCES: Final = {
     "ActorTestKit": "kit",
+    "SystemKit": "kit",
     "ChannelMessage": "message",
     "Client": "client",
     "Context": "ctx",
@@ -64,7 +65,7 @@ def python_sdk() -> str:
         "Jobs and locks": _classes(sdk.Job, sdk.Lock),
         "State": _methods(StateClient),
         "Handles": (_HANDLES.lstrip(), *map(_compact, handles)),
-        "Testing": _classes(testing.ActorTestKit, Asked, module="crdtmesh.testing."),
+        "Testing": _classes(testing.ActorTestKit, testing.SystemKit, Asked, module="crdtmesh.testing."),
         "Results and options": _classes(*(each for each in classes if each not in placed)),
         "Errors": (_errors(errors), *_classes(sdk.CallError, sdk.Refused)),
     }
@@ -169,7 +170,8 @@ def _functions(owner: type) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
 
 
 def _members(owner: type) -> Iterator[ast.stmt]:
-    for each in owner.__mro__:
+    # The kit inherits all methods of the client, which has its own section.
+    for each in [owner] if owner is testing.SystemKit else owner.__mro__:
         if each.__module__.startswith("crdtmesh."):
             yield from _tree(each).body
 

@@ -1,0 +1,1 @@
+"""A shop whose tills keep selling offline. See README.md."""
