@@ -58,8 +58,3 @@ class ShoppingCart:
             raise ValueError(f"expected {total} cents, got {cents}")
         ctx.state.is_paid = True
         return ctx.state
-
-    @action
-    def resolve(self, ctx: Context[Cart], lost: Cart) -> None:
-        """Restores the lines that a second activation added during a partition, so that no item is lost."""
-        ctx.state.lines += [line for line in lost.lines if line not in ctx.state.lines]

@@ -1,4 +1,4 @@
-"""An order that goes through several actors: a check, a forward, a pipe and an effect.
+"""An order that goes through several actors: a check, a forward, a pipe and a durable call.
 
     crdtmesh up --system orders --actors examples.orders:system
     crdtmesh invoke orders/desk order '{"item": "tea", "count": 3}'
@@ -10,7 +10,7 @@ The client calls the desk and receives the till's result. Desk, store and till m
 from dataclasses import dataclass
 from typing import Any
 
-from crdtmesh.sdk import Context, PNCounter, System, action
+from crdtmesh.sdk import Context, System, action
 
 CENTS = {"tea": 350, "coffee": 420}
 
@@ -61,21 +61,28 @@ class Till:
 
     @action
     def charge(self, ctx: Context, parcel: Parcel) -> str:
-        """Returns the bill, and reports the amount to the ledger with a one-way call."""
-        ctx.effect("ledger", "add", parcel.cents)
+        """Returns the bill, and reports the amount to the ledger with a durable call, which survives a crash."""
+        ctx.effect("ledger", "add", parcel.cents, keep=True)
         return f"{parcel.order.count} x {parcel.order.item}: {parcel.cents} cents"
 
 
-@system.actor("ledger", state=PNCounter)
+@dataclass
+class Revenue:
+    """The sum of all bills."""
+
+    cents: int = 0
+
+
+@system.actor("ledger", state=Revenue)
 class Ledger:
-    """The total revenue."""
+    """The total revenue. Single-writer state applies a redelivered call once, where a CRDT could count it twice."""
 
     @action
-    def add(self, ctx: Context[PNCounter], cents: int) -> None:
+    def add(self, ctx: Context[Revenue], cents: int) -> None:
         """Adds the amount of a bill."""
-        ctx.state.increment(cents)
+        ctx.state.cents += cents
 
     @action
-    def sum(self, ctx: Context[PNCounter]) -> int:
+    def sum(self, ctx: Context[Revenue]) -> int:
         """Returns the total in cents."""
-        return ctx.state.value
+        return ctx.state.cents

@@ -10,7 +10,8 @@ Each shop runs a node and this application on it:
 A shop keeps selling, listing and pricing during a partition. When the partition heals, all shops converge:
 
 - the stock of a product is a PN-counter, so every sale and delivery counts, wherever it was made. Two shops that are
-  partitioned from each other may both sell the last apple: the stock is then below zero, and somebody has to deliver;
+  partitioned from each other may both sell the last apple: the stock is then below zero, and somebody has to deliver.
+  `examples.shop` prevents that with a bounded counter;
 - a shopping list is an add-wins set, so what one shop adds stays when another one takes it off at the same time;
 - a price is a last-writer-wins register, so all shops end with the same one.
 """

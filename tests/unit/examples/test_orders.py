@@ -5,7 +5,15 @@ from __future__ import annotations
 import pytest
 
 from crdtmesh.sdk import Context
-from examples.orders import Desk, Order, Parcel, Store, Till
+from crdtmesh.testing import ActorTestKit
+from examples.orders import Desk, Ledger, Order, Parcel, Store, Till, system
+
+
+async def test_a_redelivered_bill_is_booked_once() -> None:
+    async with ActorTestKit.running(system, deliver_twice=True) as kit:
+        await kit.actor(Desk, "desk").order(Order("tea", 3))
+        await kit.settle()
+        assert 1_050 == await kit.actor(Ledger, "ledger").sum()
 
 
 def test_the_desk_forwards_what_is_sold() -> None:
@@ -24,4 +32,5 @@ def test_the_store_pipes_its_parcel_and_the_till_tells_the_ledger() -> None:
     assert "3 x tea: 1050 cents" == Till().charge(ctx, parcel)
     assert ctx.asks is not None
     assert ["ledger"] == [effect.request.actor.id.name for effect in ctx.asks.workflow.effects]
+    assert ctx.asks.workflow.effects[0].request.scheduled_to, "the call must be durable"
     assert "till" == ctx.asks.workflow.pipe.actor
