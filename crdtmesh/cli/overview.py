@@ -55,6 +55,7 @@ GROUPS: Final = {
         "join": ("security.join", "Fetch this machine's certificate and keys with an invitation token."),
     },
     "Generate code": {
+        "new": ("actors.new", "Create a Python project with an actor, a test and deployment files."),
         "types": ("actors.types", "Print TypeScript types for a Python actor system."),
         "openapi": ("actors.openapi", "Print an OpenAPI document for your .proto services."),
     },

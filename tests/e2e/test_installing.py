@@ -6,6 +6,9 @@ with freshly installed dependencies.
 
 from __future__ import annotations
 
+import asyncio
+import json
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -39,6 +42,31 @@ def installed(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-build-isolation", "--no-compile"]
     subprocess.run([*install, "--target", tmp_path / "packages", request.param(tmp_path)], check=True)
     return tmp_path / "packages"
+
+
+@pytest.mark.parametrize("installed", [source_archive], indirect=True)
+async def test_a_new_project_passes_its_test_and_runs_its_actor(installed: Path, tmp_path: Path) -> None:
+    environment = {"PYTHONPATH": str(installed), "PYTHONSAFEPATH": "1"}
+    project = tmp_path / "my-inn"
+
+    async def python(*arguments: str, folder: Path) -> str:
+        command = [sys.executable, "-m", *arguments]
+        variables = {**os.environ, **environment}
+        return await asyncio.to_thread(subprocess.check_output, command, cwd=folder, env=variables, text=True)
+
+    created = json.loads(await python("crdtmesh", "new", "my-inn", "--format", "json", folder=tmp_path))
+    assert "1 passed" in await python("pytest", folder=project)
+    # Install the project as its Containerfile does.
+    await python("pip", "install", "--no-deps", "--no-build-isolation", "--target", str(installed), ".", folder=project)
+    arguments = ("--discovery", "none", "--actors", created["actors"])
+    node = LocalNode("inn", tmp_path, cluster="new", arguments=arguments, environment=environment)
+    await node.start()
+    try:
+        async with Client(node.grpc) as client:
+            assert "Welcome, ada" == await client.invoke("my-inn", "guests", "arrive", "ada")
+            assert ["ada"] == await client.invoke("my-inn", "guests", "present")
+    finally:
+        await node.stop()
 
 
 async def test_an_installed_node_serves_calls_and_pages(installed: Path, tmp_path: Path) -> None:
