@@ -15,15 +15,15 @@ STEP_MS = 250
 
 
 class Cluster:
-    """Nodes `a`, `b`, ... that all vote. `turns` has the numbers of the turns that each node's hosts have received."""
+    """Nodes `a`, `b`, ... that all vote by default. `turns` has the turns that each node's hosts have received."""
 
-    def __init__(self, names="abc", **changes):
+    def __init__(self, names="abc", *, voters="", **changes):
         self.nodes = {name: Node(name, is_new=True) for name in names}
         self.definition = definition(ECHO, **changes)
         self.links = set()
         self.hosts = {name: [] for name in names}
         self.turns = {name: [] for name in names}
-        self.nodes[names[0]].enlist(*names)
+        self.nodes[names[0]].enlist(*(voters or names))
         for name in names:
             self.add_host(name)
         self.heal()
