@@ -29,9 +29,9 @@ function status() {
   const peers = names.slice(1).map((name) => ({ name, is_linked: true, awaits_repair: false, queued_bytes: 0 }));
   const lags = peers.map(({ name }, at) => ({ name, events: at % 5, ms: 3 }));
   const systems = [{ system: "shop", entries: KEYS, events: KEYS, digest: "", voters: names }];
-  const members = names.map((name) => ({ name, state: "alive", address: "192.0.2.1:7946", incarnation: 0, tags: {}, is_linked: true, start_id: "00" }));
+  const members = names.map((name) => ({ name, state: "alive", address: "192.0.2.1:7946", incarnation: 0, tags: {}, is_linked: true, start_id: "00", version: "1", unlinked: [] }));
   const own = { name: names[0], cluster: "large", version: "1", start_id: "00", uptime_s: 5, state: "ready", hosts: 1, calls: 1, calls_failed: 0, warnings: [] };
-  return ["node", { node: names[0], is_reached: true, members, status: { ...own, peers, lags, systems } }];
+  return ["node", { node: names[0], is_reached: true, members, status: { ...own, peers, lags, systems, security: {}, majority: { voters: names, missing: [], may_be_away: 49 } } }];
 }
 
 /** The stream: a snapshot, then 100 changes ten times in a second. */

@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { launch, open, PYTHON, ROOT, startUp } from "./browser.js";
+import { checkLayout } from "./layout.js";
 
 /** 1,000 waiting jobs, 50 dead letters, and two reels with an event history. */
 const MUCH = `
@@ -37,6 +38,21 @@ test("operators see counts, filter the work, read a traceback, retry in bulk, an
   await page.getByRole("definition").getByText("north", { exact: true }).waitFor();
   await picture("work");
 
+  await page.getByRole("searchbox").fill("cinema 45");
+  await page.getByRole("button", { name: /bill cinema 45/ }).click();
+  const phone = await open(t, browser, page.url(), { viewport: { width: 360, height: 740 }, deviceScaleFactor: 2 });
+  await phone.getByRole("definition").getByText("cinema 45", { exact: true }).waitFor();
+  await phone.locator(".row[aria-current=true]").getByText("bill cinema 45").waitFor();
+  await phone.getByRole("region", { name: "Traceback" }).waitFor();
+  await checkLayout(phone, "dead-letters-phone");
+  const { calls: [unshown] } = await (await fetch(`http://${node.http}/mesh/v1/kept-calls?kind=job&offset=1040`)).json();
+  await phone.goto(`http://${node.http}/mesh/ui/#calls?${new URLSearchParams({ kind: "job", id: unshown.id })}`);
+  await phone.getByRole("definition").getByText(unshown.argument, { exact: true }).waitFor();
+  await phone.goto(`http://${node.http}/mesh/ui/#calls?phase=running&id=unknown`);
+  await phone.getByRole("heading", { name: "Not listed" }).waitFor();
+  assert.deepEqual(phone.faults, []);
+  await phone.close();
+
   await fetch(`http://${node.http}/mesh/v1/actors/films/render/fill`, { method: "POST", headers: { "Content-Type": "application/json" } });
   await page.getByRole("searchbox").fill("cinema");
   await button("Retry all matching dead letters…").click();
@@ -51,7 +67,6 @@ test("operators see counts, filter the work, read a traceback, retry in bulk, an
   await page.getByText("All is well").waitFor();
 
   await page.getByRole("link", { name: "State" }).click();
-  await page.getByRole("button", { name: /^reel\// }).click();
   await button("second scenes: 1, last: titles").waitFor();
   await page.getByRole("heading", { name: "reel/first" }).waitFor();
   const history = page.getByRole("region", { name: "Event history" });
@@ -61,5 +76,16 @@ test("operators see counts, filter the work, read a traceback, retry in bulk, an
   await button("Older").click();
   await history.getByText("6 to 25 of 45").waitFor();
   assert.doesNotMatch(await page.locator("main").innerText(), /@type|\x1f/);
+
+  await button("second scenes: 1, last: titles").click();
+  await page.reload();
+  await page.getByRole("heading", { name: "reel/second" }).waitFor();
+  await page.goBack();
+  await page.getByRole("heading", { name: "reel/first" }).waitFor();
+  await page.getByRole("link", { name: "Actors" }).click();
+  await page.getByRole("button", { name: /^films\/render/ }).click();
+  assert.equal(new URL(page.url()).hash, "#actors?actor=films/render");
+  await page.reload();
+  await page.getByRole("heading", { name: "render" }).waitFor();
   assert.deepEqual(page.faults, []);
 });

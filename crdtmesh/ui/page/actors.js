@@ -3,6 +3,7 @@
 import { html, useEffect, useState } from "./vendor/preact.js";
 import { argumentOf, Fields } from "./form.js";
 import { hueOf, nodeNames, speaker } from "./graph.js";
+import { route, select, useDefault } from "./route.js";
 import { Rows } from "./rows.js";
 import { ask } from "./store.js";
 import { Value } from "./value.js";
@@ -114,18 +115,19 @@ function actorsOf(looks) {
 
 export function Actors() {
   const looks = useLooks();
-  const [name, choose] = useState(null);
+  const name = route().parameters.actor;
   const [wanted, search] = useState("");
   const actors = actorsOf(looks);
+  useDefault("actors", !name && actors[0] && { actor: idOf(actors[0]) });
   if (!looks.length) return html`<p class="wait">Loading…</p>`;
   if (!actors.length) return html`<p class="wait">No node offers an actor. <code>crdtmesh up --actors MODULE:SYSTEM</code> starts a host.</p>`;
   const ratesOf = (actor) => Object.fromEntries(actor.actions.map((action) => [action, rateOf(looks, actor, action)]));
   const busy = (actor) => Object.values(ratesOf(actor)).reduce((sum, { perSecond }) => sum + perSecond, 0);
   const isKnown = looks.some((look) => look.isSecond);
   const found = actors.filter((actor) => idOf(actor).toLowerCase().includes(wanted.toLowerCase()));
-  const chosen = actors.find((actor) => idOf(actor) === name) ?? found[0] ?? actors[0];
+  const chosen = name ? actors.find((actor) => idOf(actor) === name) : actors[0];
   const rows = found.map((actor) => ({
-    key: idOf(actor), name: idOf(actor), isChosen: actor === chosen, choose: () => choose(idOf(actor)),
+    key: idOf(actor), name: idOf(actor), isChosen: actor === chosen, choose: () => select("actors", { actor: idOf(actor) }),
     value: () => (busy(actor) ? `${short(busy(actor))} per second` : isKnown ? "idle" : "…"),
   }));
   return html`<div class="state actors">
@@ -133,5 +135,6 @@ export function Actors() {
       <input type="search" placeholder="Find an actor" aria-label="Find an actor" value=${wanted} onInput=${(event) => search(event.target.value)} />
       <${Rows} rows=${rows} label=${`${found.length} actors`} />
     </section>
-    <${Actor} actor=${chosen} rates=${ratesOf(chosen)} /></div>`;
+    ${chosen ? html`<${Actor} actor=${chosen} rates=${ratesOf(chosen)} />`
+      : html`<section class="card entry" aria-label=${name}><h2>${name}</h2><p class="quiet">No node offers this actor.</p></section>`}</div>`;
 }

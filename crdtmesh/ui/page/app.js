@@ -2,6 +2,7 @@
 
 import { html, render, useEffect, useState } from "./vendor/preact.js";
 import { areMade, Home, Warnings, warnings } from "./home.js";
+import { route } from "./route.js";
 import { ask, changed, follow, onChange, rest, store } from "./store.js";
 
 const VIEWS = { mesh: "Mesh", editor: "Editor", state: "State", actors: "Actors", calls: "Work", warnings: "Warnings" };
@@ -17,7 +18,7 @@ const LATER = {
   calls: async () => (await import("./calls.js")).Calls,
 };
 
-const here = () => (location.hash.slice(1) in VIEWS ? location.hash.slice(1) : "mesh");
+const here = () => (Object.hasOwn(VIEWS, route().view) ? route().view : "mesh");
 
 const RETRY_MS = 1000;
 
@@ -50,9 +51,9 @@ async function begin() {
 
 function App() {
   const [, draw] = useState(0);
-  const [view, go] = useState(here());
+  const view = here();
   useEffect(() => onChange(() => draw((count) => count + 1)), []);
-  useEffect(() => addEventListener("hashchange", () => go(here())), []);
+  useEffect(() => addEventListener("hashchange", () => draw((count) => count + 1)), []);
   const count = warnings().length;
   const name = { mesh: store.isTrial ? "trial" : "mesh", editor: store.isTrial ? "editor" : "mesh" }[view] ?? view;
   const Part = store.isTrial === null ? null : parts[name];

@@ -3,6 +3,7 @@
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
 import { useAnswer } from "./answer.js";
 import { nodeNames, speaker } from "./graph.js";
+import { route, select, useDefault } from "./route.js";
 import { Rows } from "./rows.js";
 import { ask, store } from "./store.js";
 import { Box, counted, short, Value } from "./value.js";
@@ -87,16 +88,24 @@ function Changes({ call, node, poll }) {
     <p class="bad small" role="status">${message}</p>`;
 }
 
-/** The ids of all dead letters that match, also beyond the rows that are shown. */
-async function deadLetterIds(node, filters, text) {
-  const ids = new Set();
+/** Yields all calls that match the filters, also beyond the rows that are shown. */
+async function* allCalls(node, filters) {
   for (let offset = 0, count = 1; offset < count; ) {
-    const page = await ask(listPath(node, { ...filters, phase: DEAD, offset }));
-    for (const call of page.calls) if (isDead(call) && matches(call, text)) ids.add(call.id);
+    const page = await ask(listPath(node, { ...filters, offset }));
+    yield* page.calls;
     offset += page.calls.length || Infinity;
     count = page.count;
   }
+}
+
+async function deadLetterIds(node, filters, text) {
+  const ids = new Set();
+  for await (const call of allCalls(node, { ...filters, phase: DEAD })) if (isDead(call) && matches(call, text)) ids.add(call.id);
   return [...ids];
+}
+
+async function findCall(node, filters, id) {
+  for await (const call of allCalls(node, filters)) if (call.id === id) return call;
 }
 
 /** Retries all dead letters that match. The ids are collected first, so that a call that fails again is not retried twice. */
@@ -104,7 +113,7 @@ function RetryAll({ node, filters, text, isOffered, poll }) {
   const [ids, confirm] = useState(null);
   const [message, report] = useState("");
   const [isBusy, beBusy] = useState(false);
-  useEffect(() => confirm(null), [filters, text]);
+  useEffect(() => confirm(null), [JSON.stringify(filters), text]);
   const guarded = (work) => async () => {
     beBusy(true);
     await work().catch((error) => report((before) => `${before} ${error.message}`));
@@ -152,9 +161,9 @@ function Call({ call, isGone, mayChange, node, poll }) {
 }
 
 function Filters({ filters, filter }) {
-  const select = (title, field, options) => html`<label>${title}<select value=${filters[field]} onChange=${(event) => filter({ ...filters, [field]: event.target.value })}>
+  const menu = (title, field, options) => html`<label>${title}<select value=${filters[field]} onChange=${(event) => filter({ ...filters, [field]: event.target.value })}>
     ${Object.entries(options).map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select></label>`;
-  return html`<div class="operation">${select("Phase", "phase", PHASES)}${select("Kind", "kind", KINDS)}</div>
+  return html`<div class="operation">${menu("Phase", "phase", PHASES)}${menu("Kind", "kind", KINDS)}</div>
     ${filters.actor && html`<p class="bulk small">Only ${filters.actor} ${filters.action}
       <button onClick=${() => filter({ ...filters, actor: "", action: "" })}>Show all actions</button></p>`}`;
 }
@@ -165,36 +174,40 @@ export function Calls() {
 }
 
 function Work({ node }) {
-  const [filters, setFilters] = useState(NO_FILTER);
+  const { id, ...parameters } = route().parameters;
+  const filters = Object.fromEntries(Object.keys(NO_FILTER).map((field) => [field, parameters[field] ?? ""]));
   const path = listPath(node, filters);
   const [response, poll] = useCalls(path);
-  const [id, choose] = useState(null);
   const [text, search] = useState("");
   const last = useRef(); // the chosen call stays on the page when it leaves the list
-  const filter = (wanted) => {
-    last.current = undefined;
-    choose(null);
-    setFilters({ ...NO_FILTER, ...wanted });
-  };
+  const filter = (wanted) => select("calls", wanted);
   const isCurrent = response?.path === path;
   const { calls = [], count = 0, may_change: mayChange } = isCurrent ? response : {};
-  useEffect(() => void (id === null && calls[0] && choose(calls[0].id)));
+  useDefault("calls", !id && calls[0] && { id: calls[0].id });
   const found = calls.filter((call) => matches(call, text));
-  const chosen = (last.current = calls.find((call) => call.id === id) ?? last.current ?? calls[0]);
+  const shown = id ? calls.find((call) => call.id === id) : calls[0];
+  // A URL may name a call beyond the rows that are shown. The search is costly, so it is repeated only after a change.
+  const mayBeBeyond = Boolean(id) && !shown && calls.length < count;
+  const [changes, countChange] = useState(0);
+  const searched = useAnswer(async () => mayBeBeyond && { call: await findCall(node, filters, id).catch(() => undefined) }, `${id} ${mayBeBeyond}`, [changes]);
+  const listed = shown ?? (searched?.call?.id === id ? searched?.call : undefined);
+  const chosen = (last.current = listed ?? (last.current?.id === id ? last.current : undefined));
+  const isMissing = id && !chosen && isCurrent && (!mayBeBeyond || searched);
   const rows = found.map((call) => ({
-    key: call.id, name: titleOf(call), isChosen: call.id === chosen?.id, isBad: isDead(call), choose: () => choose(call.id), value: () => brief(call),
+    key: call.id, name: titleOf(call), isChosen: call.id === chosen?.id, isBad: isDead(call), choose: () => select("calls", { ...filters, id: call.id }), value: () => brief(call),
   }));
   return html`<div class="work">
     <${Counts} status=${store.nodes[node]?.status} filter=${filter} />
     <div class="state">
       <section class="card keys" aria-label="Calls">
         <${Filters} filters=${filters} filter=${filter} />
-        <input type="search" placeholder="Search by name, argument, id or reason" aria-label="Search the list" value=${text} onInput=${(event) => search(event.target.value)} />
+        <input type="search" placeholder="Search the list" aria-label="Search the list" value=${text} onInput=${(event) => search(event.target.value)} />
         <${RetryAll} node=${node} filters=${filters} text=${text} isOffered=${mayChange && found.some(isDead)} poll=${poll} />
         ${response?.problem && html`<p class="bad small" role="alert">${response.problem}</p>`}
         ${calls.length < count && html`<p class="quiet small">The first ${counted(calls.length)} of ${counted(count)}. Use the filters to see others.</p>`}
-        <${Rows} key=${path + text} rows=${rows} label=${`${found.length} calls`} empty=${isCurrent ? "Nothing matches." : "Loading…"} />
+        <${Rows} key=${path + text} rows=${rows} isStacked label=${`${found.length} calls`} empty=${isCurrent ? "Nothing matches." : "Loading…"} />
       </section>
-      ${chosen && html`<${Call} key=${chosen.id} call=${chosen} isGone=${!calls.includes(chosen)} mayChange=${mayChange} node=${node} poll=${poll} />`}
+      ${chosen && html`<${Call} key=${chosen.id} call=${chosen} isGone=${!listed} mayChange=${mayChange} node=${node} poll=${() => (countChange(changes + 1), poll())} />`}
+      ${isMissing && html`<section class="card entry" aria-label="Not listed"><h2>Not listed</h2><p class="quiet">This call has finished, was dropped, or does not match the filters.</p></section>`}
     </div></div>`;
 }

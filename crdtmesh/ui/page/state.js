@@ -5,12 +5,14 @@ import { useAnswer } from "./answer.js";
 import { Events } from "./events.js";
 import { hueOf, meshNames, nodeNames, speaker } from "./graph.js";
 import { History } from "./history.js";
+import { route, select, useDefault } from "./route.js";
 import { Rows } from "./rows.js";
 import { ask, follow, operationsOf, pathOf, readableKey, store } from "./store.js";
 import { Box, OPAQUE, readable, short, typed, Value } from "./value.js";
 
 const enc = encodeURIComponent;
 const nameOf = (entry) => `${entry.system}/${entry.key}\n${entry.type}`;
+const parametersOf = ({ system, key, type }) => ({ system, key, type });
 
 /** Folders and entries as rows, in order; what is in a closed folder is left out. */
 export function rowsOf(entries, opened, wanted) {
@@ -33,10 +35,14 @@ export function rowsOf(entries, opened, wanted) {
   return rows;
 }
 
-function Tree({ names, entries, chosen, choose }) {
+function Tree({ names, entries, chosen, revealed, choose }) {
   const [opened, open] = useState(new Set());
   const [wanted, search] = useState("");
   const rows = useMemo(() => rowsOf(names.map((each) => entries.get(each)), opened, wanted.toLowerCase()), [names, opened, wanted]);
+  useEffect(() => {
+    const folders = readableKey(revealed ?? "").split("/").slice(0, -1);
+    open((before) => new Set([...before, ...folders.map((_, depth) => `${folders.slice(0, depth + 1).join("/")}/`)]));
+  }, [revealed]);
   const toggle = (path) => {
     const next = new Set(opened);
     if (!next.delete(path)) next.add(path);
@@ -153,24 +159,27 @@ export function State() {
 
 function Entries({ node }) {
   const systems = (store.nodes[node]?.status?.systems ?? []).map((each) => each.system);
-  const [system, enter] = useState(store.systems[0] ?? systems.find((each) => !each.startsWith("_")));
-  const [picked, pick] = useState(null); // it stays on the page when it is gone, and when others come before it
-  const current = system ?? systems.find((each) => !each.startsWith("_")) ?? systems[0];
+  const { system, key, type } = route().parameters;
+  const current = system ?? store.systems[0] ?? systems.find((each) => !each.startsWith("_")) ?? systems[0];
   useEffect(() => current && follow([...new Set([...store.systems, current])]), [current]);
   const entries = store.entries[node] ?? new Map();
   const all = store.names(node);
   const names = useMemo(() => all.filter((each) => entries.get(each).system === current), [all, current]);
   const isWhole = Boolean(entries.whole?.has(current));
-  const first = entries.get(names[0]);
-  useEffect(() => void (isWhole && !picked && first && pick(first)));
-  const found = picked ? entries.get(nameOf(picked)) ?? { ...picked, isGone: isWhole } : first;
+  // The selected entry stays on the page when it is deleted. A URL may omit its type.
+  const first = entries.get(key && !type ? names.find((each) => entries.get(each).key === key) : names[0]);
+  const picked = key && { system: current, key, type: type ?? first?.type ?? "" };
+  useDefault("state", isWhole && !key && first && parametersOf(first));
+  const last = useRef(); // shown while the entries are loaded again
+  const found = picked ? entries.get(nameOf(picked)) ?? (isWhole ? { ...picked, isGone: true } : last.current?.key === key && last.current) : first;
+  last.current = found;
   const chosen = found && { ...found, name: nameOf(found) };
   // An opaque state gets no form: a plain value in its place would be unreadable for its actor.
   const isOpaque = chosen?.type === OPAQUE && typeof chosen.value?.["@type"] === "string";
   return html`<div class="state">
     <section class="card keys" aria-label="Keys">
-      <label>System<select value=${current} onChange=${(event) => (enter(event.target.value), pick(null))}>${systems.map((each) => html`<option value=${each}>${each}</option>`)}</select></label>
-      <${Tree} names=${names} entries=${entries} chosen=${chosen?.name} choose=${pick} />
+      <label>System<select value=${current} onChange=${(event) => select("state", { system: event.target.value })}>${systems.map((each) => html`<option value=${each}>${each}</option>`)}</select></label>
+      <${Tree} names=${names} entries=${entries} chosen=${chosen?.name} revealed=${key} choose=${(entry) => select("state", parametersOf(entry))} />
     </section>
     ${chosen && html`<section class="card entry" aria-label=${readableKey(chosen.key)}>
       <header><h2>${readableKey(chosen.key)}</h2><span class="pill">${isOpaque ? "opaque state" : chosen.type}</span></header>

@@ -35,8 +35,9 @@ function Actions({ work, filter }) {
   };
   return html`<section class="card counts" aria-label="Work by action" tabindex="0"><table class="rates">
     <thead><tr><th>action</th><th>kind</th>${SUMS.map((field) => html`<th>${TITLES[field]}</th>`)}<th>longest wait</th></tr></thead>
-    <tbody>${work.map((row) => html`<tr key=${[row.kind, nameOf(row), row.action].join("\n")}><th scope="row">${nameOf(row)} ${row.action}</th><td>${row.kind}</td>
-      ${SUMS.map((field) => html`<td>${cell(row, field)}</td>`)}<td>${row.waiting ? age(row.oldest_s) : "–"}</td></tr>`)}</tbody></table></section>`;
+    <tbody>${work.map((row) => html`<tr key=${[row.kind, nameOf(row), row.action].join("\n")}><th scope="row">${nameOf(row)} ${row.action}</th><td data-label="kind">${row.kind}</td>
+      ${SUMS.map((field) => html`<td data-label=${TITLES[field]} class=${row[field] ? "" : "blank"}>${cell(row, field)}</td>`)}
+      <td data-label="longest wait" class=${row.waiting ? "" : "blank"}>${row.waiting ? age(row.oldest_s) : "–"}</td></tr>`)}</tbody></table></section>`;
 }
 
 function Lags({ lags, heads }) {
@@ -44,7 +45,8 @@ function Lags({ lags, heads }) {
     <thead><tr>${heads.map((head) => html`<th>${head}</th>`)}<th>oldest</th></tr></thead>
     <tbody>${lags.map((lag) => html`<tr key=${`${nameOf(lag)}\n${lag.source}`}>
       <th scope="row">${nameOf(lag)}${lag.problem && html`<p class="bad small">${lag.problem}</p>`}</th>
-      <td>${lag.source}</td><td>${counted(lag.pending)}</td><td>${lag.oldest_s ? age(lag.oldest_s) : "–"}</td></tr>`)}</tbody></table></section>`;
+      <td data-label=${heads[1]}>${lag.source}</td><td data-label=${heads[2]}>${counted(lag.pending)}</td>
+      <td data-label="oldest">${lag.oldest_s ? age(lag.oldest_s) : "–"}</td></tr>`)}</tbody></table></section>`;
 }
 
 /** `filter` takes the filters of the list that show what was clicked. */
