@@ -3,6 +3,8 @@
 `get` reads from 10,000 orders, as dicts and as dataclasses. Its baseline is the blocking redis-py, which is the faster
 one, and does not parse the JSON. `growth` runs at a hundredth, a tenth and all of 100,000 orders, or of fewer `--keys`.
 Its filter scans all orders for the 20 largest open ones. Each size is loaded by a new process.
+
+A copy converts each version of a value once, so only the first round of `get_dataclass` pays for that.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from typing import Any, Final
 
-import psutil
+import psutil  # type: ignore[import-untyped]
 
 from benchmarks.harness import Options, progress
 from benchmarks.load import run_loop, verify

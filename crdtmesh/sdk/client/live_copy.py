@@ -22,7 +22,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 from crdtmesh.wire.payloads import UnreadableAnswer
 
 if TYPE_CHECKING:
-    from crdtmesh.sdk.client.live_feed import LiveFeed
+    from crdtmesh.sdk.client.live_feed import LiveFeed, ValuesByType
 
 D = TypeVar("D")
 
@@ -104,7 +104,8 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
     async def sync(self, *, timeout: float | None = None) -> None:
         """Waits until the copy shows the writes that were acknowledged before this call (read-your-writes).
 
-        That includes the writes of other clients and nodes, except those that only unreachable nodes have.
+        That includes the writes of other clients and nodes, except those that are only on a node which is unreachable
+        or stays silent for two seconds. It needs no majority.
 
         Raises:
             CallTimeout: the copy did not catch up within `timeout` seconds, or within the client's timeout if None.
@@ -206,7 +207,7 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         feed.check()
         return feed
 
-    def _entries(self) -> dict[str, dict[str, Any]]:
+    def _entries(self) -> dict[str, ValuesByType]:
         feed = self._usable()
         with feed.lock:
             return dict(feed.entries)
@@ -214,17 +215,20 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
     def _values(self) -> dict[str, R]:
         return {name: self._value(name, types) for name, types in self._entries().items()}
 
-    def _value(self, name: str, types: dict[str, R]) -> R:
+    def _value(self, name: str, types: ValuesByType) -> R:
         if len(types) > 1:
             names = ", ".join(sorted(types))
             raise ValueError(f"{key_text(name)} has several types ({names}); select one with live(type_name=...)")
+        value: R
         (value,) = types.values()
-        if self._convert is None:
-            return value
-        try:
-            return self._convert(value)
-        except (Mismatch, UpcastFailed) as error:
-            raise UnreadableAnswer(f"the value of {key_text(name)}: {error}") from None
+        if self._convert is not None:
+            if not hasattr(types, "converted"):
+                try:
+                    types.converted = self._convert(value)
+                except (Mismatch, UpcastFailed) as error:
+                    raise UnreadableAnswer(f"the value of {key_text(name)}: {error}") from None
+            value = types.converted
+        return value
 
 
 def _converter(kind: type[R]) -> Callable[[Any], R]:

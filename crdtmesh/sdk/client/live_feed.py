@@ -41,12 +41,23 @@ ACTORS_INTERVAL_S: Final = 5.0
 _FLUSH_PAUSE_S: Final = 0.05
 
 
+class ValuesByType(dict[str, Any]):
+    """The values of one key, usually of one data type. A change replaces the object, so readers need no lock.
+
+    Attributes:
+        converted: the value as an object of the reader's class; set by the first read.
+    """
+
+    __slots__ = ("converted",)
+
+    converted: Any
+
+
 class LiveFeed:
     """Keeps a dict and SQL tables equal to the entries that a watch selects. It runs on the client's event loop.
 
     Attributes:
-        entries: the values by name and data type. An inner dict is replaced and never changed, so other threads can
-            look up a name without a lock.
+        entries: the values by key, or by the name of the instance if there is a `parent`.
         table_names: the table for each name of a declared actor or template. A renamed actor has several names.
         lock: held while a message is applied to `entries`.
         is_connected: the current call has delivered its whole snapshot.
@@ -55,7 +66,7 @@ class LiveFeed:
     """
 
     def __init__(self, nodes: NodeStream, request: state_pb2.WatchStateRequest, parent: str, timeout_s: float) -> None:
-        self.entries: dict[str, dict[str, Any]] = {}
+        self.entries: dict[str, ValuesByType] = {}
         self.lock = threading.Lock()
         self.tables = LiveTables()
         self.table_names: dict[str, str] = {}
@@ -190,7 +201,8 @@ class LiveFeed:
         rows: dict[Row, Any] = {}
         with self.lock:
             for (name, type_name), value in changes.items():
-                types = {**self.entries.get(name, {}), type_name: value}
+                types = ValuesByType(self.entries.get(name, ()))
+                types[type_name] = value
                 for each, stored in types.items():  # the types of one instance share a row
                     rows[self._row(name, each, self.table_names)] = stored
                 if value is DELETED:
