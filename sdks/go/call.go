@@ -61,6 +61,11 @@ func termsOfCall(options []CallOption) terms {
 // value. Use a pointer type with [Call] if you need to tell that apart from a real result.
 func WithOperationID(id string) CallOption { return WithMetadata("crdtmesh.operation", id) }
 
+const existingMetadata = "crdtmesh.existing"
+
+// Existing calls an instance only if it exists. Otherwise the call is refused with the reason "unknown_instance".
+func Existing() CallOption { return WithMetadata(existingMetadata, "true") }
+
 // WithMetadata adds metadata for the handler or the node. For example, "crdtmesh.write" with "majority" waits for a
 // majority of the nodes.
 func WithMetadata(name, text string) CallOption {
@@ -100,6 +105,9 @@ func (a Actor) call(ctx context.Context, action string, argument any, options []
 	}
 	if ctx.Err() != nil {
 		return answer{err: contextError(ctx.Err(), false)}
+	}
+	if err := a.mesh.checkOptions(ctx, chosen.metadata); err != nil {
+		return answer{err: err}
 	}
 	deadline, hasDeadline := ctx.Deadline()
 	if !hasDeadline {

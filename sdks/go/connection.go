@@ -34,6 +34,7 @@ type connection struct {
 	isName  bool // the host is a name, which may resolve to several nodes, as a Kubernetes Service does
 	open    func() *http.Client
 	http    atomic.Pointer[http.Client]
+	isOlder atomic.Bool // the node lacks the features of version 0.3.0
 
 	batching batching
 	silence  atomic.Pointer[silenceDetector] // set each time the client connects to this node
@@ -165,8 +166,9 @@ func (c *connection) checkVersion(ctx context.Context) error {
 	if err != nil { // "forbidden" means an unknown token, because every role may ask for the status
 		return err
 	}
+	c.isOlder.Store(isOlder(status.GetVersion(), "0.3.0"))
 	// Builds from before the first SDK have the same version number as its release, but report no majority.
-	if isOlder(status.GetVersion(), Version) || status.GetMajority() == nil {
+	if isOlder(status.GetVersion(), nodeVersionMin) || status.GetMajority() == nil {
 		return notApplied("old_node", "the node at %s is older than this SDK (%s); update the node, or use the SDK of its version", c.address, Version)
 	}
 	return nil

@@ -86,6 +86,9 @@ func Submit(ctx context.Context, actor Actor, action string, argument any, optio
 	if err != nil {
 		return job, notApplied("invalid_request", "%v", err)
 	}
+	if err := actor.mesh.checkOptions(ctx, request.GetMetadata()); err != nil {
+		return job, err
+	}
 	// The ID makes the submission idempotent, so it is retried after transient errors.
 	response, err := patiently[wire.InvocationRequest, wire.InvocationResponse](ctx, actor.mesh, "crdtmesh.v1.Actors/Invoke", request, 0)
 	if err != nil {

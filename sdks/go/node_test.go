@@ -25,11 +25,13 @@ type fakeNode struct {
 	consumers chan *connect.BidiStream[wire.ConsumeBatch, wire.KeptMessage]
 }
 
-func newFakeNode(t *testing.T) *fakeNode {
+func newFakeNode(t *testing.T) *fakeNode { return newFakeNodeOf(t, Version) }
+
+func newFakeNodeOf(t *testing.T, version string) *fakeNode {
 	routes := http.NewServeMux()
 	const status = "/crdtmesh.v1.Cluster/Status"
 	routes.Handle(status, connect.NewUnaryHandlerSimple(status, func(context.Context, *wire.StatusRequest) (*wire.StatusResponse, error) {
-		return &wire.StatusResponse{Version: Version, Majority: &wire.MajorityStatus{}}, nil
+		return &wire.StatusResponse{Version: version, Majority: &wire.MajorityStatus{}}, nil
 	}))
 	node := &fakeNode{
 		Server:    httptest.NewUnstartedServer(routes),

@@ -66,6 +66,9 @@ func Send(ctx context.Context, actor Actor, action string, argument any, options
 	if err != nil {
 		return notApplied("invalid_request", "%v", err)
 	}
+	if err := actor.mesh.checkOptions(ctx, request.GetMetadata()); err != nil {
+		return err
+	}
 	response, err := ask[wire.InvocationRequest, wire.InvocationResponse](ctx, actor.mesh, "crdtmesh.v1.Actors/Invoke", request)
 	if err != nil {
 		return err

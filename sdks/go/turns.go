@@ -26,6 +26,8 @@ type turns struct {
 	busy    chan *cell    // passes actors with work to idle workers
 	idle    atomic.Int32  // number of idle workers
 
+	isNodeOlder bool // the node lacks the features of version 0.3.0
+
 	shutdown *latch      // closed when the host or its node begins to shut down
 	hasLeft  atomic.Bool // the node sends no further turns
 
@@ -53,6 +55,7 @@ func newTurns(ctx context.Context, host *Host, stream stream[wire.HostBatch, wir
 
 // run serves until the stream ends. It keeps reading after `left`, because the node may still cancel turns, or die.
 func (t *turns) run(batch *wire.TurnBatch) error {
+	t.isNodeOlder = !batch.GetKnowsRenames()
 	go t.write()
 	for {
 		if err := t.take(batch); err != nil {

@@ -17,7 +17,7 @@ import { afterStall } from './blocked.js'
 import { MeshError, markUntrusted, notApplied, statusError, trailerError } from './errors.js'
 import { Activity } from './silence.js'
 import { Slots } from './slots.js'
-import { isOlder, VERSION } from './version.js'
+import { isOlder, NODE_VERSION_MIN, VERSION } from './version.js'
 import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
 
 const SERVER_NAME = 'node.crdtmesh.internal' // in the certificate of every node
@@ -42,6 +42,8 @@ export class Connection {
   readonly headers: Record<string, string>
   /** Whether the host is a name, which may resolve to several nodes, as a Kubernetes Service does. */
   readonly isName: boolean
+  /** Whether the node lacks the features of version 0.3.0. */
+  isOlder = false
   /** Called by `close`, to end the calls that a worker thread makes to this address. */
   readonly onClose = new Set<() => void>()
   readonly activity = new Activity()
@@ -142,8 +144,9 @@ export class Connection {
   /** Throws if the node is older than this SDK, because it may lack features. */
   async checkVersion(timeoutMs: number): Promise<void> {
     const status = await this.unary(Cluster.method.status, {}, timeoutMs) // `forbidden` for a token that isn't known
+    this.isOlder = isOlder(status.version, '0.3.0')
     // Builds from before the first SDK have the same version number as its release, but report no majority.
-    if (isOlder(status.version, VERSION) || !status.majority) {
+    if (isOlder(status.version, NODE_VERSION_MIN) || !status.majority) {
       const advice = 'update the node, or use the SDK of its version'
       throw notApplied('old_node', `the node at ${this.address} is older than this SDK (${VERSION}); ${advice}`)
     }

@@ -9,6 +9,9 @@ import { type InvocationRequest, InvocationRequestSchema } from './wire/spawn/ac
 const DELAY_S_MAX = 366 * 24 * 3_600
 const TIME_MS_MIN = 10 ** 11
 
+/** The metadata of a call that asks for an existing instance. */
+export const EXISTING = { 'crdtmesh.existing': 'true' }
+
 export interface SendTerms {
   /** In seconds from now. The call is then durable, and is made by the node that has the actor at that time. */
   delay?: number
@@ -18,6 +21,8 @@ export interface SendTerms {
   callId?: string
   /** The actor's template; the instance is spawned if necessary. */
   template?: string
+  /** Fails the call instead of spawning the instance. A durable call then becomes a dead letter. */
+  existing?: boolean
   /** Passed on to the handler. */
   metadata?: Record<string, string>
 }
@@ -27,14 +32,14 @@ export function invocation(
   actor: ActorName,
   action: string,
   argument: unknown,
-  { delay, at, callId, metadata = {} }: SendTerms,
+  { delay, at, callId, existing, metadata = {} }: SendTerms,
 ): InvocationRequest {
   return create(InvocationRequestSchema, {
     system: { name: actor.system },
     actor: { id: actor },
     actionName: action,
     payload: anyOf(argument),
-    metadata: { ...metadata, ...(callId !== undefined && { 'crdtmesh.call-id': callId }) },
+    metadata: { ...metadata, ...(existing && EXISTING), ...(callId !== undefined && { 'crdtmesh.call-id': callId }) },
     scheduledTo: BigInt(Math.max(scheduledMs(at, delay), callId === undefined ? 0 : 1)),
     async: true,
   })

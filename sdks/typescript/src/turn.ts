@@ -1,5 +1,6 @@
 /** The context of a turn, and the effects that its handler requests, as Spawn's messages. */
 import { create } from '@bufbuild/protobuf'
+import { failureOf, type MeshError, needsNewerNode } from './errors.js'
 import { type ActorName, fullName } from './handles.js'
 import { anyOf, invocation, type SendTerms } from './invocations.js'
 import { checkJobLimits, JOB_METADATA, type JobOptions, jobMetadata } from './jobs.js'
@@ -38,6 +39,7 @@ export class Turn {
     extra?: { metadata: Record<string, string>; caller?: ActorId | undefined },
     private readonly tell?: (fraction: number, text: string) => void,
     private readonly shutdown?: AbortSignal,
+    private readonly isNodeOlder = false,
   ) {
     this.metadata = extra?.metadata ?? {}
     this.caller = extra?.caller?.name ? fullName(extra.caller) : undefined
@@ -77,6 +79,19 @@ export class Turn {
   /** In a reply action: the `messageId` of the message that this reply belongs to. */
   get messageId(): string {
     return this.metadata['crdtmesh.message'] ?? ''
+  }
+
+  /** The id of the running job or, in a reply action, of the job that has ended; otherwise empty. */
+  get jobId(): string {
+    return this.metadata['crdtmesh.job-ended'] ?? this.metadata[JOB_METADATA] ?? ''
+  }
+
+  /** In a job's reply action: the error that `job.result()` throws, or `undefined` if the job succeeded. */
+  get jobError(): MeshError | undefined {
+    const text = this.metadata['crdtmesh.job-error']
+    if (text === undefined) return undefined
+    const { code, outcome, message, refusal } = JSON.parse(text)
+    return failureOf(code, outcome, message, refusal)
   }
 
   /** Aborted when the caller stops waiting. */
@@ -121,6 +136,7 @@ export class Turn {
    */
   effect(actor: string, action: string, argument?: unknown, options: SendTerms = {}): void {
     const target = this.#target(actor, action, options.template)
+    if (options.existing && this.isNodeOlder) throw needsNewerNode('existing')
     const request = invocation(target, action, argument, options)
     const { effects } = this.#asked()
     if (effects.length === EFFECTS_MAX) {
@@ -137,10 +153,17 @@ export class Turn {
   /**
    * Submits a job after this turn is committed, and returns the job's id. See `mesh.submit`. Throws a RangeError if the
    * node would refuse the id, a duration or the priority.
+   *
+   * @param options `answers` names a reply action of this actor, which is called durably when the job has ended in any
+   *   way. Its argument is the result, or `undefined` if `turn.jobError` is set.
    */
-  submit(actor: string, action: string, argument?: unknown, options: JobOptions = {}): string {
+  submit(actor: string, action: string, argument?: unknown, options: JobOptions & { answers?: string } = {}): string {
     const metadata = jobMetadata(options)
     checkJobLimits(options)
+    if (options.answers) {
+      if (this.isNodeOlder) throw needsNewerNode('answers')
+      metadata['crdtmesh.job-answers'] = options.answers
+    }
     const { template, at, delay = 0 } = options
     this.effect(actor, action, argument, {
       metadata,

@@ -21,6 +21,7 @@ export class Turns {
   readonly #jobs = new Set<bigint>()
   readonly #shutdown = new AbortController()
   #stage: 'serving' | 'finishing' | 'leaving' = 'serving'
+  #isNodeOlder = false
   #drainTimer: NodeJS.Timeout | undefined
   #returnTimer: NodeJS.Timeout | undefined
   // The names that the node has bound, by handle.
@@ -82,6 +83,7 @@ export class Turns {
 
   /** Processes a batch: bindings, releases, states, turns and cancellations. */
   take(batch: TurnBatch): void {
+    if (batch.registered) this.#isNodeOlder = !batch.knowsRenames
     if (batch.shuttingDown) this.#shutdown.abort()
     for (const notice of batch.notices) process.emitWarning(notice, 'crdtmesh')
     for (const { handle, target } of batch.bindings) {
@@ -105,7 +107,7 @@ export class Turns {
       if (isJob) cell = new Cell(cell.actor, cell.hosted, this.answers)
       if (isJob) this.#jobs.add(turn)
       const progress = isJob ? new Progress((...step) => this.answers.step(turn, ...step)) : undefined
-      const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal)
+      const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal, this.#isNodeOlder)
       const task: Task = {
         turn,
         action: this.#actions.get(batch.action[index] ?? 0) ?? '',

@@ -1,5 +1,7 @@
-/** The version of this SDK. It works with nodes of this version and of every later one. */
+/** The version of this SDK. It works with nodes of version 0.2.0 and later. */
 export const VERSION = '0.3.0'
+
+export const NODE_VERSION_MIN = '0.2.0'
 
 /** Compares versions such as `0.10.2`. */
 export function isOlder(version: string, than: string): boolean {

@@ -58,3 +58,29 @@ test('the first payload with an integer that is rounded causes a warning', (t) =
   assert.equal(warn.mock.callCount(), 1)
   assert.match(warn.mock.calls[0].arguments[0], /9007199254740995/)
 })
+
+const ORDER = { system: 'shop', name: '42', parent: 'order' }
+
+test('a reply action and an existing instance are requested, unless the node would ignore them', () => {
+  const turn = new Turn(ORDER)
+  turn.submit('cashier', 'charge', 5, { answers: 'charged' })
+  turn.effect('7', 'show', undefined, { existing: true })
+  const [job, lookup] = turn.workflow.effects.map(({ request }) => request.metadata)
+  assert.equal(job['crdtmesh.job-answers'], 'charged')
+  assert.equal(lookup['crdtmesh.existing'], 'true')
+
+  const atOlderNode = new Turn(ORDER, undefined, undefined, undefined, true)
+  assert.throws(() => atOlderNode.submit('cashier', 'charge', 5, { answers: 'charged' }), /0\.3\.0/)
+  assert.throws(() => atOlderNode.effect('7', 'show', undefined, { existing: true }), /0\.3\.0/)
+})
+
+test('a reply action gets the id and the refusal of its job', () => {
+  const failure = { code: 4, outcome: 1, message: 'no', refusal: '{"reason": "declined", "values": {}}' }
+  const turn = new Turn(ORDER, {
+    metadata: { 'crdtmesh.job-ended': 'j1', 'crdtmesh.job-error': JSON.stringify(failure) },
+  })
+  assert.equal(turn.jobId, 'j1')
+  assert.equal(turn.jobError.reason, 'declined')
+  assert.equal(turn.jobError.outcome, 'not_applied')
+  assert.equal(new Turn(ORDER).jobError, undefined)
+})
