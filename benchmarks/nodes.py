@@ -20,6 +20,7 @@ def start_node(
     join: Sequence[str] = (),
     arguments: Sequence[str] = (),
     module: str = "crdtmesh.cli",
+    timeout_s: float = READY_TIMEOUT_S,
 ) -> Server:
     """Starts a node and, optionally, its host.
 
@@ -30,6 +31,7 @@ def start_node(
         join: gossip addresses of members.
         arguments: further arguments of `up`.
         module: the module that provides the command line.
+        timeout_s: the time to become ready, in which an empty node fetches the state.
 
     Returns:
         The server; `ready` has its addresses under `grpc`, `http`, `gossip` and `links`.
@@ -43,7 +45,7 @@ def start_node(
         command += ["--join", address]
     if actors is not None:
         command += ["--actors", actors]
-    return children.server(name, [*command, *arguments])
+    return children.server(name, [*command, *arguments], timeout_s=timeout_s)
 
 
 def start_cluster(children: Children, nodes: int, *, actors: str | None = None) -> list[Server]:

@@ -91,7 +91,7 @@ class Children:
         path.mkdir()
         return path
 
-    def server(self, name: str, command: Sequence[str]) -> Server:
+    def server(self, name: str, command: Sequence[str], *, timeout_s: float = READY_TIMEOUT_S) -> Server:
         """Starts `python -m COMMAND` and waits for its ready line.
 
         Raises:
@@ -102,12 +102,12 @@ class Children:
             process = self._start(command, stderr=errors)
         lines: queue.Queue[str | None] = queue.Queue()
         threading.Thread(target=_read, args=(process.stdout, lines), daemon=True).start()
-        deadline_s = time.monotonic() + READY_TIMEOUT_S
+        deadline_s = time.monotonic() + timeout_s
         while True:
             try:
                 line = lines.get(timeout=max(0.0, deadline_s - time.monotonic()))
             except queue.Empty:
-                raise ChildFailed(f"{name}: not ready within {READY_TIMEOUT_S:.0f} s\n{_tail(log)}") from None
+                raise ChildFailed(f"{name}: not ready within {timeout_s:.0f} s\n{_tail(log)}") from None
             if line is None:
                 raise ChildFailed(f"{name}: ended with status {process.wait()} before it was ready\n{_tail(log)}")
             with contextlib.suppress(json.JSONDecodeError):

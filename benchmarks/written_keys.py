@@ -34,7 +34,7 @@ def measure(children: Children, keys: int) -> Iterator[Line]:
     run_loop(_catch_up(str(reader.ready["grpc"]), keys))
     progress(f"scale: reading {keys:,} keys")
     run_loop(_for_each_key(str(reader.ready["grpc"]), keys, _read))
-    joiner = start_node(children, "joiner", join=seeds)
+    joiner = start_node(children, "joiner", join=seeds, timeout_s=_CATCH_UP_TIMEOUT_S)
     run_loop(_catch_up(str(joiner.ready["grpc"]), keys))
     for role, node in (("wrote", writer), ("received and read", reader), ("joined and fetched", joiner)):
         resident_bytes = psutil.Process(node.pid).memory_info().rss
