@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from crdtmesh.errors import StartError
+from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, linked
@@ -149,6 +150,13 @@ async def test_certificates_and_keys_are_renewed_while_nodes_run_and_links_stay(
     assert await eventually(renewed)
     after = await status(a)
     assert before.security.certificate_ends_s < after.security.certificate_ends_s
+
+    async def announced() -> bool:
+        async with Client(b.grpc) as client:
+            ends_s = {member.name: member.certificate_ends_s for member in await client.members()}
+        return after.security.certificate_ends_s == ends_s["a"]
+
+    assert await eventually(announced)
     await identities.run("c", "certs", "issue", "c")
     c = await nodes.start("c", *identities.flags("c"), join=a)
     assert await eventually(lambda: linked([a, b, c]))
