@@ -140,6 +140,8 @@ export function statusError(reason: unknown): MeshError {
       return new MeshError('timeout', 'unknown', 'the node did not answer in time')
     case Code.Unimplemented:
     case Code.InvalidArgument:
+      // Connect also uses these codes for its own errors, such as a response that a broken connection has truncated.
+      if (status.rawMessage.startsWith('protocol error:')) break
       return notApplied('invalid_request', status.rawMessage)
     case Code.Unauthenticated:
     case Code.PermissionDenied:
