@@ -26,14 +26,16 @@ const (
 	queueSkip     = time.Second
 	queueSkipStep = 250 * time.Millisecond
 
-	// Only this many waiters watch the lock, so that a release does not wake a whole long queue.
+	// Only this many waiters watch the lock, so that a release does not wake a whole long queue. The others sleep for
+	// about the shortest time in which those ahead can take their turns, because each check reads all tickets.
 	queueWatchersMax = 16
+	queueTurn        = 20 * time.Millisecond
+	queueSleepMax    = 5 * time.Second
 
-	// The pauses between checks: while another waiter is about to take the lock, without a watch, and with a watch,
-	// whose node may have fallen silent.
-	queueHandoffPause   = 50 * time.Millisecond
-	queueUnwatchedPause = 300 * time.Millisecond
-	queueWatchedPause   = time.Second
+	// The pauses between a watcher's checks: while another waiter is about to take the lock, and otherwise, in case the
+	// watch has failed.
+	queueHandoffPause = 50 * time.Millisecond
+	queueWatchedPause = time.Second
 )
 
 var ticketPattern = regexp.MustCompile(fmt.Sprintf(`^\d{%d} `, ticketDigits))
@@ -88,10 +90,12 @@ func (q *lockQueue) waitForTurn(ctx context.Context) {
 			q.update(ctx, "remove", ahead...)
 			return
 		}
-		next := queueUnwatchedPause
-		if len(ahead) < queueWatchersMax {
+		next := queueWatchedPause
+		if len(ahead) >= queueWatchersMax {
+			q.endWatch() // simultaneous arrivals may have sorted before this waiter
+			next = min(time.Duration(len(ahead))*queueTurn, queueSleepMax)
+		} else {
 			q.ensureWatch()
-			next = queueWatchedPause
 			if isFree {
 				next = queueHandoffPause
 			}
@@ -102,9 +106,7 @@ func (q *lockQueue) waitForTurn(ctx context.Context) {
 
 // leave ends the watch and removes the ticket. If that fails, the next waiter removes it.
 func (q *lockQueue) leave(ctx context.Context) {
-	if q.stopWatch != nil {
-		q.stopWatch()
-	}
+	q.endWatch()
 	if q.ticket != "" {
 		q.update(context.WithoutCancel(ctx), "remove", q.ticket)
 	}
@@ -123,10 +125,11 @@ func (q *lockQueue) ticketsAhead(ctx context.Context) []string {
 		}
 		q.ticket = fmt.Sprintf("%0*d %s", ticketDigits, last+1, q.waiter)
 	}
-	position, isListed := slices.BinarySearch(tickets, q.ticket)
-	if !isListed {
+	if !slices.Contains(tickets, q.ticket) {
 		q.update(ctx, "add", q.ticket)
+		tickets, _ = q.tickets(ctx) // simultaneous arrivals must not all believe that they are first
 	}
+	position, _ := slices.BinarySearch(tickets, q.ticket)
 	return tickets[:position]
 }
 
@@ -182,6 +185,13 @@ func (q *lockQueue) ensureWatch() {
 		System: q.lock.system, Selection: &wire.WatchStateRequest_Key{Key: q.lock.key}, Type: "LWWRegister", IntervalMs: proto.Uint32(0),
 	}
 	go func() { _ = follow(ctx, q.lock.mesh, "crdtmesh.v1.State/Watch", request, q.reportReleases) }()
+}
+
+func (q *lockQueue) endWatch() {
+	if q.stopWatch != nil {
+		q.stopWatch()
+		q.stopWatch = nil
+	}
 }
 
 func (q *lockQueue) reportReleases(message *wire.WatchStateResponse) bool {

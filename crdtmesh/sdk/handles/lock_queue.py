@@ -44,12 +44,15 @@ _TTL_S: Final = 60.0
 _TIMEOUT_S: Final = 2.0
 
 # How long the lock may stay free before the second waiter skips the first. Each doubling of the position adds a step,
-# so that the first live waiter acts first, and a hundred dead waiters cost under three seconds.
+# so that the first live waiter acts first, and a hundred dead waiters cost only a few seconds.
 _SKIP_S: Final = 1.0
 _SKIP_STEP_S: Final = 0.25
 
-# Only this many waiters watch the lock, so that a release does not wake a whole long queue.
+# Only this many waiters watch the lock, so that a release does not wake a whole long queue. The others sleep for about
+# the shortest time in which those ahead can take their turns, because each check reads all tickets.
 _WATCHERS_MAX: Final = 16
+_TURN_S: Final = 0.02
+_SLEEP_S_MAX: Final = 5.0
 
 # The pauses between checks: while another waiter is about to take the lock, without a watch, and with a watch, whose
 # node may have fallen silent.
@@ -100,7 +103,8 @@ class LockQueue:
         idle_ticket, idle_since = "", 0.0
         while clock() < deadline:
             self._was_released.clear()
-            ahead, is_free = await asyncio.gather(self._tickets_ahead(), self._is_free())
+            ahead = await self._tickets_ahead()
+            is_free = await self._is_free()
             if not is_free:
                 idle_ticket = ""
             elif not ahead:
@@ -110,15 +114,18 @@ class LockQueue:
             elif clock() - idle_since >= _SKIP_S + _SKIP_STEP_S * math.log2(len(ahead)):
                 await self._update("remove", ahead)
                 return
-            pause_s = _UNWATCHED_PAUSE_S
-            if len(ahead) < _WATCHERS_MAX and self._ensure_watch():
+            if len(ahead) >= _WATCHERS_MAX:
+                self._stop_watch()  # simultaneous arrivals may have sorted before this waiter
+                pause_s = min(len(ahead) * _TURN_S, _SLEEP_S_MAX)
+            elif self._ensure_watch():
                 pause_s = _HANDOFF_PAUSE_S if is_free else _WATCHED_PAUSE_S
+            else:
+                pause_s = _UNWATCHED_PAUSE_S
             await self._pause(min(pause_s, deadline - clock()))
 
     async def leave(self) -> None:
         """Ends the watch and removes the ticket. If that fails, the next waiter removes it."""
-        if self._watcher is not None:
-            self._watcher.cancel()
+        self._stop_watch()
         if self._ticket:
             await self._update("remove", [self._ticket])
 
@@ -132,6 +139,7 @@ class LockQueue:
             self._ticket = f"{last + 1:0{_DIGITS}} {self._waiter}"
         if self._ticket not in tickets:
             await self._update("add", [self._ticket])
+            tickets = await self._tickets() or []  # simultaneous arrivals must not all believe that they are first
         return tickets[: bisect.bisect_left(tickets, self._ticket)]
 
     async def _tickets(self) -> list[str] | None:
@@ -166,6 +174,11 @@ class LockQueue:
         if self._watcher is None and self._watch is not None:
             self._watcher = asyncio.create_task(self._report_releases(self._watch))
         return self._watcher is not None and not self._watcher.done()
+
+    def _stop_watch(self) -> None:
+        if self._watcher is not None:
+            self._watcher.cancel()
+            self._watcher = None
 
     async def _report_releases(self, watch: Watch) -> None:
         with contextlib.suppress(CallError):

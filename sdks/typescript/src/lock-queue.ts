@@ -19,13 +19,15 @@ const TIMEOUT_S = 2 // of each call; none of them waits for other nodes
 const SKIP_MS = 1_000
 const SKIP_STEP_MS = 250
 
-// Only this many waiters watch the lock, so that a release does not wake a whole long queue.
+// Only this many waiters watch the lock, so that a release does not wake a whole long queue. The others sleep for about
+// the shortest time in which those ahead can take their turns, because each check reads all tickets.
 const WATCHERS_MAX = 16
+const TURN_MS = 20
+const SLEEP_MS_MAX = 5_000
 
-// The pauses between checks: while another waiter is about to take the lock, without a watch, and with a watch, whose
-// node may have fallen silent.
+// The pauses between a watcher's checks: while another waiter is about to take the lock, and otherwise, in case the
+// watch has failed.
 const HANDOFF_PAUSE_MS = 50
-const UNWATCHED_PAUSE_MS = 300
 const WATCHED_PAUSE_MS = 1_000
 
 /** Whether repeating the request would fail in the same way. */
@@ -73,11 +75,12 @@ export class LockQueue {
       } else if (performance.now() - idleSince >= SKIP_MS + SKIP_STEP_MS * Math.log2(ahead.length)) {
         return this.#update('remove', ahead)
       }
-      let pauseMs = UNWATCHED_PAUSE_MS
-      if (ahead.length < WATCHERS_MAX) {
-        if (!this.#watch) this.#reportReleases().catch(() => undefined)
-        pauseMs = isFree ? HANDOFF_PAUSE_MS : WATCHED_PAUSE_MS
-      }
+      let pauseMs = isFree ? HANDOFF_PAUSE_MS : WATCHED_PAUSE_MS
+      if (ahead.length >= WATCHERS_MAX) {
+        this.#watch?.abort() // simultaneous arrivals may have sorted before this waiter
+        this.#watch = undefined
+        pauseMs = Math.min(ahead.length * TURN_MS, SLEEP_MS_MAX)
+      } else if (!this.#watch) this.#reportReleases().catch(() => undefined)
       await this.#pause(Math.min(pauseMs, lateAt - performance.now()))
     }
   }
@@ -90,11 +93,14 @@ export class LockQueue {
 
   /** Returns the tickets before this waiter's own, and adds that ticket if it is missing. */
   async #ticketsAhead(): Promise<string[]> {
-    const tickets = await this.#tickets()
+    let tickets = await this.#tickets()
     if (!tickets) return []
     const last = Number(tickets.at(-1)?.slice(0, DIGITS) ?? 0)
     this.#ticket ||= `${String(last + 1).padStart(DIGITS, '0')} ${this.waiter}`
-    if (!tickets.includes(this.#ticket)) await this.#update('add', [this.#ticket])
+    if (!tickets.includes(this.#ticket)) {
+      await this.#update('add', [this.#ticket])
+      tickets = (await this.#tickets()) ?? [] // simultaneous arrivals must not all believe that they are first
+    }
     return tickets.filter((ticket) => ticket < this.#ticket)
   }
 

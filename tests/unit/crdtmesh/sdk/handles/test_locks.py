@@ -365,7 +365,7 @@ def test_looping_workers_are_woken_in_order_of_arrival(run: Callable[[Any], Any]
     assert not register.watches
 
 
-@pytest.mark.parametrize(("dead", "delay_s_max"), [(1, 1.1), (100, 3.0)])
+@pytest.mark.parametrize(("dead", "delay_s_max"), [(1, 1.1), (100, 4.1)])
 def test_dead_waiters_are_skipped_together(run: Callable[[Any], Any], dead: int, delay_s_max: float) -> None:
     register = Register()
     register.tickets = {f"{number:015} dead" for number in range(dead)}
@@ -411,3 +411,23 @@ def test_elements_of_the_queue_that_are_not_tickets_are_ignored(run: Callable[[A
     register = Register()
     register.tickets = {7, "", "milk"}
     assert [0, 1, 2] == run(take_turns(register, 3))
+
+
+def test_few_waiters_watch_the_lock_when_many_arrive_at_once(run: Callable[[Any], Any]) -> None:
+    class Distant(Register):
+        async def __call__(self, *arguments: Any, **options: Any) -> Any:
+            await asyncio.sleep(0.001)
+            return await super().__call__(*arguments, **options)
+
+    register, watchers = Distant(), []
+
+    async def work() -> None:
+        async with register.lock():
+            await asyncio.sleep(0.02)
+            watchers.append(len(register.watches))
+
+    async def story() -> None:
+        await asyncio.gather(*(work() for _ in range(30)))
+
+    run(story())
+    assert 16 == max(watchers)
