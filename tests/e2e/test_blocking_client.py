@@ -18,11 +18,15 @@ from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted
 
 INTERRUPTED = """
-import os, signal, sys
+import asyncio, os, signal, sys, time, uvloop
 from crdtmesh.sdk import NotConnected
 from crdtmesh.sdk.sync import Client
 
+asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())
 client = Client(sys.argv[1])
+client.members()
+time.sleep(2)
+client.invoke("test", "echo", "echo", "the idle time does not count", timeout=1.9)
 for _ in range(100):
     client.invoke("test", "echo", "echo", "warm")
 if not os.fork():

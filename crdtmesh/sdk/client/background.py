@@ -28,7 +28,8 @@ class _Background:
     """An event loop in a daemon thread, so that a script can exit without closing its client."""
 
     def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
+        # Calling threads read this loop's clock, so it must not be uvloop, whose clock stands still while it is idle.
+        self._loop = asyncio.SelectorEventLoop()
         self._calls: set[asyncio.Task[Any]] = set()
         self._has_ended = False
         self._thread = threading.Thread(target=self._loop.run_forever, name="crdtmesh-client", daemon=True)
