@@ -61,6 +61,7 @@ class Entry:
         needs_hashing: True if the entry changed since it was last hashed for comparison with peers (`fingerprints`).
         is_untouched: True if the entry was never written and has no row on disk, so that it can simply be dropped.
         is_over_soft_limit: True if the entry has passed the soft size limit and this was reported.
+        is_repacked: True if the entry was replaced by its encoded row. Later changes go to another `Entry` object.
         is_used: True if the entry was looked up since `decoded_entries` last considered packing it.
         is_hidden: True if the entry has expired and awaits removal. Readers do not see it.
         open_snapshot: the snapshot of the running turn, if any.
@@ -75,6 +76,7 @@ class Entry:
         "is_dirty",
         "is_hidden",
         "is_over_soft_limit",
+        "is_repacked",
         "is_untouched",
         "is_used",
         "key",
@@ -101,6 +103,7 @@ class Entry:
         self.is_over_soft_limit = False
         self.needs_hashing = False
         self.is_untouched = True
+        self.is_repacked = False
         self.is_used = False
         self.open_snapshot: Snapshot | None = None
         self.changes: Any = None

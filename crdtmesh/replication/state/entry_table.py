@@ -210,6 +210,7 @@ class EntryTable:
         if is_busy or self._numbered[number] is not entry or entry.data_type.is_bottom(entry.store):
             return
         self._numbered[number] = entry.row or write_row(entry.name, entry.data_type, entry.store, self._table)
+        entry.is_repacked = True
         if number >= len(self._versions):
             self._versions.extend([1] * (len(self._numbered) - len(self._versions)))
         self._versions[number] = entry.version

@@ -11,7 +11,7 @@ from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX, PlainValue
 _OPERATION_BYTES: Final = 32
 _SCALAR_BYTES: Final = 9
 _NUMBERS: Final = frozenset({int, float, bool, type(None)})
-_SCALARS: Final = _NUMBERS | {str, bytes}
+_TEXTS: Final = frozenset({str, bytes})
 
 
 def size_of(operations: Sequence[Operation]) -> int:
@@ -41,10 +41,11 @@ def _size_within(value: PlainValue, depth: int) -> int:
     if isinstance(value, (str, bytes)):
         return len(value)
     if depth and isinstance(value, (list, tuple)):
-        if _SCALARS.issuperset(map(type, value)):  # fast path: large values are mostly flat lists of scalars
-            texts = [item for item in value if type(item) not in _NUMBERS]
-            return _SCALAR_BYTES * (len(value) - len(texts)) + sum(map(len, cast("list[str]", texts)))
-        return sum([_size_within(item, depth - 1) for item in value])
+        others = [item for item in value if type(item) not in _NUMBERS]
+        size = _SCALAR_BYTES * (len(value) - len(others))
+        if _TEXTS.issuperset(map(type, others)):  # fast path: large values are mostly flat lists of scalars
+            return size + sum(map(len, cast("list[str]", others)))
+        return size + sum([_size_within(item, depth - 1) for item in others])
     if depth and isinstance(value, Mapping):
         return sum(map(len, value)) + _size_within(tuple(value.values()), depth)
     return _SCALAR_BYTES

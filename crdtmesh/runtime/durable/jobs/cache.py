@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.durable.jobs.reply_actions import ReplyTo
@@ -68,12 +69,15 @@ class Observed:
 
     def is_current(self, replica: Replica) -> bool:
         """Whether the entry is certainly unchanged."""
+        seen = self.view
+        if isinstance(seen, Entry) and not seen.is_repacked:
+            return seen.version == self.version  # every change reaches this object, so no lookup is needed
         view = replica.peek(self.key)
-        if view is self.view:
-            return view is None or view.version == self.version
+        if seen is None:
+            return view is None
         # A checkpoint compacts job entries into encoded rows (`PackedEntry`). Each read of such an entry returns a new
         # view object, so the rows are compared instead.
-        return isinstance(view, PackedEntry) and isinstance(self.view, PackedEntry) and view.row is self.view.row
+        return isinstance(view, PackedEntry) and isinstance(seen, PackedEntry) and view.row is seen.row
 
 
 class CachedRecord:

@@ -52,3 +52,17 @@ def test_packed_record_is_decoded_once_and_read_again_when_it_changes():
     check(cluster)
     cluster.finish("a")
     assert {b"done"} == cluster.outcomes()
+
+
+def test_change_is_seen_if_the_record_was_packed_since_it_was_cached():
+    cluster = Cluster("a")
+    cluster.submit("a", delay_ms=1_000)
+    store, replica, key = cluster["a"].runtime.jobs._store, cluster["a"].replica, records.key_of("j1")
+    entries = replica._systems.find_for(key).entries
+    entry = entries.find(key[1:])
+    job = store.find("j1").job
+
+    entries.repack(entry)
+    replica.update(key, records.operations(job._replace(priority=7)), ticket=None, wall_ms=job.asked_ms)
+
+    assert 7 == store.find("j1").job.priority
