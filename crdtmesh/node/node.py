@@ -554,7 +554,7 @@ class Node:
         self._members_changed()
 
     def _entry_changed(self, key: EntryKey) -> None:
-        self._voters.changed(key.system)
+        self._voters.entry_changed(key)
         if key.system == MESH_SYSTEM:
             self._announcer.entry_changed(key)
         self._rights.changed(key)

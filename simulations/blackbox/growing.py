@@ -25,7 +25,7 @@ class ListedNode(BareNode):
     def _take(self, event: Any) -> None:
         super()._take(event)
         if isinstance(event, Changed):
-            self._voters.changed(event.key.system)
+            self._voters.entry_changed(event.key)
         elif isinstance(event, CaughtUp):
             self._voters.caught_up(event.system)
         elif isinstance(event, Reconciled):

@@ -423,7 +423,7 @@ class SimulatedNode:
         self._announcer.members_changed(starts, {name: tag.abilities for name, tag in present.items()})
 
     def _entry_changed(self, key: EntryKey) -> None:
-        self._voters.changed(key.system)
+        self._voters.entry_changed(key)
         self._announcer.entry_changed(key)
 
     def _not_announced(self, reason: str) -> None:

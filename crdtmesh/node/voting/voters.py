@@ -28,6 +28,8 @@ from crdtmesh.runtime.announcements import entry_key
 
 _LOG: Final = logging.getLogger(__name__)
 
+_MESH_LISTS: Final = (voters_key(MESH_SYSTEM), NON_VOTERS_KEY)
+
 
 class Voters:
     """Maintains this node's membership of the voter lists.
@@ -92,6 +94,11 @@ class Voters:
     def everyone(self) -> set[str]:
         """Returns the nodes on any voter list, and the peers that may be voters on a list that is unknown here."""
         return {name for system in self._systems() for name in self.of(system)} | self._replica.voter_list().awaited
+
+    def entry_changed(self, key: EntryKey) -> None:
+        """Calls `changed` if the entry can affect the voters. Jobs and messages change many entries that cannot."""
+        if key.system not in self._seen or key in _MESH_LISTS:
+            self.changed(key.system)
 
     def changed(self, system: str) -> None:
         """Handles a change of an entry. A sole voter adds itself to a system's list at the system's first change.

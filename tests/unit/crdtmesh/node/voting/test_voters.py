@@ -1,7 +1,7 @@
 import random
 
 from crdtmesh.node.voting.voters import Voters
-from crdtmesh.replication.levels import MESH_SYSTEM
+from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Reconciled
 from crdtmesh.replication.replica import Replica
@@ -101,7 +101,7 @@ def test_node_removed_during_a_partition_votes_again_after_catching_up() -> None
 
     mesh.connect_all()
     mesh.settle()
-    voters.changed(MESH_SYSTEM)
+    voters.entry_changed(voters_key(MESH_SYSTEM))
     assert not replica.is_reconciled, "the removed node must catch up before it counts again"
     mesh.settle()
     assert [Reconciled()] == mesh["c"].of(Reconciled)
