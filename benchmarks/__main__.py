@@ -23,6 +23,7 @@ from crdtmesh.config.settings import nearest
 
 BENCHMARKS: Final = (
     "local_call",
+    "remote_call",
     "views",
     "live_copy",
     "states",

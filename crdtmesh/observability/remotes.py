@@ -25,7 +25,7 @@ class RemoteRow(NamedTuple):
 _GAUGES: Final = (
     ("connected", "crdtmesh_remote_connected", "1 while this node reaches a remote system, itself or through a peer."),
     ("backlog", "crdtmesh_remote_backlog_calls", "Durable calls for a remote system that are due and have not ended."),
-    ("oldest_s", "crdtmesh_remote_backlog_seconds", "Time for which the oldest waiting one of these has been due."),
+    ("oldest_s", "crdtmesh_remote_backlog_seconds", "Longest wait of a due call for a remote system."),
 )
 
 

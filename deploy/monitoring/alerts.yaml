@@ -72,6 +72,11 @@ groups:
         for: 1m
         annotations:
           summary: "Work for {{ $labels.system }}/{{ $labels.actor }} {{ $labels.action }} has waited for {{ $value | humanizeDuration }}, and none of it is running. Check its hosts."
+      - alert: CrdtmeshRemoteUnavailable
+        expr: max without (instance, pod) (crdtmesh_remote_connected) == 0
+        for: 5m
+        annotations:
+          summary: "No node reaches the remote system {{ $labels.system }}, so its durable calls wait. crdtmesh status names the cause."
       - alert: CrdtmeshWorkBacklog
         expr: max without (instance, pod) (crdtmesh_work_oldest_waiting_seconds{kind!="message"}) > 3600
         for: 5m

@@ -7,6 +7,7 @@ from typing import Final
 from prometheus_client.parser import text_string_to_metric_families
 
 from crdtmesh.observability.metrics import LABELLED, TOTALS, Counts, Gauges, Metrics
+from crdtmesh.observability.remotes import RemoteRow
 from reference.markdown import table
 
 _HEAD: Final = """
@@ -27,6 +28,7 @@ _GAUGES: Final = Gauges(
     stall_worst_s=0.0,
     certificate_ends_s=0.0,
     room_bytes=0,
+    remotes=[RemoteRow("", connected=True)],
 )
 
 

@@ -9,6 +9,7 @@ from crdtmesh.common.cron_times import CronInvalid, parse_cron
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.common.nested_calls import parse_nested
 from crdtmesh.common.retry_policy import parse_policies
+from crdtmesh.config.remotes import parse_remotes
 from crdtmesh.controller import render
 from crdtmesh.controller.fields import Rejected
 from crdtmesh.edge.policies import Policy
@@ -74,7 +75,13 @@ def _database_url(data):
         DatabaseUrl.parse(data.decode("utf-8", "replace")).text()
 
 
+def _remotes(data):
+    with suppress(ConfigError):
+        parse_remotes([data.decode("utf-8", "replace")], own_system="shop", is_insecure=False)
+
+
 TARGETS: Final = (
+    Target("remotes", ("crdtmesh.config.remotes",), lambda: [b"a=tls:h:1, tls:[::1]:2,b=127.0.0.1:3"], _remotes),
     Target(
         "database_url",
         ("crdtmesh.common.database_urls",),

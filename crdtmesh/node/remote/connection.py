@@ -22,10 +22,11 @@ from crdtmesh.node.remote.credentials import CredentialFiles
 from crdtmesh.observability import logs
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.sdk.errors import Forbidden, NotConnected
+from crdtmesh.sdk.transport.cancellation import kept_cancellation
 from crdtmesh.sdk.transport.connection import Backoff, close_channel, open_channel
 from crdtmesh.sdk.transport.shortcut import each
 from crdtmesh.wire.columns import MalformedBatch
-from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, cluster_pb2, cluster_pb2_grpc
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -33,7 +34,9 @@ _LOG: Final = logging.getLogger(__name__)
 CONNECT_TIMEOUT_S: Final = 5.0
 # How long the replies of a stream are awaited before it is replaced. New calls wait meanwhile.
 LEAVE_TIMEOUT_S: Final = 5.0
-FILE_CHECK_PERIOD_S: Final = 5.0
+# How often the credential files are compared, and a node that owes replies is probed.
+CHECK_PERIOD_S: Final = 5.0
+PROBE_TIMEOUT_S: Final = 10.0
 
 # After these errors, another node of the same mesh may serve the calls.
 _NODE_FAILURES: Final = frozenset({ErrorCode.DRAINING, ErrorCode.STORAGE_FAILED})
@@ -88,8 +91,7 @@ class Connection:
         try:
             self.address = address
             self._report("")
-            call = actors_pb2_grpc.ActorsStub(channel).InvokeStream()
-            stream = _Stream(self._system, call, StreamCodec(self._origin), self._engine, self._has_work)
+            stream = _Stream(self._system, channel, StreamCodec(self._origin), self._engine, self._has_work)
             reason = await stream.run(is_outdated=lambda: self._files.contents() != contents)
             self._engine.woken().remote_calls.stream_lost(self._system, f"{address}: {reason:.200}")
         finally:
@@ -119,9 +121,10 @@ class Connection:
 class _Stream:
     """One `Actors.InvokeStream`."""
 
-    def __init__(self, system: str, call: Any, codec: StreamCodec, engine: Engine, has_work: asyncio.Event) -> None:
+    def __init__(self, system: str, channel: Any, codec: StreamCodec, engine: Engine, has_work: asyncio.Event) -> None:
         self._system = system
-        self._call = call
+        self._channel = channel
+        self._call = actors_pb2_grpc.ActorsStub(channel).InvokeStream()
         self._codec = codec
         self._engine = engine
         self._calls = engine.runtime.remote_calls
@@ -131,10 +134,14 @@ class _Stream:
 
     async def run(self, *, is_outdated: Callable[[], bool]) -> str:
         """Sends calls and receives replies until the stream ends or its credentials are outdated. Returns why."""
-        tasks = [start_task(self._read(), name="remote replies"), start_task(self._write(), name="remote calls")]
+        tasks = [
+            start_task(self._read(), name="remote replies"),
+            start_task(self._write(), name="remote calls"),
+            start_task(self._probe(), name="remote probes"),
+        ]
         try:
             while not any(task.done() for task in tasks):
-                await asyncio.wait(tasks, timeout=FILE_CHECK_PERIOD_S, return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait(tasks, timeout=CHECK_PERIOD_S, return_when=asyncio.FIRST_COMPLETED)
                 if is_outdated():
                     self._leave("the credentials were replaced")
         finally:
@@ -147,6 +154,21 @@ class _Stream:
         self._is_leaving = True
         self._reason = reason
         self._has_work.set()
+
+    async def _probe(self) -> None:
+        """Returns when the other node hangs. Keepalive pings miss that, because gRPC's own threads answer them."""
+        members = cluster_pb2_grpc.ClusterStub(self._channel).Members
+        while True:
+            await asyncio.sleep(CHECK_PERIOD_S)
+            if not self._calls.awaits_replies(self._system):
+                continue
+            try:
+                with kept_cancellation():
+                    await members(cluster_pb2.MembersRequest(), timeout=PROBE_TIMEOUT_S)
+            except grpc.aio.AioRpcError as error:
+                if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+                    self._reason = "the node stopped answering"
+                    return
 
     async def _read(self) -> None:
         try:

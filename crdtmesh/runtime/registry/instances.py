@@ -27,7 +27,7 @@ from crdtmesh.runtime.registry.aliases import Aliases
 from crdtmesh.runtime.registry.hosts import Hosts
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
-from crdtmesh.runtime.registry.remote_systems import RemoteSystems, remote_address
+from crdtmesh.runtime.registry.remote_systems import RemoteSystems, only_local, remote_address
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 
@@ -148,6 +148,8 @@ class Instances:
         spawned = [self.aliases.actor(self._from_template(address)) for address in instances if address.parent]
         for address in spawned:
             check_name("actor", address.name)
+            if address.system in self._remote_systems.names:
+                raise SpawnRefused(only_local("spawn requests", address.system))
             if not self.is_template(ActorAddress(address.system, address.parent)):
                 raise SpawnRefused(
                     f"actor {address}: parent {address.parent[:256]!r} expected to be an actor of this system, "
