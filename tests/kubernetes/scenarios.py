@@ -360,4 +360,27 @@ async def manifests(bed: Bed) -> None:
     bed.say("one-node.yaml has started twice on its volume")
 
 
-SCENARIOS = {each.__name__: each for each in (short, lifecycle, hosts, faults, rendered, manifests)}
+async def connected(bed: Bed) -> None:
+    def system(name: str, enabled: str, **more: object) -> dict:
+        return resource("ActorSystem", name, externalInvocation={"enabled": enabled, **more})
+
+    async def outcome() -> str:
+        async with Client(f"tls:{SERVICE}:9980") as client:
+            try:
+                await client.invoke("office", "till", "sell")
+            except CallError as error:
+                return str(error)
+        return "served"
+
+    async def has_outcome(text: str) -> bool:
+        return text in await outcome()
+
+    books = host("books", replicas=1)
+    books["metadata"]["annotations"] = {"spawn-eigr.io/actor-system": "office"}
+    await create(bed, system(SYSTEM, "true", systems=["office"]), system("office", "true"), books, replicas=1)
+    await bed.until("a call reaches the other system", lambda: has_outcome("served"))
+    await bed.apply(system("office", "false"))
+    await bed.until("opting out withdraws the credentials", lambda: has_outcome("office.token can't be read"))
+
+
+SCENARIOS = {each.__name__: each for each in (short, lifecycle, hosts, faults, rendered, manifests, connected)}

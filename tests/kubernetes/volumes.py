@@ -84,6 +84,9 @@ class Volumes:
         return {**authority, "token": issued["status"]["token"].encode(), "namespace": self._namespace.encode()}
 
     def _write(self, folder: Path, files: dict[str, bytes], mode: int) -> None:
+        for path in folder.iterdir():
+            if path.is_file() and path.name not in files:
+                path.unlink()
         for name, content in files.items():
             if not (folder / name).exists() or (folder / name).read_bytes() != content:
                 fresh = folder / "..new"
