@@ -90,3 +90,34 @@ def test_misspelt_imports_are_marked(tmp_path: Path, cache: Path) -> None:
     said = mypy("misspelt.py", folder=folder, cache=cache)
     found = pyright(folder)
     assert (3, 3) == (said.count("error: Module"), len(found))
+
+
+def planted_mistakes() -> list[int]:
+    lines = (HERE / "typed_calls.py").read_text().splitlines()
+    return [number for number, line in enumerate(lines, 1) if line.endswith("# mistake")]
+
+
+def test_mypy_reports_exactly_the_planted_mistakes(cache: Path) -> None:
+    said = mypy("typed_calls.py", folder=HERE, cache=cache)
+    assert planted_mistakes() == sorted({int(line) for line in re.findall(r":(\d+): error", said)}), said
+
+
+def test_pyright_reports_exactly_the_planted_mistakes(tmp_path: Path) -> None:
+    shutil.copy(HERE / "typed_calls.py", tmp_path)
+    found = pyright(tmp_path)
+    assert planted_mistakes() == sorted({int(each.split(":")[1]) for each in found}), found
+
+
+def test_mypy_confirms_every_assert_type_of_the_unit_tests(tmp_path: Path, cache: Path) -> None:
+    # mypy skips code that it takes for unreachable, so a revealed type proves that each line was checked.
+    count = 0
+    for number, path in enumerate(sorted((ROOT / "tests" / "unit").rglob("*.py"))):
+        text, found = re.subn(r"(?m)^( +)(.*\bassert_type\()", r"\1reveal_type(0); \2", path.read_text())
+        count += found
+        if found:
+            (tmp_path / f"{path.stem}_{number}.py").write_text(text)
+    said = mypy(".", folder=tmp_path, cache=cache)
+    checked = re.findall(r"(?m)^(\S+) note: Revealed type", said)
+    assert count == len(checked) > 0, said
+    # Other lines pass wrong arguments on purpose.
+    assert [] == [place for place in checked if f"{place} error" in said], said
