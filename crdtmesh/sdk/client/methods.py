@@ -23,7 +23,6 @@ from crdtmesh.sdk.actors.call_options import answer_as, checked_level, needs_new
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.actors.effects import invocation, job_metadata
 from crdtmesh.sdk.actors.proxy import OneOperation
-from crdtmesh.sdk.actors.typed_calls import typed_send, typed_submit
 from crdtmesh.sdk.client.answer_watch import watched
 from crdtmesh.sdk.client.cluster import (
     ActorInfo,
@@ -42,6 +41,7 @@ from crdtmesh.sdk.client.live_copy import LiveCopy
 from crdtmesh.sdk.client.store_levels import require_stored
 from crdtmesh.sdk.client.subscriptions import ChannelMessage, consumed, subscribed
 from crdtmesh.sdk.client.tickets import TicketTerms, ticket_for
+from crdtmesh.sdk.client.typed_calls import typed_send, typed_submit
 from crdtmesh.sdk.client.watch import WatchEvent, watch_events, watch_request
 from crdtmesh.sdk.entries.history import HistoryEvent, history_of
 from crdtmesh.sdk.errors import CallError, UnknownActor

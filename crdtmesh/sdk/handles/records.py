@@ -8,7 +8,7 @@ from __future__ import annotations
 import dataclasses
 from typing import Any, Final, get_origin
 
-from crdtmesh.sdk.actors.call_options import answer_as
+from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
 from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import is_model
@@ -22,13 +22,16 @@ class Records:
     Args:
         of: the class of the elements or values.
         names: the entry's system, key and data type.
+
+    Raises:
+        DefinitionError: a field of the class has an unsupported annotation.
     """
 
     def __init__(self, of: Any, names: tuple[str, str, str]) -> None:
         kind = get_origin(of) or of
         is_record = of is not Any and isinstance(kind, type) and (dataclasses.is_dataclass(kind) or is_model(kind))
         self._class = kind if is_record else None
-        self._of = of
+        self._check = check_for(of if is_record else Any, Purpose.RESULT)
         self._names = names
 
     def stored(self, value: Any) -> Any:
@@ -52,17 +55,15 @@ class Records:
         if self._class is None or value is None:
             return value
         system, key, type_name = self._names
-        of: Any = self._of
-        if type_name in _SINGLE_VALUED:
-            shape = of
-        elif type_name == "LWWMap":
-            shape = dict[str, of]
-        elif type_name == "ORMultiMap":
-            shape = dict[str, tuple[of, ...]]
-        else:
-            shape = tuple[of, ...]
         try:
-            type_url, payload = payloads.encode_object(value)
-        except payloads.PayloadError as problem:
-            raise payloads.UnreadableAnswer(f"{system}/{key}: {problem}") from None
-        return answer_as(type_url, payload, shape, f"{system}/{key}")
+            found = json_value(value)
+            if type_name in _SINGLE_VALUED:
+                return self._check(found)
+            if type_name == "LWWMap":
+                return {name: self._check(item) for name, item in found.items()}
+            if type_name == "ORMultiMap":
+                return {name: tuple(map(self._check, items)) for name, items in found.items()}
+            return tuple(map(self._check, found))
+        except (Mismatch, payloads.PayloadError) as problem:
+            message = f"{system}/{key}: a stored value does not fit {self._class.__name__}: {problem}"
+            raise payloads.UnreadableAnswer(message) from None

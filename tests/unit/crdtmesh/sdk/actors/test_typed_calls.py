@@ -11,6 +11,7 @@ import pytest
 
 from crdtmesh.sdk import ActorRef, Client, Context, Job, ORSet, PNCounter, System, action
 from crdtmesh.sdk.actors import call_signatures as signatures
+from crdtmesh.sdk.client.typed_calls import SendOptions, SubmitOptions
 from crdtmesh.sdk.errors import DefinitionError, InvalidRequest
 from crdtmesh.sdk.modes import Awaited
 from crdtmesh.wire import payloads
@@ -80,8 +81,8 @@ def test_call_that_cannot_be_resolved_requests_nothing(values, options, message)
     [
         (Context.effect, signatures.EffectOptions),
         (Context.submit, signatures.TurnJobOptions),
-        (Client.send, signatures.SendOptions),
-        (Client.submit, signatures.SubmitOptions),
+        (Client.send, SendOptions),
+        (Client.submit, SubmitOptions),
     ],
 )
 def test_type_checkers_know_every_option(method, options):
