@@ -13,6 +13,17 @@ from simulations.world.loop import VirtualLoop
 T = TypeVar("T")
 
 
+def first_staged(attempt: Callable[[int], list[str] | None]) -> list[str]:
+    """Returns the violations of the first seed that produces a scenario's race. `attempt` returns None for the others.
+
+    A fixed seed would lose the race whenever a change of the code shifts the random draws.
+    """
+    for seed in range(1, 21):
+        if (violations := attempt(seed)) is not None:
+            return violations
+    raise AssertionError("no seed produced the situation that the scenario tests")
+
+
 def play(mesh: Run, story: Callable[[SimulatedMesh], Coroutine[Any, Any, T]]) -> T:
     """Runs a story in its own process and returns its result, or raises its exception."""
     loop = VirtualLoop(  # type: ignore[abstract]  # it has what production uses

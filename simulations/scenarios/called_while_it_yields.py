@@ -10,13 +10,19 @@ from dataclasses import replace
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run
 from simulations.runs.seats import take
+from simulations.runs.stories import first_staged
 from simulations.world.partitions import around
 from simulations.world.scheduler import SECOND_NS
 
 
 def run() -> list[str]:
     """Runs the scenario and returns its violations."""
-    with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
+    return first_staged(_attempt)
+
+
+def _attempt(seed: int) -> list[str] | None:
+    """Returns the violations, or None if the node did not yield during the write."""
+    with contextlib.closing(Run(RunPlan(seed=seed, nodes=3, faulty_ns=0))) as mesh:
         cluster = mesh.cluster
         mesh.start()
         mesh.advance(10)
@@ -32,7 +38,11 @@ def run() -> list[str]:
         disk = cluster.disk_of(last)
         shape, disk.shape = disk.shape, replace(disk.shape, sync_ns_min=2 * SECOND_NS, sync_ns_max=2 * SECOND_NS)
         mesh.scheduler.after(SECOND_NS, lambda: setattr(disk, "shape", shape))
+        bootstrap = cluster.nodes[last].replica.bootstrap
+        was_alone = bootstrap.is_sole_voter
         replies.append(take(mesh, last, None, "bert"))
+        if not was_alone or bootstrap.is_sole_voter:
+            return None
         mesh.advance(20)
         replies += [take(mesh, name, "anna", "anna") for name in cluster.names]
         expected = [(True, "anna"), "timeout", *[(True, "anna")] * 3]

@@ -11,12 +11,18 @@ from crdtmesh.replication.levels import MESH_SYSTEM
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run
 from simulations.runs.seats import take
+from simulations.runs.stories import first_staged
 from simulations.world.partitions import around, between
 
 
 def run() -> list[str]:
     """Runs the scenario and returns its violations."""
-    with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
+    return first_staged(_attempt)
+
+
+def _attempt(seed: int) -> list[str] | None:
+    """Returns the violations, or None if a registration reached the first node before the partition."""
+    with contextlib.closing(Run(RunPlan(seed=seed, nodes=3, faulty_ns=0))) as mesh:
         cluster = mesh.cluster
         first, *others = cluster.names
         split = [path for name in cluster.names for path in around(name, cluster.names)]
@@ -29,6 +35,8 @@ def run() -> list[str]:
         cluster.network.heal(split)
         _cut_when_seated(mesh, first, others)
         mesh.advance(3)
+        if not cluster.nodes[first].replica.bootstrap.is_sole_voter:
+            return None
         replies = [take(mesh, first, None, "anna"), take(mesh, others[0], None, "bert")]
         cluster.network.heal(around(first, cluster.names))
         mesh.advance(20)
