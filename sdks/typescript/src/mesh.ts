@@ -15,11 +15,11 @@ import { Calls } from './calls.js'
 import { Connection, type Credentials } from './connection.js'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
 import { Entries } from './entries.js'
-import { MeshError as Failure, type MeshError, notApplied, Untrusted } from './errors.js'
+import { MeshError as Failure, type MeshError, needsNewerNode, notApplied, Untrusted } from './errors.js'
 import type { ActorName } from './handles.js'
 import { type HistoryEvent, type HistoryOptions, history } from './history.js'
 import { Host } from './host.js'
-import { anyOf, invocation, type SendTerms } from './invocations.js'
+import { anyOf, EXISTING, invocation, type SendTerms } from './invocations.js'
 import { JOB_METADATA, JOB_NEW_METADATA, Job, type JobOptions, jobMetadata, patiently } from './jobs.js'
 import { type KeptCall, keptCalls, type ScheduleOptions, schedule } from './kept.js'
 import { type Lock, type LockOptions, withLock } from './locks.js'
@@ -68,6 +68,8 @@ export interface CallOptions {
   operationId?: string
   /** The actor's template; the instance is spawned if necessary. */
   template?: string
+  /** If the instance does not exist, throws `Refused` with the reason `unknown_instance`. */
+  existing?: boolean
   /** The node whose host must run the call. Not allowed for actors with opaque state. */
   node?: string
   /** Metadata for the handler or the node, such as `{ 'crdtmesh.write': 'majority' }`. */
@@ -177,6 +179,7 @@ export class Mesh implements Transport {
    */
   async send(path: string, action: string, argument?: unknown, options: SendOptions = {}): Promise<void> {
     const request = requestOf(path, action, argument, options)
+    if (options.existing) await this.#requireExistingSupport(options)
     if (options.write) {
       request.metadata[STORE_METADATA] = options.write
       request.scheduledTo ||= 1n
@@ -423,6 +426,11 @@ export class Mesh implements Transport {
     return this.nodes.map((node) => node.address).join(', ')
   }
 
+  async #requireExistingSupport(options: Pick<CallOptions, 'timeout' | 'signal'>): Promise<void> {
+    const node = await this.node(this.timeoutOf(options), options.signal)
+    if (node.isOlder) throw needsNewerNode('existing')
+  }
+
   async #call(actor: ActorName, action: string, argument: unknown, options: CallOptions): Promise<unknown> {
     if (this.#refusal) throw this.#refusal
     let encoded: [string, Uint8Array]
@@ -433,8 +441,9 @@ export class Mesh implements Transport {
     }
     const stall = afterStall()
     if (stall) await stall
-    const { operationId, node, signal } = options
-    const metadata = { ...options.metadata, ...(node && { 'crdtmesh.node': node }) }
+    const { operationId, node, existing, signal } = options
+    if (existing) await this.#requireExistingSupport(options)
+    const metadata = { ...options.metadata, ...(existing && EXISTING), ...(node && { 'crdtmesh.node': node }) }
     const [typeUrl, payload] = await this.#calls.do({
       ...{ actor, action, typeUrl: encoded[0], payload: encoded[1], signal },
       metadata: operationId ? { ...metadata, 'crdtmesh.operation': operationId } : metadata,

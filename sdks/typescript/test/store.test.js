@@ -35,3 +35,12 @@ for (const [name, use] of Object.entries(uses)) {
     await assert.rejects(use(mesh, 'majority'), { outcome: 'unknown', message: /version 0\.3\.0/ })
   })
 }
+
+test('existing is sent only to a node that supports it', async (context) => {
+  const requests = []
+  const mesh = meshThatConfirms(context, '', requests)
+  await mesh.send('shop/42', 'show', undefined, { existing: true })
+  assert.equal(requests[0].metadata['crdtmesh.existing'], 'true')
+  mesh.node = async () => ({ isOlder: true })
+  await assert.rejects(mesh.actor('shop/42', { existing: true }).show(), { message: /version 0\.3\.0/ })
+})
