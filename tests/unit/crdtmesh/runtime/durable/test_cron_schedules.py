@@ -201,8 +201,8 @@ def test_instances_have_schedules_once_they_were_called() -> None:
     after(node, MINUTE_MS)
     assert 0 == ticks(host)
     node.call(REPORT._replace(name="mary", parent="report"), "echo")
-    after(node, 1)
     ticks(host)
+    after(node, 1)
     after(node, MINUTE_MS)
     assert 1 == ticks(host)
 

@@ -75,10 +75,11 @@ def test_subscription_is_acknowledged_when_linked_nodes_have_it_or_after_two_sec
 def test_subscribing_decodes_only_the_new_subscription(monkeypatch):
     node, decoded, decode = keeping(), [], subscription_sets.decode
     monkeypatch.setattr(subscription_sets, "decode", lambda data: decoded.append(data) or decode(data))
-    node.connect(listening(kind=Kind.UNNAMED))
+    host = node.connect(listening(kind=Kind.UNNAMED))
     for number in range(30):
         node.connect(listening(ActorAddress(SYSTEM, f"reader-{number}")))
         node.call(ActorAddress(SYSTEM, f"bills-{number}", "bills"), "echo")
+        host.run_all()
     assert 60 == len(decoded)
 
 
