@@ -103,7 +103,10 @@ JOB_ERROR_METADATA: Final = "crdtmesh.job-error"
 """The key of a job's failure, passed to its reply action as a `crdtmesh.v1.CallFailure` in JSON."""
 
 VIA_METADATA: Final = "crdtmesh.via"
-"""The key of the nodes that have forwarded a call from mesh to mesh. It ends loops, and is not authenticated."""
+"""The key of the nodes that have forwarded a call from mesh to mesh. It ends loops, and is not authenticated.
+
+It is also the header in which a forwarding node names itself, once for all calls of its stream.
+"""
 
 ONE_CALL: Final = frozenset(
     {

@@ -6,7 +6,7 @@ from asyncio import Future
 from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
-from crdtmesh.common.call_metadata import STORE_METADATA
+from crdtmesh.common.call_metadata import STORE_METADATA, VIA_METADATA
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.adapters import registration
 from crdtmesh.edge.adapters.invocations import address_from
@@ -195,10 +195,11 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         return response
 
     async def InvokeStream(  # noqa: N802
-        self, request_iterator: AsyncIterator[actors_pb2.CallBatch], context: Context
+        self, request_iterator: AsyncIterator[actors_pb2.CallBatch], context: CallerContext
     ) -> None:
         """Serves many calls over one stream."""
-        caller = CallStream(self._engine, context, self._access)
+        forwarder = str(dict(context.invocation_metadata() or ()).get(VIA_METADATA, ""))
+        caller = CallStream(self._engine, context, self._access, forwarder=forwarder)
         self._callers.add(caller)
         if self._is_dismissed:
             caller.dismiss()

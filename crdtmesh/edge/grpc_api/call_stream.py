@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import repeat
 from typing import Any, Final
 
 import grpc
 
+from crdtmesh.common.call_metadata import VIA_METADATA
 from crdtmesh.edge.access import LOCAL, Access, current
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.errors import failure_to_proto
@@ -40,9 +41,10 @@ REPLY_OVERHEAD_BYTES: Final = 100
 
 
 class CallStream:
-    """The node's side of one client's call stream."""
+    """The node's side of one client's call stream. `forwarder` names the client if it is a node of another mesh."""
 
-    def __init__(self, engine: Engine, context: Context, access: Access) -> None:
+    def __init__(self, engine: Engine, context: Context, access: Access, *, forwarder: str = "") -> None:
+        self._forwarder = forwarder
         self._engine = engine
         self._access = access
         self._context = context
@@ -78,6 +80,8 @@ class CallStream:
 
     def _take(self, caller: CallerId, batch: actors_pb2.CallBatch) -> Awaitable[None] | None:
         calls = self._calls(batch)
+        if self._forwarder and (remote := self._engine.runtime.remote_systems.names):
+            calls = _with_path(calls, self._forwarder, remote)
         if self._spans is not None:
             calls = _traced(calls, self._spans)
         self._engine.woken().invoke(caller, self._permitted(calls) if self._access.limits_calls else calls)
@@ -164,6 +168,21 @@ class CallStream:
                 failures=failures or None,
             )
             failures = []
+
+
+def _with_path(calls: Iterable[tuple[Any, ...]], forwarder: str, remote: Collection[str]) -> Iterator[tuple[Any, ...]]:
+    """Yields the calls, and adds the forwarder to the path of those that will be forwarded again.
+
+    The sender does not do this, because a call without metadata is much cheaper, and most calls end here.
+    """
+    for call in calls:
+        _, actor, *_, extra = call
+        if actor.system in remote:
+            extra = extra or CallExtra({}, None)
+            path = f"{extra.metadata.get(VIA_METADATA, '')} {forwarder}".lstrip()
+            yield (*call[:6], extra._replace(metadata={**extra.metadata, VIA_METADATA: path}))
+        else:
+            yield call
 
 
 def _traced(calls: Iterable[tuple[Any, ...]], spans: tracing.Spans) -> Iterator[tuple[Any, ...]]:

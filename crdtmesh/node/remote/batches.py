@@ -28,13 +28,10 @@ class Origin(NamedTuple):
     name: str
     mesh_key: bytes
 
-    def metadata(self, extra: CallExtra | None) -> dict[str, str]:
+    def metadata(self, extra: CallExtra) -> dict[str, str]:
         """Returns a call's metadata for the other mesh. The caller's name is not sent, as it cannot be verified."""
-        if extra is None:
-            return {VIA_METADATA: self.name}
         metadata = dict(extra.metadata)
         metadata.pop(CALLER_METADATA, None)
-        metadata[VIA_METADATA] = f"{metadata.get(VIA_METADATA, '')} {self.name}".lstrip()
         if extra.is_kept or extra.caller is not None:
             # Marks the call as an actor's. A stateless target would refuse a client's call that has an operation id.
             metadata.setdefault(WAITING_METADATA, "")
@@ -65,6 +62,7 @@ class StreamCodec:
     """Encodes the calls and decodes the replies of one stream, on which each name is sent only once."""
 
     def __init__(self, origin: Origin) -> None:
+        self.headers = ((VIA_METADATA, origin.name),)
         self._origin = origin
         self._ours = NameBinder()
         self._theirs = BoundNames(ActorAddress)
@@ -85,7 +83,8 @@ class StreamCodec:
             bindings=self._ours.take_new() or None,  # last, because the other fields bind the new names
         )
         for number, extra in zip(ids, extras, strict=True):
-            message.extras.add(id=number, metadata=self._origin.metadata(extra))
+            if extra is not None:
+                message.extras.add(id=number, metadata=self._origin.metadata(extra))
         return message
 
     def decode(self, batch: actors_pb2.ReplyBatch) -> tuple[list[tuple[int, str, bytes]], list[CallFailure]]:

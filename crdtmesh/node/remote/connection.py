@@ -124,7 +124,7 @@ class _Stream:
     def __init__(self, system: str, channel: Any, codec: StreamCodec, engine: Engine, has_work: asyncio.Event) -> None:
         self._system = system
         self._channel = channel
-        self._call = actors_pb2_grpc.ActorsStub(channel).InvokeStream()
+        self._call = actors_pb2_grpc.ActorsStub(channel).InvokeStream(metadata=codec.headers)
         self._codec = codec
         self._engine = engine
         self._calls = engine.runtime.remote_calls

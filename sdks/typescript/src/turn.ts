@@ -130,12 +130,13 @@ export class Turn {
   }
 
   /**
-   * Requests a one-way call to an actor of this system, which starts after this turn is committed.
+   * Requests a one-way call, which starts after this turn is committed.
    *
-   * @param options With `delay` or `at`, the call is durable and survives restarts and node failures.
+   * @param options With `delay` or `at`, the call is durable and survives restarts and node failures. `system` names
+   * the target's system, if it is not this actor's.
    */
-  effect(actor: string, action: string, argument?: unknown, options: SendTerms = {}): void {
-    const target = this.#target(actor, action, options.template)
+  effect(actor: string, action: string, argument?: unknown, options: SendTerms & { system?: string } = {}): void {
+    const target = { ...this.#target(actor, action, options.template), system: options.system || this.self.system }
     if (options.existing && this.isNodeOlder) throw needsNewerNode('existing')
     const request = invocation(target, action, argument, options)
     const { effects } = this.#asked()
@@ -145,9 +146,9 @@ export class Turn {
     effects.push(create(SideEffectSchema, { request }))
   }
 
-  /** Cancels the waiting call of this system that has this `callId`, if this turn is committed and the call has not started. */
-  cancelCall(callId: string): void {
-    this.effect(this.self.name, 'crdtmesh.cancel-call', undefined, { callId })
+  /** Cancels the waiting call for `system` that has this `callId`, if this turn is committed and the call has not started. */
+  cancelCall(callId: string, system = this.self.system): void {
+    this.effect(this.self.name, 'crdtmesh.cancel-call', undefined, { callId, system })
   }
 
   /**

@@ -38,7 +38,7 @@ def test_description_of_a_nested_call_follows_its_scoped_id() -> None:
     assert NestedCall(scoped, is_command=True) == parse_nested(sent[NESTED_METADATA], scoped)
 
 
-def test_path_grows_and_the_clients_name_stays_behind() -> None:
+def test_path_is_passed_on_and_the_clients_name_stays_behind() -> None:
     extra = CallExtra({VIA_METADATA: "till/t", CALLER_METADATA: "operator/root"}, None)
 
-    assert {VIA_METADATA: "till/t shop/a"} == NORTH.metadata(extra)
+    assert {VIA_METADATA: "till/t"} == NORTH.metadata(extra)

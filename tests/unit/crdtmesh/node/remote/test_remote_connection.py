@@ -1,0 +1,43 @@
+"""Failover of the connection to a remote system."""
+
+import asyncio
+from pathlib import Path
+from unittest.mock import Mock
+
+import grpc.aio
+import pytest
+
+from crdtmesh.node.background import end_task
+from crdtmesh.node.remote import connection
+from crdtmesh.node.remote.batches import Origin
+from crdtmesh.node.remote.credentials import CredentialFiles
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc, cluster_pb2_grpc
+
+
+class HungNode(actors_pb2_grpc.ActorsServicer, cluster_pb2_grpc.ClusterServicer):
+    async def hang(self, request: object, context: object) -> None:
+        await asyncio.Event().wait()
+
+    InvokeStream = Members = hang
+
+
+async def test_stream_to_a_hung_node_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connection, "CHECK_PERIOD_S", 0.01)
+    monkeypatch.setattr(connection, "PROBE_TIMEOUT_S", 0.05)
+    server = grpc.aio.server()
+    actors_pb2_grpc.add_ActorsServicer_to_server(HungNode(), server)
+    cluster_pb2_grpc.add_ClusterServicer_to_server(HungNode(), server)
+    address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+    await server.start()
+    reasons: asyncio.Queue[str] = asyncio.Queue()
+    engine = Mock()
+    engine.runtime.remote_calls.has_work.return_value = False
+    engine.woken().remote_calls.stream_lost = lambda system, reason: reasons.put_nowait(reason)
+    files = CredentialFiles(tmp_path, "office")
+
+    task = asyncio.create_task(connection.Connection("office", [address], files, Origin("c/n", b""), engine).run())
+    try:
+        assert f"{address}: the node stopped answering" == await asyncio.wait_for(reasons.get(), 30)
+    finally:
+        await end_task(task)
+        await server.stop(None)
