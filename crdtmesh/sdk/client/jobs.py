@@ -66,7 +66,7 @@ class _StatusFields(NamedTuple):
 
 
 class JobStatus(_StatusFields):
-    """The current state of a job. As a tuple, it has the first six attributes.
+    """The current state of a job. It unpacks into six values, without `attempt` and `traceback`.
 
     Attributes:
         phase: "waiting" (for its due time, a retry or a free slot), "running", "done" or "failed".
