@@ -87,6 +87,7 @@ class Gateway:
         """Yields the warnings for `status`."""
         yield from self._noted.shown()
         for row in map(self._row, sorted(self._systems.names)):
-            if row.problem:
-                condition = Condition.REMOTE_THROUGH_PEER if row.connected else Condition.REMOTE_UNAVAILABLE
-                yield condition.says(system=row.system, problem=row.problem)
+            if row.problem and row.connected:
+                yield Condition.REMOTE_THROUGH_PEER.says(system=row.system, problem=row.problem)
+            elif row.problem:
+                yield Condition.REMOTE_UNAVAILABLE.says(system=row.system, problem=row.problem)
