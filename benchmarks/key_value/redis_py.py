@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 
 import redis
 import redis.asyncio
@@ -21,7 +20,7 @@ async def client(job: Job) -> Sample:
         if job.case == "reads":
             return await workloads.reads(primary.incr, primary.get, job)
         if job.case == "majority_increments":
-            return await workloads.increments(functools.partial(_increment_on_two_disks, primary), job)
+            return await _majority_increments(primary, job)
         return await workloads.increments(primary.incr, job)
 
 
@@ -30,10 +29,19 @@ def _blocking_reads(job: Job) -> Sample:
         return workloads.blocking_reads(primary.incr, primary.get, job)
 
 
-async def _increment_on_two_disks(primary: redis.asyncio.Redis, key: str) -> int:
-    pipeline = primary.pipeline(transaction=False)
-    count, _ = await pipeline.incr(key).waitaof(num_local=1, num_replicas=1, timeout=0).execute()
-    return int(count)
+async def _majority_increments(primary: redis.asyncio.Redis, job: Job) -> Sample:
+    async def increment(key: str, timeout_ms: int = 0) -> int:
+        pipeline = primary.pipeline(transaction=False)
+        count, _ = await pipeline.incr(key).waitaof(num_local=1, num_replicas=1, timeout=timeout_ms).execute()
+        return int(count)
+
+    # A replica reports a sync only at the next WAITAOF, or else once a second. Without these extra writes, the last
+    # calls of a round would wait that long, which would understate the rate.
+    measuring = asyncio.create_task(workloads.increments(increment, job))
+    while not measuring.done():
+        await increment("uncounted", timeout_ms=1)
+        await asyncio.sleep(0.01)
+    return await measuring
 
 
 if __name__ == "__main__":
