@@ -353,7 +353,8 @@ class Backoff:
         """The next delay, in seconds."""
         ceiling = min(self.FIRST_S * 2**self._attempts, self.LAST_S)
         self._attempts = min(self._attempts + 1, 16)
-        return random.uniform(ceiling / 2, ceiling)  # noqa: S311 - spreads attempts, keeps no secret
+        # The global generator belongs to the application, which may have seeded it equally in every process.
+        return random.SystemRandom().uniform(ceiling / 2, ceiling)
 
     def reset(self) -> None:
         """Starts again with the shortest delay."""
