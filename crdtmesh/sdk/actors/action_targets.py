@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from crdtmesh.sdk.actors.called_action import action_of
 from crdtmesh.sdk.actors.decorators import ActionOwner, marks_of
-from crdtmesh.sdk.actors.typed_proxy import action_of
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.transport.refs import ActorRef
 
 
 class ActionCall(NamedTuple):
-    """A call by names. `returns` is the class of the action's result."""
+    """A call by names. `owner` says where the action is declared."""
 
     target: ActorRef
     action: str
     argument: Any
-    returns: Any
+    owner: ActionOwner
 
 
 def take_call(values: Sequence[Any], options: dict[str, Any], own: ActorRef | None = None) -> ActionCall:
@@ -39,7 +39,7 @@ def take_call(values: Sequence[Any], options: dict[str, Any], own: ActorRef | No
     target, owner = _target_of(method, wanted, own)
     action = action_of(owner.actor_class, owner.attribute)
     try:
-        return ActionCall(target, action.name, action.argument(tuple(arguments), {}), action.returns)
+        return ActionCall(target, action.name, action.argument(tuple(arguments), {}), owner)
     except TypeError as error:
         raise TypeError(f"{method.__qualname__}: {error}; pass the action's arguments by position") from None
 

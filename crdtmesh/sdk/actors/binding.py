@@ -20,7 +20,8 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for, is_record, takes_objects
-from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
+from crdtmesh.sdk.actors.method_hints import hints_of
+from crdtmesh.sdk.actors.method_signature import signature_of
 from crdtmesh.sdk.actors.mismatch import Invalid
 from crdtmesh.sdk.actors.type_hints import bare, members_of
 from crdtmesh.sdk.errors import DefinitionError

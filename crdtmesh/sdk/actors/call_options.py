@@ -10,7 +10,7 @@ from typing import Any, cast
 from crdtmesh.common.call_metadata import EXISTING_METADATA, STORE_METADATA
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVEL_METADATA, LevelInvalid, parse_level
 from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for
-from crdtmesh.sdk.actors.context import AnswerT
+from crdtmesh.sdk.actors.type_variables import AnswerT
 from crdtmesh.sdk.errors import CallError, InvalidRequest, error_for
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import apply_notes

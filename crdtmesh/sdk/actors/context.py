@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import datetime
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Final, Generic
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from crdtmesh.common.call_metadata import (
     ATTEMPT_METADATA,
@@ -19,15 +19,12 @@ from crdtmesh.common.call_metadata import (
 )
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk.actors.own_name import Others, OwnName
+from crdtmesh.sdk.actors.type_variables import AnswerT, StateT
 from crdtmesh.sdk.actors.typed_calls import typed_effect, typed_turn_submit
 from crdtmesh.sdk.transport.refs import ActorRef
 
 if TYPE_CHECKING:
-    # The type variables have defaults, so that both `ctx: Context` and `ctx: Context[ORSet[str]]` pass a type check.
-    # `typing` supports defaults only from Python 3.13, hence `typing_extensions`.
     from threading import Event
-
-    from typing_extensions import TypeVar
 
     from crdtmesh.sdk.actors.applies import Journal
     from crdtmesh.sdk.actors.effects import RequestedEffects
@@ -35,14 +32,6 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.actors.responses import Response
     from crdtmesh.sdk.actors.typed_actions import Callee
     from crdtmesh.sdk.errors import CallError
-
-    StateT = TypeVar("StateT", default=Any)
-    AnswerT = TypeVar("AnswerT", default=Any)
-else:
-    from typing import TypeVar
-
-    StateT = TypeVar("StateT")
-    AnswerT = TypeVar("AnswerT")
 
 T = TypeVar("T")
 

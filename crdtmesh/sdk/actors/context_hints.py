@@ -7,7 +7,8 @@ from collections.abc import Callable
 from typing import Any, get_args, get_origin
 
 from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
+from crdtmesh.sdk.actors.method_hints import hints_of
+from crdtmesh.sdk.actors.method_signature import signature_of
 from crdtmesh.sdk.actors.type_hints import bare, is_typed_dict, members_of
 
 

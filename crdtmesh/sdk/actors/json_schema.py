@@ -18,7 +18,8 @@ from typing import Any, Final, Literal, Union
 
 from crdtmesh.sdk.actors.checks import required_keys
 from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, json_value
-from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
+from crdtmesh.sdk.actors.method_hints import hints_of
+from crdtmesh.sdk.actors.method_signature import signature_of
 from crdtmesh.sdk.actors.system import ActionSpec, System
 from crdtmesh.sdk.actors.type_hints import is_typed_dict
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2

@@ -1,4 +1,4 @@
-"""Reads the signatures and annotations of users' methods in the same way on every version of Python.
+"""Reads the annotations of users' methods in the same way on every version of Python.
 
 From Python 3.14, an annotation needs no quotes to name something that does not exist at run time. The standard
 functions then raise `NameError` before they look at the names that their caller supplies.
@@ -14,15 +14,6 @@ from types import SimpleNamespace
 from typing import Any
 
 from crdtmesh.sdk.actors.context import Context
-
-
-def signature_of(method: Callable[..., Any]) -> inspect.Signature:
-    """Returns a method's signature, even if an annotation names something unknown."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return inspect.signature(method, annotation_format=Format.FORWARDREF)
-    return inspect.signature(method)
 
 
 def hints_of(method: Callable[..., Any], *, include_extras: bool = False) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, overload
 
 if TYPE_CHECKING:
-    from crdtmesh.sdk.actors.context import Context
+    from crdtmesh.sdk.transport.refs import ActorRef
 
 P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
@@ -21,6 +21,16 @@ Answer_co = TypeVar("Answer_co", covariant=True)
 """The action's result as a caller gets it, after any `await`."""
 A = TypeVar("A")
 Signature_co = TypeVar("Signature_co", covariant=True)
+
+
+class AnyContext(Protocol):
+    """A `Context` with any state. That class is not imported here, because its methods take actions."""
+
+    ref: ActorRef
+
+    def emit(self, event: Any) -> None:
+        """Appends an event to the actor's history."""
+        ...
 
 
 class Callee(Protocol[Signature_co]):
@@ -41,7 +51,7 @@ class Action(Protocol[P, R_co, Answer_co]):
         """The method's name."""
         ...
 
-    def __call__(self, actor: Any, ctx: Context[Any], /, *arguments: P.args, **named: P.kwargs) -> R_co:
+    def __call__(self, actor: Any, ctx: AnyContext, /, *arguments: P.args, **named: P.kwargs) -> R_co:
         """Runs the method."""
         ...
 
@@ -58,7 +68,7 @@ class OfObject(Protocol[P, R_co, Answer_co]):
     def _as_called(self) -> Callable[P, Answer_co]: ...
 
     @overload
-    def __call__(self, ctx: Context[Any], /, *arguments: P.args, **named: P.kwargs) -> R_co: ...
+    def __call__(self, ctx: AnyContext, /, *arguments: P.args, **named: P.kwargs) -> R_co: ...
     @overload
     def __call__(self, *arguments: P.args, **named: P.kwargs) -> Coroutine[Any, Any, Answer_co]: ...
 
@@ -75,7 +85,7 @@ class OfClass(Protocol[P, R_co, Answer_co]):
         ...
 
     @overload
-    def __call__(self, actor: Any, ctx: Context[Any], /, *arguments: P.args, **named: P.kwargs) -> R_co: ...
+    def __call__(self, actor: Any, ctx: AnyContext, /, *arguments: P.args, **named: P.kwargs) -> R_co: ...
     @overload
     def __call__(self, *arguments: P.args, **named: P.kwargs) -> Answer_co: ...
 

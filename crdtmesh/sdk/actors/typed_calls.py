@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.actors import call_signatures as signatures
-    from crdtmesh.sdk.actors.context import Context
+    from crdtmesh.sdk.actors.typed_actions import AnyContext
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -30,7 +30,7 @@ def typed_turn_submit(function: Callable[Concatenate[Any, P], str]) -> signature
 
 def _of_turn(function: Callable[..., R]) -> Callable[..., R]:
     @functools.wraps(function)
-    def call(self: Context[Any], /, *values: Any, **options: Any) -> R:
+    def call(self: AnyContext, /, *values: Any, **options: Any) -> R:
         if not starts_with_action(values):
             return function(self, *values, **options)
         from crdtmesh.sdk.actors.action_targets import take_call  # late, so that declaring actors loads no protobuf

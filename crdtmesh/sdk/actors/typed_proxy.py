@@ -5,16 +5,17 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import Callable
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
+from crdtmesh.sdk.actors.called_action import action_of
 from crdtmesh.sdk.actors.checks import check_for
 from crdtmesh.sdk.actors.decorators import declarations_of, marks_of
-from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
+from crdtmesh.sdk.actors.method_hints import hints_of
+from crdtmesh.sdk.actors.method_signature import signature_of
 from crdtmesh.sdk.actors.proxy import ActorProxy, Invoker
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.transport.refs import ActorRef
-from crdtmesh.wire import payloads
 
 
 def proxy_of(client: Invoker, system: Any, name: str, parent: str, timeout: float | None) -> Any:
@@ -69,12 +70,13 @@ class DeclaredProxy:
 
     def __getattr__(self, attribute: str) -> Callable[..., Any]:
         action = action_of(self._actor_class, attribute)
+        returns = result_type_of(self._actor_class, attribute)
 
         def call(*values: Any, **named: Any) -> Any:
             system, name, parent = self._ref
             argument = action.argument(values, named)
             return self._client.invoke(
-                system, name, action.name, argument, parent=parent, timeout=self._timeout, returns=action.returns
+                system, name, action.name, argument, parent=parent, timeout=self._timeout, returns=returns
             )
 
         call.__name__ = attribute
@@ -82,38 +84,6 @@ class DeclaredProxy:
 
     def __repr__(self) -> str:
         return f"<{self._actor_class.__name__} {self._ref}>"
-
-
-class _Action(NamedTuple):
-    name: str
-    signature: inspect.Signature
-    returns: Any
-
-    def argument(self, values: tuple[Any, ...], named: dict[str, Any]) -> Any:
-        """Returns a call's payload: the value of the sole parameter, or else an object of the given arguments.
-
-        Raises:
-            TypeError: the arguments do not match the signature.
-        """
-        given = self.signature.bind(*values, **named).arguments
-        if len(self.signature.parameters) != 1 or not given:
-            return given or None
-        (value,) = given.values()
-        return payloads.NULL if value is None else value
-
-
-@functools.lru_cache(maxsize=4_096)  # one entry per class and action
-def action_of(actor_class: type, attribute: str) -> _Action:
-    """Returns an action as callers see it, or raises `AttributeError`."""
-    method = inspect.getattr_static(actor_class, attribute, None)
-    marks = marks_of(method)
-    if marks is None or not callable(method):
-        known = [each for each in dir(actor_class) if marks_of(inspect.getattr_static(actor_class, each))]
-        raise AttributeError(f"{actor_class.__name__} has no action {attribute!r:.64}; {nearest(attribute, known)}")
-    signature = signature_of(method)
-    parameters = list(signature.parameters.values())[2:]
-    returns = hints_of(method).get("return", Any)
-    return _Action(marks.name or attribute, signature.replace(parameters=parameters), _readable(returns))
 
 
 @functools.lru_cache(maxsize=1_024)
@@ -128,8 +98,10 @@ def commands_of(actor_class: type) -> frozenset[str]:
     return frozenset(commands)
 
 
-def _readable(annotation: Any) -> Any:
+@functools.lru_cache(maxsize=4_096)  # one entry per class and action
+def result_type_of(actor_class: type, attribute: str) -> Any:
     """Returns the type to which results are converted, or `Any` if the annotation is None or unsupported."""
+    annotation = hints_of(inspect.getattr_static(actor_class, attribute)).get("return", Any)
     if annotation in (None, type(None)):
         return Any
     try:

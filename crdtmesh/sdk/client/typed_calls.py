@@ -11,6 +11,7 @@ from crdtmesh.sdk.actors.call_signatures import Argument, Arguments, JobOptions,
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.actors.typed_actions import Callee
 from crdtmesh.sdk.actors.typed_calls import starts_with_action
+from crdtmesh.sdk.actors.typed_proxy import result_type_of
 from crdtmesh.sdk.client.jobs import Job
 from crdtmesh.sdk.modes import Awaited, Blocking, OfBoth, method
 
@@ -144,9 +145,9 @@ def _of_client(
     async def call(self: Any, /, *values: Any, **options: Any) -> Result:
         if not starts_with_action(values):
             return await function(self, *values, **options)
-        (system, name, parent), action, argument, returns = take_call(values, options)
+        (system, name, parent), action, argument, owner = take_call(values, options)
         if has_result:
-            options.setdefault("returns", returns)
+            options.setdefault("returns", result_type_of(owner.actor_class, owner.attribute))
         return await function(self, system, name, action, argument, parent=parent, **options)
 
     return call

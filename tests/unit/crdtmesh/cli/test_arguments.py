@@ -229,7 +229,7 @@ async def test_invalid_time_gets_an_example() -> None:
     client = Client("127.0.0.1:1")
 
     with pytest.raises(ConfigError, match="2030-12-31T18:00"):
-        await _send(client, ("shops", "till", ""), "close", None, at="tomorrow", delay=None, call_id="")
+        await _send(client, ("shops", "till", ""), "close", None, at="tomorrow", delay=None, call_id="", existing=False)
 
 
 def test_a_command_without_a_node_says_how_to_get_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

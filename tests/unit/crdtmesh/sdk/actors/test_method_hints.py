@@ -6,7 +6,8 @@ import sys
 import pytest
 
 from crdtmesh.sdk import Context, DefinitionError, ORSet, System, action
-from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
+from crdtmesh.sdk.actors.method_hints import hints_of
+from crdtmesh.sdk.actors.method_signature import signature_of
 
 # From 3.14, annotations are deferred without the import.
 HEADER = "" if sys.version_info >= (3, 14) else "from __future__ import annotations\n"
