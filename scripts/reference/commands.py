@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Iterator
-from typing import Final
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
 
 import click
 
@@ -16,6 +17,24 @@ from crdtmesh.config.sources import SPAWN_VARIABLES
 from reference.markdown import code, table
 
 _DEFAULT: Final = re.compile(r"\s*Default: (?P<default>.+?)\.$")
+
+
+# An option that this many commands share is described once.
+_COMMON_FROM: Final = 4
+
+_TAKE_SETTINGS: Final = {"crdtmesh up", "crdtmesh config show"}
+
+
+class _Option(NamedTuple):
+    """A row of a table of options."""
+
+    usage: str
+    meaning: str
+    default: str
+
+    @property
+    def flag(self) -> str:
+        return self.usage.strip("`").split()[0]
 
 
 def settings() -> str:
@@ -39,20 +58,42 @@ def settings() -> str:
 
 def commands() -> str:
     """Returns the page of all commands."""
-    parts = []
-    for path, command in _walk(cli, "crdtmesh"):
+    found = dict(_walk(cli, "crdtmesh"))
+    options = {path: _options(path, command) for path, command in found.items()}
+    common = _common(option for each in options.values() for option in each)
+    parts = ["## Common options\n\nEach command lists those that it accepts.\n", _table(common)]
+    for path, command in found.items():
         usage = " ".join([path, *(_metavar(param) for param in _arguments(command))])
         parts.append(f"## `{usage}`\n\n{_help(command)}\n")
-        rows = [
-            (f"`{_spelled(option)}`", *_split_default(option.help or "", option))
-            for option in command.params
-            if isinstance(option, click.Option)
-        ]
-        if path in {"crdtmesh up", "crdtmesh config show"}:
-            rows = [row for row in rows if row[0].startswith(("`--config", "`--format"))]
-            parts.append("Accepts a flag for every [setting](settings.md), and:\n")
-        parts.append(table(("option", "meaning", "default"), rows))
+        if path in _TAKE_SETTINGS:
+            parts.append("The command accepts a flag for every [setting](settings.md).\n")
+        if own := [option for option in options[path] if option not in common]:
+            parts.append(_table(own))
+        if shared := [option.flag for option in options[path] if option in common]:
+            parts.append(f"[Common options](#common-options): {code(shared)}\n")
     return "\n".join(parts)
+
+
+def _options(path: str, command: click.Command) -> list[_Option]:
+    found = [
+        _Option(f"`{_spelled(option)}`", *_split_default(option.help or "", option))
+        for option in command.params
+        if isinstance(option, click.Option)
+    ]
+    return [option for option in found if path not in _TAKE_SETTINGS or option.flag in {"--config", "--format"}]
+
+
+def _common(options: Iterable[_Option]) -> list[_Option]:
+    """Returns the options that many commands share. Of a flag with several meanings, it takes the most frequent."""
+    by_flag: dict[str, _Option] = {}
+    for option, count in Counter(options).most_common():
+        if count >= _COMMON_FROM:
+            by_flag.setdefault(option.flag, option)
+    return list(by_flag.values())
+
+
+def _table(options: Iterable[_Option]) -> str:
+    return table(("option", "meaning", "default"), options)
 
 
 def _walk(command: click.Command, path: str) -> Iterator[tuple[str, click.Command]]:
@@ -75,8 +116,13 @@ def _arguments(command: click.Command) -> list[click.Argument]:
 
 
 def _help(command: click.Command) -> str:
-    paragraphs = (command.help or "").split("\n\n")
-    return "\n\n".join(" ".join(paragraph.split()) for paragraph in paragraphs)
+    """Returns a command's help text, with its examples as code blocks."""
+    paragraphs = (" ".join(paragraph.split()) for paragraph in (command.help or "").split("\n\n"))
+    return "\n\n".join(f"    {each}" if _is_example(each) else each for each in paragraphs)
+
+
+def _is_example(paragraph: str) -> bool:
+    return paragraph.startswith("crdtmesh ") and not paragraph.endswith(".")
 
 
 def _spelled(option: click.Option) -> str:

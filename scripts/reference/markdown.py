@@ -6,7 +6,7 @@ import ast
 import inspect
 import itertools
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -15,6 +15,8 @@ ROOT: Final = Path(__file__).resolve().parents[2]
 Function: Final = ast.FunctionDef | ast.AsyncFunctionDef
 
 _FIELD: Final = re.compile(r"^(?P<head>Args|Returns|Yields|Raises|Attributes):$")
+_ENTRY: Final = re.compile(r"^    (?P<name>\w+): .*\n(?:     .*\n)*", re.MULTILINE)
+_EMPTY_FIELD: Final = re.compile(r"^(?:Args|Raises|Attributes):\n(?! )\n?", re.MULTILINE)
 
 
 def table(head: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> str:
@@ -80,11 +82,20 @@ def doc_of(path: str) -> str:
     return ast.get_docstring(_tree(path)) or ""
 
 
+def without_entries(doc: str, omitted: Container[str]) -> str:
+    """Removes entries from a docstring's sections, each given by its name or by its whole text on one line."""
+
+    def kept(entry: re.Match[str]) -> str:
+        return "" if entry["name"] in omitted or " ".join(entry[0].split()) in omitted else entry[0]
+
+    return _EMPTY_FIELD.sub("", _ENTRY.sub(kept, inspect.cleandoc(doc) + "\n")).rstrip()
+
+
 def as_page(doc: str) -> str:
-    """Converts a Google-style docstring to Markdown. Sections such as `Args` become lists."""
+    """Converts a dedented Google-style docstring to Markdown. Sections such as `Args` become lists."""
     lines: list[str] = []
     field = ""
-    for line in inspect.cleandoc(doc).splitlines():
+    for line in doc.splitlines():
         if found := _FIELD.match(line):
             field = found["head"]
             lines += [f"**{field}**", ""] if not lines or not lines[-1] else ["", f"**{field}**", ""]

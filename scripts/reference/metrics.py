@@ -8,10 +8,10 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from crdtmesh.observability.metrics import LABELLED, TOTALS, Counts, Gauges, Metrics
 from crdtmesh.observability.remotes import RemoteRow
-from reference.markdown import table
+from reference.markdown import code, table
 
 _HEAD: Final = """
-`/metrics` has these for Prometheus, as OpenMetrics or text. No label holds a key, an address or the name of an
+`/metrics` serves these metrics, as OpenMetrics or text. No label holds a key, an address or the name of an
 instance. The gauges of [durable work](../operations/monitoring.md#durable-work) name at most 100 actors each.
 `crdtmesh status --format json` has the totals as `counters`, under names with dots, such as `engine.turns`; those that
 are zero may be missing.
@@ -44,5 +44,5 @@ def metrics() -> str:
             labels = {label for sample in family.samples for label in sample.labels} - {"le"}
             name = family.name + ("_total" if family.type == "counter" else "")
             rows.append((f"`{name}`", ", ".join(f"`{label}`" for label in sorted(labels)), family.documentation))
-    shown = ((f"`{name}*`", family.help) for name, family in LABELLED.items())
-    return "\n".join((_HEAD, table(("metric", "labels", "is"), rows), table(("in `status`", "counts"), shown)))
+    shown = f"In `status`, a label is the last part of the name: {code(f'{name}*' for name in LABELLED)}."
+    return "\n".join((_HEAD, table(("metric", "labels", "meaning"), rows), shown))

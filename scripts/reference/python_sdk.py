@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import functools
 import inspect
+import re
 import textwrap
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
@@ -13,7 +14,8 @@ import crdtmesh
 from crdtmesh import sdk, testing
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.testing.actors import Asked
-from reference.markdown import Callable, Function, as_page, callable_of, described, is_property, table
+from reference.markdown import Callable, Function, as_page, callable_of, described, is_property, table, without_entries
+from reference.python_omissions import COMMON_ARGUMENTS, COMMON_ENTRIES, COMMON_TO_HANDLES, internal_members, is_state
 
 _HEAD: Final = """
 Import all names from `crdtmesh.sdk`, unless a heading shows another module. The classes of `ctx.state`, such as
@@ -26,7 +28,14 @@ argument `Mode` is `Awaited` or `Blocking`, depending on the client that created
 
 _HANDLES: Final = """
 A handle is a typed client for one entry, created by a client method such as `client.counter`. Each operation returns
-the entry's new value.
+the entry's new value, and takes an [idempotency key](../guides/errors.md#idempotent-retries) as `operation_id=`. Every
+handle also has these two methods, which take no arguments:
+"""
+
+_OPERATION_ID: Final = "operation_id: str = ''"
+
+_VALUE_ERRORS: Final = """
+Import `PayloadError`, a `ValueError`, and its subclass `UnreadableAnswer` from `crdtmesh.wire.payloads`.
 """
 
 _STATES: Final = """
@@ -54,7 +63,7 @@ def python_sdk() -> str:
     """Returns the page with all public names except the state classes."""
     public = {name: getattr(sdk, name) for name in sdk.__all__}
     functions = [each for each in public.values() if inspect.isfunction(each)]
-    classes = [each for each in public.values() if inspect.isclass(each) and not _is_state(each)]
+    classes = [each for each in public.values() if inspect.isclass(each) and not is_state(each)]
     errors = [each for each in classes if issubclass(each, sdk.SdkError)]
     handles = [each for each in classes if each.__name__.endswith("Handle")]
     placed = {sdk.System, sdk.Host, sdk.Context, sdk.Client, sdk.Job, sdk.Lock, *errors, *handles}
@@ -64,34 +73,42 @@ def python_sdk() -> str:
         "The client": (*described("crdtmesh.", [_function(crdtmesh.embedded)]), *_classes(sdk.Client)),
         "Jobs and locks": _classes(sdk.Job, sdk.Lock),
         "State": _methods(StateClient),
-        "Handles": (_HANDLES.lstrip(), *map(_compact, handles)),
+        "Handles": _handles(handles),
         "Testing": _classes(testing.ActorTestKit, testing.SystemKit, Asked, module="crdtmesh.testing."),
         "Results and options": _classes(*(each for each in classes if each not in placed)),
-        "Errors": (_errors(errors), *_classes(sdk.CallError, sdk.Refused)),
+        "Errors": (_errors(errors), _VALUE_ERRORS.lstrip(), *_classes(sdk.CallError, sdk.Refused)),
     }
-    return "\n".join((_HEAD, *(part for title, parts in sections.items() for part in (f"## {title}\n", *parts))))
+    body = (part for title, parts in sections.items() for part in (f"## {title}\n", *parts))
+    return "\n".join((_HEAD + COMMON_ARGUMENTS, *body))
 
 
 def python_states() -> str:
     """Returns the page with the classes of `ctx.state`."""
-    states = [each for name in sdk.__all__ if _is_state(each := getattr(sdk, name))]
-    return "\n".join((_STATES, *(_compact(each, level="##") for each in states)))
+    states = [each for name in sdk.__all__ if is_state(each := getattr(sdk, name))]
+    return "\n".join((_STATES, *(_compact(each, _functions(each), level="##") for each in states)))
 
 
-def _is_state(public: Any) -> bool:
-    return bool(public.__module__.startswith("crdtmesh.sdk.live."))
+def _handles(handles: list[type]) -> Iterator[str]:
+    """Yields the methods that all handles have, and then a section for each handle."""
+    yield _HANDLES.lstrip()
+    yield _member_table(handles[0], (node for node in _functions(handles[0]) if node.name in COMMON_TO_HANDLES))
+    for each in handles:
+        yield _compact(each, (node for node in _functions(each) if node.name not in COMMON_TO_HANDLES), level="###")
 
 
 def _classes(*classes: type, module: str = "") -> Iterator[str]:
     """Yields a section for each class, followed by a section for each of its methods."""
     for each in classes:
         prefix = module if each.__name__ in _INSTANCES else ""
-        lines = [*_constructor(each), *_attributes(each)]
+        attributes = (line for line in _attributes(each) if line.partition(":")[0] not in internal_members(each))
+        lines = [*_constructor(each), *attributes]
         declaration = "```python\n" + "\n".join(lines) + "\n```\n\n" if lines else ""
-        yield f"### `{prefix}{each.__name__}`\n\n{declaration}{as_page(each.__doc__ or '')}\n"
-        properties = [(node.name, _summary(node)) for node in _functions(each) if is_property(node)]
+        yield f"### `{prefix}{each.__name__}`\n\n{declaration}{as_page(_class_doc(each))}\n"
+        properties = [callable_of(node, _doc(each, node)) for node in _functions(each) if is_property(node)]
         if properties:
-            yield "**Properties**\n\n" + "".join(f"- `{name}`: {summary}\n" for name, summary in properties)
+            yield "**Properties**\n\n" + "".join(
+                f"- `{one.name}: {one.returns}`: {one.summary}\n" for one in properties
+            )
         yield from _methods(each)
 
 
@@ -100,14 +117,34 @@ def _methods(owner: type) -> Iterator[str]:
     return described(f"{_INSTANCES.get(owner.__name__, owner.__name__)}.", found)
 
 
-def _compact(owner: type, *, level: str = "###") -> str:
-    """Returns a section for a class with one table row for each member."""
+def _compact(owner: type, members: Iterable[ast.FunctionDef | ast.AsyncFunctionDef], *, level: str) -> str:
+    """Returns a section for a class with one table row for each of these members."""
+    return f"{level} `{owner.__name__}`\n\n{as_page(_class_doc(owner))}\n\n{_member_table(owner, members)}"
+
+
+def _member_table(owner: type, members: Iterable[ast.FunctionDef | ast.AsyncFunctionDef]) -> str:
     rows = []
-    for node in _functions(owner):
-        member = callable_of(node, _doc(owner, node))
+    for node in members:
+        member = _abridged(callable_of(node, _doc(owner, node)))
         shown = f"{member.name}: {member.returns}" if is_property(node) else member.signature(width=1_000)
         rows.append((f"`{shown}`".replace("|", "\\|"), member.summary))
-    return f"{level} `{owner.__name__}`\n\n{as_page(owner.__doc__ or '')}\n\n{table(('member', 'meaning'), rows)}"
+    return table(("member", "meaning"), rows)
+
+
+def _abridged(member: Callable) -> Callable:
+    """Leaves out a result of None, and the parameter that all operations of handles share."""
+    parameters = [each for each in member.parameters if each != _OPERATION_ID]
+    if parameters[-1:] == ["*"]:
+        parameters.pop()
+    return member._replace(parameters=tuple(parameters), returns="" if member.returns == "None" else member.returns)
+
+
+def _class_doc(owner: type) -> str:
+    """Returns the docstring of a class without the descriptions of its internals."""
+    doc = without_entries(owner.__doc__ or "", internal_members(owner))
+    if "__init__" in internal_members(owner):
+        return re.sub(r"Args:\n(?: .*\n)+\n", "", doc)
+    return doc
 
 
 def _errors(errors: Iterable[type]) -> str:
@@ -125,7 +162,7 @@ def _errors(errors: Iterable[type]) -> str:
 
 def _constructor(owner: type) -> Iterator[str]:
     """Yields the constructor's signature, if the class documents its arguments and so is meant to be called."""
-    if "Args:" in (owner.__doc__ or ""):
+    if "Args:" in _class_doc(owner):
         for node in _members(owner):
             if isinstance(node, Function) and node.name == "__init__":
                 yield callable_of(node, "")._replace(name=owner.__name__, returns="").signature()
@@ -133,15 +170,12 @@ def _constructor(owner: type) -> Iterator[str]:
 
 
 def _attributes(owner: type) -> Iterator[str]:
-    """Yields `name: type` for each annotated field and each property."""
+    """Yields `name: type` for each annotated field."""
     for node in _members(owner):
         if isinstance(node, ast.AnnAssign) and not (name := ast.unparse(node.target)).startswith("_"):
             yield f"{name}: {ast.unparse(node.annotation)}"
         elif isinstance(node, Function) and node.name == "__init__":
             yield from _assigned(node)
-    for node in _functions(owner):
-        if is_property(node) and node.returns:
-            yield f"{node.name}: {ast.unparse(node.returns)}"
 
 
 def _assigned(constructor: ast.FunctionDef | ast.AsyncFunctionDef) -> Iterator[str]:
@@ -160,7 +194,7 @@ def _assigned(constructor: ast.FunctionDef | ast.AsyncFunctionDef) -> Iterator[s
 
 def _functions(owner: type) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
     """Yields the public methods and properties, including inherited ones, without overloads and setters."""
-    seen = set()
+    seen = set(internal_members(owner))
     for node in _members(owner):
         if isinstance(node, Function) and not node.name.startswith("_") and node.name not in seen:
             decorators = [ast.unparse(by) for by in node.decorator_list]
@@ -184,7 +218,8 @@ def _function(function: Any) -> Callable:
 def _doc(owner: type, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
     """Returns the docstring of a method, or that of the method which it overrides."""
     same = (each for each in (node, *_members(owner)) if isinstance(each, Function) and each.name == node.name)
-    return next(filter(None, map(ast.get_docstring, same)), "")
+    doc = next(filter(None, map(ast.get_docstring, same)), "")
+    return without_entries(doc, COMMON_ENTRIES).replace("CallError: one of its subclasses; ", "CallError: ")
 
 
 def _summary(node: Any) -> str:

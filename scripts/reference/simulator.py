@@ -20,28 +20,32 @@ CHECKERS: Final = {
     "linearizable registers and locks": "simulations/blackbox/agreed_checks.py",
 }
 
+# Public functions of those modules that are not checkers.
+_HELPERS: Final = {"amount_of", "promised"}
+
 
 def simulator() -> str:
     """Returns the page of all faults and guarantees."""
     return "\n".join(
         (
             "\n## Faults\n",
-            "Each is off in some runs. `simulations/runs/drawing.py`, `simulations/world/faults.py` have the ranges.\n",
+            "Each run draws some of these faults, as `simulations/runs/drawing.py` specifies.\n",
             table(("counted as", "what happens"), ((f"`{kind}`", text) for kind, text in FAULTS.items())),
             "## Promises\n",
-            table(("of", "checker", "promise"), _promises()),
+            "The docstring of each checker states the cases that it excuses.\n",
+            table(("subject", "checker", "guarantee"), _promises()),
             "## Faults of real hosts\n",
             "A cell of [the matrix](../../tests/hosts/README.md) is called `SIZE-NETWORK-PROCESS`.\n",
-            table(("network", "does"), ((f"`{name}`", each.does) for name, each in NETWORKS.items())),
-            table(("process", "what befalls a host"), ((f"`{name}`", each.does) for name, each in PROCESSES.items())),
+            table(("network", "fault"), ((f"`{name}`", each.does) for name, each in NETWORKS.items())),
+            table(("process", "fault"), ((f"`{name}`", each.does) for name, each in PROCESSES.items())),
         )
     )
 
 
 def _promises() -> Iterator[tuple[str, ...]]:
     for group, path in CHECKERS.items():
-        of = group
+        of = f"[{group}](../../{path})"
         for each in callables(path):
-            if not each.name.startswith("check"):
-                yield of, f"`{each.name}`", " ".join(each.doc.split())
+            if not each.name.startswith("check") and each.name not in _HELPERS:
+                yield of, f"`{each.name}`", each.summary
                 of = ""

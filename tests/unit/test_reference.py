@@ -10,6 +10,7 @@ from crdtmesh import sdk
 from crdtmesh.sdk import errors, sync
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.testing import ActorTestKit
+from scripts.reference.python_omissions import COMMON_TO_HANDLES, internal_members
 
 REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
 TEXT = (REFERENCE / "python.md").read_text() + (REFERENCE / "python-states.md").read_text()
@@ -26,6 +27,10 @@ def members(owner):
         for name, value in found.items()
         if isinstance(value, property) or inspect.isfunction(value) or type(value).__module__ == "crdtmesh.sdk.modes"
     }
+
+
+def documented(owner):
+    return members(owner) - internal_members(owner)
 
 
 def test_every_exported_name_has_an_entry():
@@ -46,7 +51,7 @@ def test_every_exported_name_has_an_entry():
     ],
 )
 def test_every_method_has_a_heading_and_an_annotated_signature(owner, instance):
-    methods = {name for name in members(owner) if not isinstance(inspect.getattr_static(owner, name), property)}
+    methods = {name for name in documented(owner) if not isinstance(inspect.getattr_static(owner, name), property)}
     entry = r"^### {0}\n\n```python\n{0}\([^`]*\) -> "
 
     assert methods
@@ -57,9 +62,19 @@ def test_every_member_of_an_exported_class_is_in_its_section():
     missing = []
     for owner in (each for each in CLASSES if members(each) and not issubclass(each, sdk.SdkError)):
         section = re.split(r"\n#+ `", TEXT.partition(f"# `{owner.__name__}`\n")[2])[0]
-        missing += [f"{owner.__name__}.{name}" for name in members(owner) if not re.search(rf"\b{name}[(:]", section)]
+        own = documented(owner) - (COMMON_TO_HANDLES if owner.__name__.endswith("Handle") else set())
+        missing += [f"{owner.__name__}.{name}" for name in own if not re.search(rf"\b{name}[(:]", section)]
 
     assert [] == sorted(missing)
+
+
+def test_methods_that_are_described_once_are_the_same_in_every_handle():
+    handles = [each for each in CLASSES if each.__name__.endswith("Handle")]
+    introduction = TEXT.partition("\n## Handles\n")[2].partition("\n#")[0]
+
+    for name in COMMON_TO_HANDLES:
+        assert f"`{name}(" in introduction
+        assert 1 == len({inspect.getattr_static(each, name) for each in handles})
 
 
 def test_the_blocking_client_has_the_methods_that_the_reference_lists():
