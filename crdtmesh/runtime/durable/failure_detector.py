@@ -61,6 +61,16 @@ class _Report(NamedTuple):
     asked_ns: int
 
 
+class _Departure(NamedTuple):
+    """A peer that was missed from `since_ns` until it was declared dead. It is still reported until `until_ns`.
+
+    Otherwise a node that learns of the death last would lose its majority, and move the actors back to the dead node.
+    """
+
+    since_ns: int
+    until_ns: int
+
+
 class FailureDetector:
     """Keeps `RemoteOffers.verdicts` up to date.
 
@@ -76,6 +86,7 @@ class FailureDetector:
         self._routes = routes
         self.has_changed = False
         self._silences: dict[str, Silence] = {}
+        self._departures: dict[str, _Departure] = {}
         self._reports: dict[str, _Report] = {}
         self._polled: set[str] = set()  # the peers whose response is awaited
         self._poll_ns = 0
@@ -84,8 +95,11 @@ class FailureDetector:
     def silence_changed(self, peer: str, silence: Silence | None) -> None:
         """Records that a peer does not respond, or with None that it responds again or is no longer a member."""
         if silence is None:
+            if (since_ns := self._missed().get(peer)) is not None:
+                self._departures[peer] = _Departure(since_ns, self._kernel.now_ns + VALID_NS)
             self._silences.pop(peer, None)
         else:
+            self._departures.pop(peer, None)
             self._silences[peer] = silence
         self._check_now()
 
@@ -102,6 +116,7 @@ class FailureDetector:
     def tick(self, *, now_ns: int) -> None:
         """Polls the peers if that is due, and updates the verdicts. Complexity: O(peers * missed nodes)."""
         self._reports = {peer: each for peer, each in self._reports.items() if now_ns < each.asked_ns + VALID_NS}
+        self._prune_departures()
         missed = self._missed()
         is_news = set(missed) != self._missed_at_poll
         if is_news or self._poll_ns <= now_ns:
@@ -129,9 +144,19 @@ class FailureDetector:
             if silence.is_refused or silence.since_ns + SILENT_NS <= self._kernel.now_ns
         }
 
+    def _prune_departures(self) -> None:
+        """Drops the expired departures, and those of peers whose silence ended because they responded."""
+        self._departures = {
+            peer: departure
+            for peer, departure in self._departures.items()
+            if self._kernel.now_ns < departure.until_ns and peer not in self._routes.reachable
+        }
+
     def _own_report(self) -> bytes:
+        self._prune_departures()
+        missed = {peer: departure.since_ns for peer, departure in self._departures.items()} | self._missed()
         now_ns = self._kernel.now_ns
-        return encode_silences({peer: (now_ns - since_ns) // MS_NS for peer, since_ns in self._missed().items()})
+        return encode_silences({peer: (now_ns - since_ns) // MS_NS for peer, since_ns in missed.items()})
 
     def _poll(self, peer: str) -> None:
         if peer in self._polled or peer in self._silences or peer not in self._routes.reachable:

@@ -6,6 +6,9 @@ reuses the id after the result has expired needs another scope, or its writes wo
 Nothing remains of an expired job, so the two cases differ only in time: a reuse comes at least one result lifetime
 later. The scope therefore names the period in which the job is due, and a period is shorter than that lifetime. If a
 period ends between two submissions of one job and both run, their writes are repeated, which is safer than losing them.
+
+A lifetime that is far longer than the idempotency window still needs periods. Effects wait while their target has no
+host, so those of yesterday's job and of today's can arrive in the same second.
 """
 
 import zlib
