@@ -46,6 +46,7 @@ type lockQueue struct {
 	lock, entry Key
 	waiter      string
 	ticket      string
+	idleTicket  string // the first ticket, if the lock has been free during its turn
 	hasWaited   bool
 	isRefused   bool          // for example, because the client's token covers only the lock's own key
 	released    chan struct{} // capacity 1
@@ -74,21 +75,27 @@ func (q *lockQueue) waitForTurn(ctx context.Context) {
 		q.pause(ctx, queueHandoffPause) // the last turn failed although the lock appeared free
 	}
 	q.hasWaited = true
-	var idleTicket string // the first ticket while the lock is free
-	var idleSince time.Time
+	// The free time is summed, because programs that bypass the queue may never leave the lock free for long.
+	var idle time.Duration
 	for ctx.Err() == nil && !q.lock.mesh.isClosed() {
+		beganAt := time.Now()
 		ahead := q.ticketsAhead(ctx)
 		isFree := q.isFree(ctx)
-		switch {
-		case !isFree:
-			idleTicket = ""
-		case len(ahead) == 0:
+		if ctx.Err() != nil {
 			return
-		case ahead[0] != idleTicket:
-			idleTicket, idleSince = ahead[0], time.Now()
-		case time.Since(idleSince) >= queueSkip+time.Duration(float64(queueSkipStep)*math.Log2(float64(len(ahead)))):
-			q.update(ctx, "remove", ahead...)
-			return
+		}
+		if len(ahead) == 0 || ahead[0] != q.idleTicket {
+			q.idleTicket, idle = "", 0
+		}
+		if isFree {
+			if len(ahead) == 0 {
+				return
+			}
+			q.idleTicket = ahead[0]
+			if idle >= queueSkip+time.Duration(float64(queueSkipStep)*math.Log2(float64(len(ahead)))) {
+				q.update(ctx, "remove", ahead...)
+				return
+			}
 		}
 		next := queueWatchedPause
 		if len(ahead) >= queueWatchersMax {
@@ -101,13 +108,19 @@ func (q *lockQueue) waitForTurn(ctx context.Context) {
 			}
 		}
 		q.pause(ctx, next)
+		if isFree {
+			idle += time.Since(beganAt)
+		}
 	}
 }
 
-// leave ends the watch and removes the ticket. If that fails, the next waiter removes it.
+// leave ends the watch and removes the ticket. If that fails, the next waiter removes it. An idle first ticket is
+// removed too, or it would forever block programs that give up before they may skip it.
 func (q *lockQueue) leave(ctx context.Context) {
 	q.endWatch()
-	if q.ticket != "" {
+	if q.idleTicket != "" {
+		q.update(context.WithoutCancel(ctx), "remove", q.ticket, q.idleTicket)
+	} else if q.ticket != "" {
 		q.update(context.WithoutCancel(ctx), "remove", q.ticket)
 	}
 }

@@ -3,9 +3,9 @@
 The queue only decides who tries next. Mutual exclusion rests on the lock's register alone, so the queue needs no
 majority, its errors can be ignored, and programs that do not know it are still excluded.
 
-It is a replicated set of tickets, as in Lamport's bakery algorithm. Waiters send no heartbeats. If the lock stays free
-although others are ahead, a waiter removes their tickets. A live waiter whose ticket is missing adds it again, and so
-keeps its position.
+It is a replicated set of tickets, as in Lamport's bakery algorithm. Waiters send no heartbeats. If the first waiter
+leaves the lock free for too long, a later one removes the tickets ahead. A live waiter whose ticket is missing adds it
+again, and so keeps its position.
 """
 
 from __future__ import annotations
@@ -86,6 +86,7 @@ class LockQueue:
         self._watcher: asyncio.Task[None] | None = None
         self._was_released = asyncio.Event()
         self._ticket = ""
+        self._idle_ticket = ""  # the first ticket, if the lock has been free during its turn
         self._has_waited = False
         self._is_refused = False  # for example, because the client's token covers only the lock's own key
 
@@ -99,21 +100,22 @@ class LockQueue:
         if self._has_waited:
             await self._pause(_HANDOFF_PAUSE_S)  # the last turn failed although the lock appeared free
         self._has_waited = True
-        # The first ticket while the lock is free, and since when that has been so.
-        idle_ticket, idle_since = "", 0.0
+        # The free time is summed, because programs that bypass the queue may never leave the lock free for long.
+        idle_s = 0.0
         while clock() < deadline:
+            began_at = clock()
             self._was_released.clear()
             ahead = await self._tickets_ahead()
             is_free = await self._is_free()
-            if not is_free:
-                idle_ticket = ""
-            elif not ahead:
-                return
-            elif ahead[0] != idle_ticket:
-                idle_ticket, idle_since = ahead[0], clock()
-            elif clock() - idle_since >= _SKIP_S + _SKIP_STEP_S * math.log2(len(ahead)):
-                await self._update("remove", ahead)
-                return
+            if not ahead or ahead[0] != self._idle_ticket:
+                self._idle_ticket, idle_s = "", 0.0
+            if is_free:
+                if not ahead:
+                    return
+                self._idle_ticket = ahead[0]
+                if idle_s >= _SKIP_S + _SKIP_STEP_S * math.log2(len(ahead)):
+                    await self._update("remove", ahead)
+                    return
             if len(ahead) >= _WATCHERS_MAX:
                 self._stop_watch()  # simultaneous arrivals may have sorted before this waiter
                 pause_s = min(len(ahead) * _TURN_S, _SLEEP_S_MAX)
@@ -122,12 +124,17 @@ class LockQueue:
             else:
                 pause_s = _UNWATCHED_PAUSE_S
             await self._pause(min(pause_s, deadline - clock()))
+            if is_free:
+                idle_s += clock() - began_at
 
     async def leave(self) -> None:
-        """Ends the watch and removes the ticket. If that fails, the next waiter removes it."""
+        """Ends the watch and removes the ticket. If that fails, the next waiter removes it.
+
+        An idle first ticket is removed too, or it would forever block programs that give up before they may skip it.
+        """
         self._stop_watch()
-        if self._ticket:
-            await self._update("remove", [self._ticket])
+        if tickets := [ticket for ticket in (self._ticket, self._idle_ticket) if ticket]:
+            await self._update("remove", tickets)
 
     async def _tickets_ahead(self) -> list[str]:
         """Returns the tickets before this waiter's own, and adds that ticket if it is missing."""

@@ -39,6 +39,7 @@ export function isRefusal(reason: unknown): boolean {
 export class LockQueue {
   readonly #entry: StateEntry
   #ticket = ''
+  #idleTicket = '' // the first ticket, if the lock has been free during its turn
   #hasWaited = false
   #isRefused = false // for example, because the client's token covers only the lock's own key
   #watch: AbortController | undefined
@@ -61,19 +62,22 @@ export class LockQueue {
   async waitForTurn(lateAt: number): Promise<void> {
     if (this.#hasWaited) await this.#pause(HANDOFF_PAUSE_MS) // the last turn failed although the lock appeared free
     this.#hasWaited = true
-    let idleTicket: string | undefined // the first ticket while the lock is free
-    let idleSince = 0
+    // The free time is summed, because programs that bypass the queue may never leave the lock free for long.
+    let idleMs = 0
     while (!this.signal?.aborted && !this.lock.mesh.refusal && performance.now() < lateAt) {
+      const beganAt = performance.now()
       this.#wasReleased = false
       const ahead = await this.#ticketsAhead()
       const isFree = await this.#isFree()
-      if (!isFree) idleTicket = undefined
-      else if (!ahead.length) return
-      else if (ahead[0] !== idleTicket) {
-        idleTicket = ahead[0]
-        idleSince = performance.now()
-      } else if (performance.now() - idleSince >= SKIP_MS + SKIP_STEP_MS * Math.log2(ahead.length)) {
-        return this.#update('remove', ahead)
+      if (this.signal?.aborted) return
+      if (ahead[0] !== this.#idleTicket) {
+        this.#idleTicket = ''
+        idleMs = 0
+      }
+      if (isFree) {
+        if (!ahead[0]) return
+        this.#idleTicket = ahead[0]
+        if (idleMs >= SKIP_MS + SKIP_STEP_MS * Math.log2(ahead.length)) return this.#update('remove', ahead)
       }
       let pauseMs = isFree ? HANDOFF_PAUSE_MS : WATCHED_PAUSE_MS
       if (ahead.length >= WATCHERS_MAX) {
@@ -82,13 +86,17 @@ export class LockQueue {
         pauseMs = Math.min(ahead.length * TURN_MS, SLEEP_MS_MAX)
       } else if (!this.#watch) this.#reportReleases().catch(() => undefined)
       await this.#pause(Math.min(pauseMs, lateAt - performance.now()))
+      if (isFree) idleMs += performance.now() - beganAt
     }
   }
 
-  /** Ends the watch and removes the ticket. If that fails, the next waiter removes it. */
+  /**
+   * Ends the watch and removes the ticket. If that fails, the next waiter removes it. An idle first ticket is removed
+   * too, or it would forever block programs that give up before they may skip it.
+   */
   async leave(): Promise<void> {
     this.#watch?.abort()
-    if (this.#ticket) await this.#update('remove', [this.#ticket])
+    if (this.#ticket) await this.#update('remove', [this.#ticket, this.#idleTicket].filter(Boolean))
   }
 
   /** Returns the tickets before this waiter's own, and adds that ticket if it is missing. */

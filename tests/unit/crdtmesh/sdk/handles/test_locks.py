@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 from collections.abc import AsyncGenerator, Callable, Iterator
 from types import SimpleNamespace
@@ -431,3 +432,38 @@ def test_few_waiters_watch_the_lock_when_many_arrive_at_once(run: Callable[[Any]
 
     run(story())
     assert 16 == max(watchers)
+
+
+def test_dead_waiter_is_skipped_while_another_program_bypasses_the_queue(run: Callable[[Any], Any]) -> None:
+    register = Register()
+    register.tickets = {f"{0:015} dead"}
+
+    async def bypass() -> None:
+        for _ in range(20):
+            with contextlib.suppress(LockTaken):
+                async with register.lock(wait=0):
+                    await asyncio.sleep(0.3)
+            await asyncio.sleep(0.3)
+
+    async def wait() -> float:
+        async with register.lock():
+            return await now()
+
+    async def story() -> float:
+        _, acquired_at = await asyncio.gather(bypass(), wait())
+        return acquired_at
+
+    assert run(story()) < 3
+
+
+def test_dead_waiter_blocks_only_one_attempt_of_an_impatient_program(run: Callable[[Any], Any]) -> None:
+    register = Register()
+    register.tickets = {f"{0:015} dead"}
+
+    async def attempt() -> bool:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(0.5), register.lock():
+                return True
+        return False
+
+    assert [False, True] == [run(attempt()), run(attempt())]
