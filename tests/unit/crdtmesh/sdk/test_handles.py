@@ -178,7 +178,7 @@ async def test_update_without_value_requests_no_value(client: Client, node: Node
     assert ("milk",) == await seen.get()
 
 
-def test_synchronous_handles_return_values_directly(node: Node) -> None:
+def test_synchronous_handles_return_values_directly(node: Node, request: pytest.FixtureRequest) -> None:
     def run(call: Coroutine[Any, Any, R]) -> R:
         try:
             call.send(None)
@@ -187,6 +187,7 @@ def test_synchronous_handles_return_values_directly(node: Node) -> None:
         raise AssertionError("the node answers at once")
 
     client = sync.Client("127.0.0.1:1")
+    request.addfinalizer(client.close)
     client.run = run
     client.unary = node
     assert 5 == assert_type(client.counter("shops", "milk").increment(5), int)

@@ -2,6 +2,7 @@
 
 import _thread
 import datetime as dt
+import random
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from crdtmesh.identity.authority import Authority
 from crdtmesh.identity.tokens import token_text
 from crdtmesh.sdk.errors import NotConnected, NotTrusted
-from crdtmesh.sdk.transport.connection import Credentials, check_process, has_others, open_channel
+from crdtmesh.sdk.transport.connection import Backoff, Credentials, check_process, has_others, open_channel
 
 
 @pytest.fixture
@@ -108,3 +109,10 @@ def test_process_with_greenlet_threads_gets_an_error(monkeypatch: pytest.MonkeyP
 )
 def test_another_node_may_answer_at_a_second_address_or_behind_a_name(addresses: list[str], expected: bool) -> None:
     assert expected == has_others(addresses)
+
+
+def test_backoff_does_not_draw_from_the_applications_random_generator() -> None:
+    before = random.getstate()
+
+    assert 0 < Backoff().next_s() <= Backoff.FIRST_S
+    assert before == random.getstate()
