@@ -4,7 +4,7 @@
 |---|---|---|---|
 | named actor | plain messages | a live node offers it | no live node does |
 | named actor | durable messages | a host declares it | no live host of it names the topic, or it is deleted |
-| instance of a template | both | it is spawned or activated | its template's hosts drop the topic, or it is deleted |
+| instance of a template | both | it is spawned or called | its template's hosts drop the topic, or it is deleted |
 
 A node *offers* an actor if it has a host for that actor.
 
@@ -87,6 +87,9 @@ class Channels:
                 yield actor, action
         for actor, action in self._instances_of(Topic(system, topic)):
             yield actor, self.current_action(Group(actor, action or DEFAULT_ACTION))
+        if self._instances.subscribing:
+            for actor, action in self._provisional_groups(system, topic):
+                yield actor, action
 
     def groups(self, system: str, topic: str, action: str = "") -> list[Group]:
         """Returns the subscribers (consumer groups) that each get a copy of a durable message on this topic.
@@ -99,10 +102,24 @@ class Channels:
         found = self._groups.get(Topic(system, topic))
         if found is None:
             found = self._groups[Topic(system, topic)] = self._groups_of(Topic(system, topic))
+        if self._instances.subscribing:
+            found = found + self._provisional_groups(system, topic)
         if not action:
             return found
         aliases = self._instances.aliases
         return list(dict.fromkeys(Group(group.actor, aliases.action(group.actor, action)) for group in found))
+
+    def _provisional_groups(self, system: str, topic: str) -> list[Group]:
+        """Returns a topic's subscribers among the instances whose first call has not ended yet."""
+        found: dict[Group, None] = {}
+        for definition in self._instances.provisional_subscribers():
+            instance = definition.address
+            if instance.system != system or topic in self.instance_topics(instance):
+                continue
+            for channel in definition.channels:
+                if channel.topic == topic:
+                    found[Group(instance, channel.action or DEFAULT_ACTION)] = None
+        return list(found)
 
     def _groups_of(self, topic: Topic) -> list[Group]:
         stored = [*self.durable.of_topic(topic), *self._instances_of(topic)]

@@ -9,7 +9,7 @@ first-writer-wins register maps each name to the template that the bare name rea
 with the same name, a *namesake*, has a record of its own.
 
 A call creates an instance only if it succeeds. Until then the activation is *provisional*: nothing is recorded, and the
-instance has no timers and no subscriptions.
+instance has no timers and no stored subscriptions.
 """
 
 from collections.abc import Sequence
@@ -25,7 +25,8 @@ from crdtmesh.runtime.errors import SpawnRefused
 from crdtmesh.runtime.messages import ActorOffer
 from crdtmesh.runtime.registry.aliases import Aliases
 from crdtmesh.runtime.registry.hosts import Hosts
-from crdtmesh.runtime.registry.records import Activation
+from crdtmesh.runtime.registry.phases import TurnPhase
+from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 from crdtmesh.runtime.registry.remote_systems import RemoteSystems, only_local, remote_address
 from crdtmesh.runtime.state import opaque_state as opaque
@@ -45,6 +46,7 @@ class Instances:
 
     Attributes:
         provisional: this node's provisional activations, by system and name. `Lifecycle` adds and removes them.
+        subscribing: the provisional activations that receive this node's messages, each until a turn has ended.
     """
 
     def __init__(
@@ -55,6 +57,7 @@ class Instances:
         self._pooled_count = 0
         self.aliases = Aliases(replica)
         self.provisional: dict[tuple[str, str], Activation] = {}
+        self.subscribing: dict[Activation, Turn] = {}
         self.hosts = hosts
         self.remote_offers = remote_offers
 
@@ -81,7 +84,19 @@ class Instances:
     def _pending_template(self, system: str, name: str) -> str | None:
         """Returns the template of an instance whose first call is running, so that the next call may omit it."""
         activation = self.provisional.get((system, name))
-        return None if activation is None or activation.is_idle else activation.definition.address.parent
+        if activation is None:
+            return None
+        address, concurrent = activation.definition.address, activation.host.concurrent
+        is_called = not activation.is_idle or any(
+            (address, each) in concurrent for each in activation.definition.actions
+        )
+        return address.parent if is_called else None
+
+    def provisional_subscribers(self) -> list[ActorDefinition]:
+        """Returns the definitions of the activations in `subscribing`, after removing those whose turn has ended."""
+        unfinished = (TurnPhase.QUEUED, TurnPhase.DISPATCHED)
+        self.subscribing = {each: turn for each, turn in self.subscribing.items() if turn.phase in unfinished}
+        return [each.definition for each in self.subscribing]
 
     def exists(self, activation: Activation) -> bool:
         """Whether an active actor is declared, recorded, or has a stored state, which may arrive before its record."""

@@ -214,8 +214,10 @@ class Activation:
         touched: the elements that other writers have changed since the host's copy was updated. None means that the
             whole state must be sent.
         is_blocked: it waits because its host has `host_turns_max` turns in flight.
-        is_provisional: its instance does not exist yet, and is created by the first call that succeeds.
+        is_provisional: its actor's record, timers and subscriptions wait for a call. Either the instance does not exist
+            yet, or the activation only serves to truncate a history.
         needs_init: its init action is postponed until a call is accepted.
+        deferred_init: the changes of its init action, while they wait for a successful call (`turns.first_calls`).
         resolves: the actor has a `resolve` action, which receives the values that lost to a concurrent write.
         runs_concurrently: its turns run concurrently (`Turns.dispatch_concurrent`).
         resolved_version: the entry version that was last checked for values to pass to `resolve`.
@@ -240,6 +242,7 @@ class Activation:
         "asks_majority",
         "claim",
         "copy_version",
+        "deferred_init",
         "definition",
         "embedded_calls",
         "host",
@@ -285,6 +288,7 @@ class Activation:
         self.is_blocked = False
         self.is_provisional = False
         self.needs_init = False
+        self.deferred_init: Operations | None = None
         self.write_level = definition.write_level or (MAJORITY if definition.state is StateKind.OPAQUE else None)
         self.unconfirmed: EventRun | None = None
         level = self.write_level

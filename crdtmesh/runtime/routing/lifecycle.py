@@ -82,11 +82,11 @@ class Lifecycle:
     # --- begin
 
     def activate(
-        self, definition: ActorDefinition, host: Host, *, now_ns: int, first: Turn | None = None
+        self, definition: ActorDefinition, host: Host, *, now_ns: int, is_lazy: bool = False
     ) -> Activation | None:
         """Activates an actor on a host. Returns None if the node is at `activations_max` and can evict nothing.
 
-        If the activation is for a call, `first`, and the instance does not exist, the activation is provisional.
+        With `is_lazy`, the activation is provisional, and its init action waits for a call.
         """
         while len(self.activations) >= self._activations_max:  # evicting a register's activation frees no place here
             if not self.evict(1, now_ns=now_ns):
@@ -107,29 +107,28 @@ class Lifecycle:
         self.activations[definition.address] = activation
         host.activations[definition.address] = activation
         self._place_again(waiting, now_ns)
-        if first is None or self._instances.exists(activation):
-            self.create(activation, now_ns)
-        else:
+        if is_lazy:
             activation.is_provisional = True
-            # The init action may write a state, which would create the instance that the caller only looks for.
-            activation.needs_init = first.is_existing_only and definition.init_action is not None
+            activation.needs_init = definition.init_action is not None
             self._instances.provisional[definition.address.system, definition.address.name] = activation
-        if not activation.needs_init:
+        else:
+            self.create(activation, now_ns)
             self._initialize(activation, now_ns)
         return activation
 
     def create(self, activation: Activation, now_ns: int) -> None:
         """Records an activation's instance, if it is one, and starts the actor's timers and subscriptions."""
         address = activation.definition.address
+        # A concurrent call runs in a temporary activation, beside the actor's own.
+        self._end_provisional(self.activations.get(address, activation))
         if address.parent:
-            # A concurrent call runs in a temporary activation, beside the actor's own.
-            self._end_provisional(self.activations.get(address, activation))
             self._remember(address)
         self._kernel.delegate(Need.ACTIVATED, activation.definition, now_ns)
 
     def _end_provisional(self, activation: Activation) -> None:
         system, name, _ = activation.definition.address
         activation.is_provisional = False
+        self._instances.subscribing.pop(activation, None)
         if self._instances.provisional.get((system, name)) is activation:
             del self._instances.provisional[system, name]
 
@@ -206,7 +205,7 @@ class Lifecycle:
         """Activates a passivated actor if its host must compute a base snapshot before its history is truncated."""
         host = None if address in self.activations else self._hosts.choose(address)
         if host is not None and FOLD_ACTION in host.definition(address).actions:
-            self.activate(host.definition(address), host, now_ns=now_ns)
+            self.activate(host.definition(address), host, now_ns=now_ns, is_lazy=True)
 
     def _remember(self, instance: ActorAddress) -> None:
         """Stores which template an instance was spawned from, so that future calls need only the instance's name."""

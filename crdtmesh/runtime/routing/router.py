@@ -158,8 +158,12 @@ class Router:
             message = f"actor {activation.definition.address} waits for this call, which would wait for it in turn"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, f"{message}; use an effect")
             return
-        if activation.is_provisional and _subscribes_at_once(activation, turn):
-            self._lifecycle.create(activation, now_ns)
+        if activation.is_provisional and turn.kind is TurnKind.HANDLER:
+            if self._instances.exists(activation):
+                self._lifecycle.create(activation, now_ns)
+            elif turn.is_one_way and not turn.is_existing_only:
+                # The sender does not wait, and may go on to publish a message that the new instance must get.
+                self._turns.first_calls.subscribe_during(activation, turn)
         activation.used_ns = now_ns
         self._turns.offer(activation, turn, now_ns=now_ns)
 
@@ -317,7 +321,7 @@ class Router:
         if not is_draining and not self.validator.decide_kind(turn, definition):
             return
         if activation is None:
-            activation = self._lifecycle.activate(definition, host, now_ns=now_ns, first=turn)
+            activation = self._lifecycle.activate(definition, host, now_ns=now_ns, is_lazy=True)
         if activation is None:
             self._refuse_activation(turn)
         else:
@@ -467,14 +471,6 @@ class Router:
     def next_retry_ns(self) -> int | None:
         """Returns when `retry` should be called; None if no call is waiting to be routed."""
         return self._unplaced.next_ns()
-
-
-def _subscribes_at_once(activation: Activation, turn: Turn) -> bool:
-    """Whether a call creates its instance before it has run.
-
-    The sender of a one-way call does not wait, and may go on to publish a message that the new instance must get.
-    """
-    return turn.is_one_way and not turn.is_existing_only and bool(activation.definition.channels)
 
 
 def _is_refusal_silent(turn: Turn) -> bool:

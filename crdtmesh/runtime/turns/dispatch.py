@@ -48,6 +48,7 @@ from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
 from crdtmesh.runtime.turns.deadlines import Deadlines
+from crdtmesh.runtime.turns.first_calls import FirstCalls
 from crdtmesh.runtime.turns.host_copies import bring_up_to_date
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
@@ -63,6 +64,14 @@ MS_NS: Final = 1_000_000
 _LATEST_BYTES_MAX: Final = 4_096
 
 _NO_INSTANCE: Final = json.dumps({"reason": UNKNOWN_INSTANCE, "values": {}})
+
+
+def _follows_init(turn: Turn) -> bool:
+    """Whether the init action must run before a turn. Replays of the history and the node's commands do not need it."""
+    _, _, action, *_ = turn.call
+    if turn.kind is TurnKind.OWN:
+        return action == RESOLVE_ACTION
+    return turn.kind in (TurnKind.HANDLER, TurnKind.READ)
 
 
 class Turns:
@@ -94,6 +103,7 @@ class Turns:
         self._replies = replies
         self._live = live
         self.results = Results(kernel, replies, outbox)
+        self.first_calls = FirstCalls(kernel, instances, self.results)
         self.state_access = StateAccess(kernel, replies, self.results, encode_state)
         # For each kind of turn, the function that starts or ends the first turn of a mailbox. It returns False if the
         # turn must stay in the mailbox.
@@ -115,7 +125,8 @@ class Turns:
         turn.activation = activation
         mailbox = activation.mailbox
         is_plain = turn.kind is TurnKind.HANDLER and not (turn.operation_id or turn.is_one_way or turn.is_existing_only)
-        is_special = activation.resolves or activation.runs_concurrently or activation.needs_init
+        is_starting = activation.needs_init or activation.deferred_init is not None
+        is_special = activation.resolves or activation.runs_concurrently or is_starting
         if mailbox or not is_plain or is_special or not self._has_capacity(activation, now_ns):
             mailbox.append(turn)
             self.pump(activation, now_ns=now_ns)
@@ -139,8 +150,16 @@ class Turns:
                 if in_flight:  # an earlier call may create the instance
                     break
                 self._refuse_missing(activation, turn, now_ns)
-            elif activation.needs_init:
-                self._queue_init(activation, now_ns)
+            elif activation.deferred_init is not None and not self.first_calls.can_build_on_init(activation, turn):
+                if in_flight:
+                    break
+                activation.deferred_init = None
+                activation.needs_init = True
+                activation.forget_copy()
+                continue
+            elif activation.needs_init and _follows_init(turn):
+                activation.needs_init = False
+                mailbox.appendleft(self.init_turn(activation, now_ns))
                 continue
             elif not self._begin[turn.kind](activation, turn, now_ns):
                 # A ballot allows a limited number of writes, and an earlier update may have used the last. With no turn
@@ -156,13 +175,12 @@ class Turns:
         wall_ms = self._kernel.wall_ms
         self.results.show_failure(activation, turn, ErrorCode.HANDLER_ERROR, message, now_ns=now_ns, wall_ms=wall_ms)
 
-    def _queue_init(self, activation: Activation, now_ns: int) -> None:
-        """Puts the postponed init action at the front of the mailbox."""
+    def init_turn(self, activation: Activation, now_ns: int) -> Turn:
+        """Creates a turn of an activation's init action."""
         assert activation.definition.init_action is not None
         turn = self.internal(activation.definition, activation.definition.init_action, NO_STATE, now_ns=now_ns)
         turn.activation = activation
-        activation.needs_init = False
-        activation.mailbox.appendleft(turn)
+        return turn
 
     def _ask_again(self, activation: Activation, now_ns: int) -> None:
         """Makes an activation reload its state from a majority before its next turn."""

@@ -16,7 +16,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entry import EntryView, Snapshot
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
-from crdtmesh.runtime.messages import StateUpdate
+from crdtmesh.runtime.messages import StateUpdate, TurnEffects
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
@@ -64,6 +64,9 @@ def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -
     key = activation.key
     if activation.state is StateKind.OPAQUE or key is None:
         return _opaque(activation, view)
+    if activation.deferred_init is not None:  # the entry is still empty, and the copy has the deferred changes
+        activation.record_copy(view.version)
+        return None
     touched = activation.touched
     is_accounted = touched is not None and activation.seen_version == view.version
     activation.record_copy(view.version)
@@ -81,7 +84,10 @@ def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -
 
 def _opaque(activation: Activation, view: Snapshot) -> StateUpdate:
     activation.record_copy(view.version)
-    return StateUpdate(activation.definition.address, "", True, None, opaque=opaque_state(activation.definition, view))
+    state, init = opaque_state(activation.definition, view), activation.deferred_init
+    if isinstance(init, TurnEffects) and init.state is not None:
+        state = state.followed_by(init.state)
+    return StateUpdate(activation.definition.address, "", True, None, opaque=state)
 
 
 def opaque_state(definition: ActorDefinition, entry: EntryView) -> OpaqueState:

@@ -15,7 +15,7 @@ from crdtmesh.runtime.messages import (
     TurnEffects,
 )
 from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, unreadable_cause
-from crdtmesh.runtime.registry.kernel import Kernel, Need
+from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.registry.unreadable_work import Unreadable, is_task
@@ -38,11 +38,6 @@ _HOST_PROBLEMS: Final[Mapping[int, Outcome]] = MappingProxyType(
 )
 
 
-def _creates_instance(turn: Turn) -> bool:
-    """Whether a turn that a host has answered creates its instance. An init action does so only if it has written."""
-    return turn.has_written or (turn.kind is TurnKind.HANDLER and turn.failure is None)
-
-
 class Responses:
     """Ends the turns that hosts have answered.
 
@@ -57,6 +52,7 @@ class Responses:
         self._replies = replies
         self._turns = turns
         self._results = turns.results
+        self._first_calls = turns.first_calls
         self._rights = turns.results.rights
         self._state_access = turns.state_access
         self.answers_unasked = 0
@@ -70,6 +66,8 @@ class Responses:
             if turn is None or activation is None or activation.host is not host:
                 self.answers_unasked += 1
                 continue
+            if activation.deferred_init is not None:
+                self._write_init_before(activation, turn, changes, now_ns)
             is_counter = activation.key is not None and activation.key.type_name == COUNTER_TYPE
             if is_counter and self._rights.holds_result(activation, turn, (number, type_url, payload, changes)):
                 continue
@@ -82,14 +80,14 @@ class Responses:
                 activation.late_answers += ((number, type_url, payload, operations),)
                 continue
             self._leave(activation, turn)
-            if turn.is_void:
+            if turn.is_void or (activation.is_provisional and self._first_calls.defer(activation, turn, changes)):
                 self._end(turn)
                 self._advance(activation, now_ns)
                 continue
             workflow = operations.workflow if isinstance(operations, TurnEffects) else None
             has_effects = workflow is not None and turn.kind is not TurnKind.OWN and not is_preempted
             if activation.is_provisional and workflow is not None and has_effects and workflow.broadcast is not None:
-                self._kernel.delegate(Need.CREATE, activation, now_ns)  # it may subscribe to its own message
+                self._first_calls.subscribe_during(activation, turn)  # it may subscribe to its own message
             if workflow is not None and has_effects and not self._results.take_workflow(activation, turn, workflow):
                 self._advance(activation, now_ns)
                 continue
@@ -102,24 +100,26 @@ class Responses:
             elif not (operations or turn.operation_id) or self._results.apply(
                 activation, turn, operations, wall_ms=self._kernel.wall_ms
             ):
-                if activation.is_provisional and _creates_instance(turn):
-                    self._kernel.delegate(Need.CREATE, activation, now_ns)
+                if activation.is_provisional:
+                    self._first_calls.create(activation, turn, now_ns)
                 mark = replays.mark_of(self._kernel.replica, turn, activation.key) if turn.operation_id else ""
                 self._results.show(
                     activation, turn, mark + type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms
                 )
             self._advance(activation, now_ns)
 
+    def _write_init_before(self, activation: Activation, turn: Turn, changes: Operations, now_ns: int) -> None:
+        if self._first_calls.is_accepted(activation, turn, changes, now_ns):
+            self._first_calls.write_init(activation, self._turns.init_turn(activation, now_ns), now_ns)
+
     def _end_stateless(
         self, activation: Activation, turn: Turn, changes: Operations, type_url: str, payload: bytes
     ) -> None:
-        is_first = activation.is_provisional and _creates_instance(turn)
-        if is_first:
-            self._kernel.delegate(Need.CREATE, activation, self._kernel.now_ns)
-        if changes:
-            self._results.end_stateless(activation, turn, changes, type_url, payload)
-        elif is_first and not self._kernel.replica.is_read_only:
-            # The instance's record is pushed after the commit, and the caller's node needs it for the next call.
+        if changes and not self._results.apply_stateless(activation, turn, changes):
+            return
+        is_first = activation.is_provisional and self._first_calls.create(activation, turn, self._kernel.now_ns)
+        # A new instance's record is pushed after the commit, and the caller's node needs it for the next call.
+        if turn.has_written or (is_first and not self._kernel.replica.is_read_only):
             self._replies.hold(turn, type_url, payload)
         else:
             self._replies.reply(turn, type_url, payload)

@@ -287,31 +287,25 @@ class Results:
             turn.workflow = self.outbox.take(turn, workflow, activation.key)
         return True
 
-    def end_stateless(
-        self, activation: Activation, turn: Turn, changes: Operations, type_url: str, payload: bytes
-    ) -> None:
-        """Ends the turn of an actor without a stored state, whose new state stays in the activation's memory.
+    def apply_stateless(self, activation: Activation, turn: Turn, changes: Operations) -> bool:
+        """Stores the outbox calls of an actor without a stored state, whose new state stays in the activation's memory.
 
-        The turn fails if its result has CRDT operations or is malformed, or if its outbox calls cannot be stored.
+        Fails the turn and returns False if its result has CRDT operations or is malformed, or if its outbox calls
+        cannot be stored.
         """
         if not isinstance(changes, TurnEffects) or changes.operations:
             message = _unreadable(changes) or f"actor {activation.definition.address} has no state to change"
             self._replies.fail(turn, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, message)
-        elif self.store_and_reply(turn, type_url, payload) and changes.state is not None:
-            activation.memory = activation.memory.followed_by(changes.state)
-
-    def store_and_reply(self, turn: Turn, type_url: str, payload: bytes) -> bool:
-        """Replies once the outbox calls of a stateless turn are on disk. Returns False if the turn failed instead."""
-        if not turn.outbox_calls:
-            self._replies.reply(turn, type_url, payload)
-            return True
-        try:
-            self.outbox.store(turn)
-        except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return False
-        self._replies.hold(turn, type_url, payload)
+        if turn.outbox_calls:
+            try:
+                self.outbox.store(turn)
+            except (CrdtError, ReplicationError) as error:
+                code, message = refusal(error)
+                self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+                return False
+        if changes.state is not None:
+            activation.memory = activation.memory.followed_by(changes.state)
         return True
 
     def show(

@@ -4,24 +4,30 @@ import pytest
 
 from crdtmesh.common.call_metadata import EXISTING_METADATA, UNKNOWN_INSTANCE
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import Channel, Kind
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.definition import OPAQUE_TYPE, Channel, Kind
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, TurnEffects
+from crdtmesh.runtime.state.opaque_state import OpaqueState, from_plain
+from crdtmesh.runtime.workflow import Broadcast, Workflow
 from tests.unit.crdtmesh.runtime.cluster import Cluster, answer
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node, definition
 
 TEMPLATE = ActorAddress(SYSTEM, "order")
 ORDER = ActorAddress(SYSTEM, "42", "order")
 EXISTING = CallExtra({EXISTING_METADATA: "true"}, None)
+COUNTER = EntryKey(SYSTEM, state_key(ORDER), "GCounter")
+WITH_INIT = frozenset({"init", "echo"})
+ADD_FIVE = [Operation("increment", (5,))]
 
 every_state = pytest.mark.parametrize("state", [{}, {"is_stateful": True}, {"type_name": "GCounter"}], ids=str)
 
 
-def shop(**changes):
+def shop(*, keeps_state=True, **changes):
     node = Node()
     node.enlist("a")
-    return node, node.connect(definition(TEMPLATE, kind=Kind.UNNAMED, **changes))
+    return node, node.connect(definition(TEMPLATE, kind=Kind.UNNAMED, **changes), keeps_state=keeps_state)
 
 
 def stored(node):
@@ -34,11 +40,20 @@ def succeed(host, changes=()):
     return [turn.action for turn in turns]
 
 
+def refuse_after_init(host, changes):
+    init, *others = host.take()
+    assert "init" == init.action
+    host.answer([(init.number, "", b"", changes)], [])
+    (call,) = others + host.take()
+    host.answer([], [(call.number, "no such order", ErrorCode.HANDLER_ERROR)])
+
+
 @every_state
-def test_refused_first_call_leaves_no_record_timer_or_subscription(state):
+@pytest.mark.parametrize("timeout_ms", [0, ONE_WAY_TIMEOUT_MS], ids=["awaited", "one-way"])
+def test_refused_first_call_leaves_no_record_timer_or_subscription(state, timeout_ms):
     node, host = shop(timers=(("echo", 100),), channels=(Channel("news", "echo"),), **state)
     before = stored(node)
-    node.call(ORDER, "echo")
+    node.call(ORDER, "echo", timeout_ms=timeout_ms)
     host.answer([], [(turn.number, "no such order", ErrorCode.HANDLER_ERROR) for turn in host.take()])
     node.advance(150)
     assert before == stored(node)
@@ -52,8 +67,67 @@ def test_refused_first_call_leaves_no_record_timer_or_subscription(state):
     assert ["echo"] == succeed(host)
 
 
-def test_first_call_whose_changes_the_node_refuses_creates_no_instance():
-    node, host = shop(type_name="GCounter")
+@pytest.mark.parametrize("keeps_state", [True, False])
+def test_opaque_state_of_init_is_stored_by_the_first_successful_call(keeps_state):
+    node, host = shop(is_stateful=True, actions=WITH_INIT, keeps_state=keeps_state)
+    before, opened = stored(node), OpaqueState("t", b"opened")
+    node.call(ORDER, "echo")
+    refuse_after_init(host, TurnEffects(state=opened))
+    assert before == stored(node)
+    assert keeps_state or opened == host.updates[-1].opaque
+    node.call(ORDER, "echo")
+    assert ["echo"] == succeed(host)
+    assert opened == from_plain(node.value(COUNTER._replace(type_name=OPAQUE_TYPE)))
+
+
+@pytest.mark.parametrize("timeout_ms", [0, ONE_WAY_TIMEOUT_MS], ids=["pipelined", "one by one"])
+def test_operations_of_init_are_applied_once_by_the_first_successful_call(timeout_ms):
+    node, host = shop(type_name="GCounter", actions=WITH_INIT)
+    before = stored(node)
+    node.call(ORDER, "echo", timeout_ms=timeout_ms)
+    refuse_after_init(host, ADD_FIVE)
+    assert before == stored(node)
+    for _ in range(2):
+        node.call(ORDER, "echo")
+        succeed(host, [Operation("increment", (1,))])
+    assert 7 == node.value(COUNTER)
+    assert [0] == [update.value for update in host.updates]
+
+
+@pytest.mark.parametrize("action", ["echo", "get"])
+def test_init_runs_again_on_a_state_that_another_writer_has_created(action):
+    node, host = shop(type_name="GCounter", actions=WITH_INIT)
+    node.call(ORDER, "echo")
+    refuse_after_init(host, ADD_FIVE)
+    node.replica.update(COUNTER, [Operation("increment", (100,))], ticket=None, wall_ms=node.wall_ms)
+    node.flush()
+    call = node.call(ORDER, action)
+    assert "init" == succeed(host)[0]
+    assert node.reply(call)
+    assert 100 == host.updates[-1].value
+    assert 100 == node.value(COUNTER)
+
+
+@every_state
+@pytest.mark.parametrize("is_kept", [False, True], ids=["plain", "durable"])
+def test_instance_gets_a_message_that_is_published_during_its_one_way_first_call(state, is_kept):
+    node, host = shop(channels=(Channel("news", "add"),), **state)
+    publisher = ActorAddress(SYSTEM, "press")
+    press = node.connect(definition(publisher))
+    node.call(ORDER, "echo", timeout_ms=ONE_WAY_TIMEOUT_MS)
+    node.call(publisher, "echo")
+    message = Broadcast(channel="news", action="", type_url="t", payload=b"", is_kept=is_kept)
+    succeed(press, TurnEffects(workflow=Workflow(broadcast=message, effects=(), route=None)))
+    actions = []
+    for _ in range(3):
+        node.advance(500)
+        actions += succeed(host)
+    assert ["echo", "add"] == actions
+
+
+@every_state
+def test_first_call_whose_changes_the_node_refuses_creates_no_instance(state):
+    node, host = shop(**state)
     call = node.call(ORDER, "echo")
     succeed(host, [Operation("increment", (-1,))])
     assert ErrorCode.INVALID_OPERATION is node.failure(call).code

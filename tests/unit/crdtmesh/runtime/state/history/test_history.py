@@ -3,6 +3,7 @@
 import json
 import random
 import zlib
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -298,6 +299,28 @@ def test_events_of_a_passivated_actor_expire(actions: set[str]) -> None:
         host.answer([(turn.number, "", b"", TurnEffects(beginning=BaseSnapshot(1, "t", b"folded")))], [])
     assert [] == names(node)
     assert (FOLD_ACTION in actions) == bool(node.runtime.active)
+
+
+def test_expiry_runs_neither_init_nor_the_timers_of_a_stopped_actor() -> None:
+    hour_ms = 3_600_000
+    node, host = keeping(actions=frozenset({"add", FOLD_ACTION}), history_ms=2 * hour_ms)
+    put(node, host, 0, "old")
+    declared = node.runtime.instances.described(CART)
+    node.lose(host)
+    host = node.connect(replace(declared, actions=declared.actions | {"init"}, timers=(("add", 100),)))
+    node.advance(3 * hour_ms)
+    (fold,) = host.take()
+    host.answer([(fold.number, "", b"", TurnEffects(beginning=BaseSnapshot(1, "t", b"folded")))], [])
+    node.advance(150)
+    assert [] == names(node)
+    assert [] == host.take()
+
+    node.call(CART, "add")
+    turns = host.take()
+    assert ["init", "add"] == [turn.action for turn in turns]
+    host.answer([(turn.number, "", b"", ()) for turn in turns], [])
+    node.advance(150)
+    assert ["add"] == [turn.action for turn in host.take()]
 
 
 def test_blocks_are_removed_with_their_expired_state() -> None:

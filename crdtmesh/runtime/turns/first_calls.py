@@ -1,0 +1,80 @@
+"""Creates an instance with its first successful call, so that a refused first call stores nothing.
+
+The init action runs before that call and may change the state. Its changes are *deferred*: they are in the host's copy
+of the state, and the node writes them just before the first successful result. If they cannot be used any more, they
+are discarded and the init action runs again.
+"""
+
+from crdtmesh.runtime.definition import StateKind
+from crdtmesh.runtime.messages import Operations, TurnEffects
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel, Need
+from crdtmesh.runtime.registry.phases import TurnKind
+from crdtmesh.runtime.registry.records import STALE, Activation, Turn
+from crdtmesh.runtime.turns.results import Results
+
+
+class FirstCalls:
+    """Handles the results of provisional activations."""
+
+    def __init__(self, kernel: Kernel, instances: Instances, results: Results) -> None:
+        self._kernel = kernel
+        self._instances = instances
+        self._results = results
+
+    def defer(self, activation: Activation, turn: Turn, changes: Operations) -> bool:
+        """Defers the changes of an init action if its instance does not exist. Returns False for any other result."""
+        view = activation.view
+        if not changes or not _is_init(activation, turn) or view is None or view.is_detached:
+            return False
+        if activation.state is StateKind.MERGED and not activation.host.keeps_state:
+            return False  # the host needs the CRDT's new value, which only the write computes
+        if self._instances.exists(activation):
+            return False
+        activation.deferred_init = changes
+        return True
+
+    def can_build_on_init(self, activation: Activation, turn: Turn) -> bool:
+        """Whether a turn would see the deferred changes, and no other writer has created the instance since."""
+        is_copy_lost = activation.state is StateKind.MERGED and activation.copy_version == STALE
+        runs_at_host = turn.kind in (TurnKind.HANDLER, TurnKind.OWN)
+        return runs_at_host and not is_copy_lost and not self._instances.exists(activation)
+
+    def is_accepted(self, activation: Activation, turn: Turn, changes: Operations, now_ns: int) -> bool:
+        """Whether a host's result is a success that the node is about to apply."""
+        if turn.is_void or turn.failure is not None or activation.is_preempted:
+            return False
+        if activation.late_answers or activation.claim.fresh_until_ns <= now_ns:
+            return False
+        workflow = changes.workflow if isinstance(changes, TurnEffects) else None
+        return workflow is None or self._results.outbox.refusal(turn, workflow) is None
+
+    def write_init(self, activation: Activation, init: Turn, now_ns: int) -> None:
+        """Writes the deferred changes as the result of `init`. If they are refused, the turns in flight fail."""
+        changes, wall_ms = activation.deferred_init, self._kernel.wall_ms
+        assert changes is not None
+        activation.deferred_init = None
+        if self._results.apply(activation, init, changes, wall_ms=wall_ms):
+            self.create(activation, init, now_ns)
+            self._results.show(activation, init, "", b"", now_ns=now_ns, wall_ms=wall_ms)
+
+    def create(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
+        """Creates the instance if an applied turn was a successful call, or an init action that has written.
+
+        Returns True in that case.
+        """
+        is_success = turn.kind is TurnKind.HANDLER and turn.failure is None
+        if not (is_success or (turn.has_written and _is_init(activation, turn))):
+            return False
+        self._kernel.delegate(Need.CREATE, activation, now_ns)
+        return True
+
+    def subscribe_during(self, activation: Activation, turn: Turn) -> None:
+        """Lets a provisional instance receive the messages that this node publishes until the turn has ended."""
+        if activation.definition.channels:
+            self._instances.subscribing[activation] = turn
+
+
+def _is_init(activation: Activation, turn: Turn) -> bool:
+    _, _, action, *_ = turn.call
+    return turn.kind is TurnKind.OWN and action == activation.definition.init_action
