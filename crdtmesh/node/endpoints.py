@@ -9,6 +9,7 @@ from functools import partial
 
 from crdtmesh.common.networks import AllowedNetwork
 from crdtmesh.config.settings import NodeConfig
+from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.documents.documents import Documents
 from crdtmesh.edge.documents.endpoint import EditorEndpoint
@@ -62,7 +63,14 @@ class Endpoints:
         schemas = ActionSchemas()
         self.contracts = await Contracts.read(config, engine, self._spawn, schemas)
         services = services_of(
-            cluster, engine, self.pending, announcer.announcements, system=config.system, access=access, schemas=schemas
+            cluster,
+            engine,
+            self.pending,
+            announcer.announcements,
+            system=config.system,
+            access=access,
+            schemas=schemas,
+            read_definitions=definitions_from if self.contracts is None else self.contracts.definitions,
         )
         self._page = OwnPage(config.name, services)
         self.grpc = GrpcServer(

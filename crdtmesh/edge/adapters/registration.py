@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -54,6 +54,9 @@ PROXY_NAME: Final = "spawn"
 
 # A serialized Channel begins with the tag of its first or second field. No topic begins with these control characters.
 _CHANNEL_TAGS: Final = (0x0A, 0x12)
+
+DefinitionReader = Callable[[protocol_pb2.RegistrationRequest], list[ActorDefinition]]
+"""`definitions_from`, or a function that also applies the options of the node's contracts."""
 
 
 def definitions_from(request: protocol_pb2.RegistrationRequest) -> list[ActorDefinition]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,6 +18,8 @@ from google.protobuf.message import EncodeError, Message
 
 from crdtmesh.common.call_metadata import HEADERS_METADATA, STREAM_METADATA
 from crdtmesh.config.settings import NodeConfig
+from crdtmesh.edge.adapters.registration import definitions_from
+from crdtmesh.edge.contracts.actor_options import option_warning, with_option
 from crdtmesh.edge.contracts.contract_call import Answer, ContractCall
 from crdtmesh.edge.contracts.grpc_calls import handler
 from crdtmesh.edge.contracts.proto_files import read_protos
@@ -32,9 +34,10 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
 from crdtmesh.observability.tracing import TRACEPARENT
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import Kind
+from crdtmesh.runtime.definition import ActorDefinition, Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure
+from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import RegistrationRequest
 from crdtmesh.wire.payloads import decode, is_json, is_nothing
 
 _LOG: Final = logging.getLogger(__name__)
@@ -119,6 +122,11 @@ class Contracts:
         self.fault = ""
         self.names = [service.full_name for service in services]
         self.methods = methods_of((*googles, *services))
+        self._options = {
+            ActorAddress(self._system, service.name): option
+            for service in services
+            if (option := transcoding.actor_option(service.name)) is not None
+        }
         self._inputs = {
             (method.containing_service.name, method.name): method.input_type for method in self.methods.values()
         }
@@ -140,12 +148,25 @@ class Contracts:
     @property
     def warnings(self) -> list[str]:
         """Warnings for an operator."""
+        found = [*self._views.warnings, *self._option_warnings()]
         if self.fault:
-            return [
-                f"the .proto files changed and can't be used, so the old ones are served: {self.fault}",
-                *self._views.warnings,
-            ]
-        return self._views.warnings if self.names else ["the .proto files have no service that this node could serve"]
+            return [f"the .proto files changed and can't be used, so the old ones are served: {self.fault}", *found]
+        return found if self.names else ["the .proto files have no service that this node could serve"]
+
+    def _option_warnings(self) -> Iterator[str]:
+        for address, option in self._options.items():
+            yield from sorted({option_warning(each, option) for each in self._hosted(address)} - {""})
+            for source in sorted({subject.actor for subject in option.subjects}):
+                if any(not each.history_ms for each in self._hosted(ActorAddress(self._system, source))):
+                    yield f"the projection {address} gets no events from {source!r:.128}, which is not sourceable"
+
+    def _hosted(self, address: ActorAddress) -> list[ActorDefinition]:
+        instances = self._engine.runtime.instances
+        return [definition for _, definition in instances.hosts.declared(instances.aliases.actor(address))]
+
+    def definitions(self, request: RegistrationRequest) -> list[ActorDefinition]:
+        """Like `definitions_from`, but applies the services' projection options to the actors of a gRPC host."""
+        return [with_option(each, self._options.get(each.address)) for each in definitions_from(request)]
 
     def add_to(self, server: GuardedServer) -> None:
         """Serves the services by gRPC. Each call looks up the current handler, so that reloads take effect."""

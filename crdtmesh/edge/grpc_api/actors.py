@@ -62,8 +62,10 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         access: Access,
         schemas: ActionSchemas | None = None,
         node: Future[ClusterView] | None = None,
+        read_definitions: registration.DefinitionReader = registration.definitions_from,
     ) -> None:
         self._node = node
+        self._read_definitions = read_definitions
         self._engine = engine
         self._schemas = ActionSchemas() if schemas is None else schemas
         self._access = access
@@ -88,7 +90,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     ) -> protocol_pb2.RegistrationResponse:
         """Declares actors; they become callable when a host connects."""
         try:
-            self._engine.woken().register(registration.definitions_from(request))
+            self._engine.woken().register(self._read_definitions(request))
         except RegistrationRefused as error:
             context.set_trailing_metadata(trailers(ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED))
             return registration.refused(str(error))
@@ -241,7 +243,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         self, request: protocol_pb2.RegistrationRequest, context: Context
     ) -> None:
         """Streams what a client needs to judge a release before it is deployed."""
-        await check_release(self._engine, request, context)
+        await check_release(self._engine, request, context, self._read_definitions)
 
     async def History(  # noqa: N802
         self, request: actors_pb2.HistoryRequest, context: Context
@@ -302,7 +304,8 @@ def _state_fields(definition: ActorDefinition | None) -> list[str]:
 class ActorHostServicer(actors_pb2_grpc.ActorHostServicer):
     """The `ActorHost` service, to which hosts connect."""
 
-    def __init__(self, engine: Engine, schemas: ActionSchemas) -> None:
+    def __init__(self, engine: Engine, schemas: ActionSchemas, read_definitions: registration.DefinitionReader) -> None:
+        self._read_definitions = read_definitions
         self._engine = engine
         self._schemas = schemas
 
@@ -310,4 +313,4 @@ class ActorHostServicer(actors_pb2_grpc.ActorHostServicer):
         self, request_iterator: AsyncIterator[actors_pb2.HostBatch], context: Context
     ) -> None:
         """Serves one host until its stream ends."""
-        await HostStream(self._engine, context, self._schemas).run(request_iterator)
+        await HostStream(self._engine, context, self._schemas, self._read_definitions).run(request_iterator)

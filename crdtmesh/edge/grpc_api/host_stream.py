@@ -14,7 +14,7 @@ import grpc
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
-from crdtmesh.edge.adapters.registration import accepted, definitions_from, refused
+from crdtmesh.edge.adapters.registration import DefinitionReader, accepted, definitions_from, refused
 from crdtmesh.edge.adapters.turn_messages import BadAnswer, workflow_from
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.context import Context
@@ -52,7 +52,14 @@ TURN_SIZE_BYTES_MAX: Final = MESSAGE_SIZE_BYTES_MAX - 16 * 1024
 class HostStream:
     """The node's side of one actor host."""
 
-    def __init__(self, engine: Engine, context: Context, schemas: ActionSchemas | None = None) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        context: Context,
+        schemas: ActionSchemas | None = None,
+        read_definitions: DefinitionReader = definitions_from,
+    ) -> None:
+        self._read_definitions = read_definitions
         self._engine = engine
         self._schemas = ActionSchemas() if schemas is None else schemas
         self._context = context
@@ -188,7 +195,7 @@ class HostStream:
             raise RegistrationRefused("the first message of a host must carry `register`")
         self._is_own = first.node_pid == os.getpid()
         self._returns_turns = first.returns_turns
-        host = self._host = self._engine.open_host(self, definitions_from(first.register))
+        host = self._host = self._engine.open_host(self, self._read_definitions(first.register))
         if self._is_own:
             self._engine.own_host.streams += 1
             self._engine.own_host.refusal = ""

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import chain, islice
 from typing import Final
 
-from crdtmesh.edge.adapters.registration import definitions_from
+from crdtmesh.edge.adapters.registration import DefinitionReader
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.pubsub import is_subscription
 from crdtmesh.engine.engine import Engine
@@ -27,11 +27,13 @@ PAGE_ITEMS: Final = 256
 PAGE_BYTES: Final = 512 * 1024
 
 
-async def check_release(engine: Engine, request: protocol_pb2.RegistrationRequest, context: Context) -> None:
+async def check_release(
+    engine: Engine, request: protocol_pb2.RegistrationRequest, context: Context, read_definitions: DefinitionReader
+) -> None:
     """Writes the refusals, and then all states and queued work of the request's system."""
     runtime, system = engine.woken(), request.actor_system.name
     try:
-        declared = definitions_from(request)
+        declared = read_definitions(request)
         names = runtime.renames.plan(declared).names
     except RegistrationRefused as error:
         # Without the release's names, stored data cannot be matched with its classes.

@@ -6,6 +6,7 @@ from asyncio import Future
 from functools import partial
 
 from crdtmesh.edge.access import Access
+from crdtmesh.edge.adapters.registration import DefinitionReader
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.actors import ActorHostServicer, ActorsServicer
 from crdtmesh.edge.grpc_api.cluster import ClusterServicer, ClusterView
@@ -27,10 +28,20 @@ def services_of(
     system: str,
     access: Access,
     schemas: ActionSchemas,
+    read_definitions: DefinitionReader,
 ) -> list[Service]:
     """Returns a node's services. `node` completes once it has started, and `system` is the default actor system."""
-    actors = ActorsServicer(engine, pending, announcements, system=system, access=access, schemas=schemas, node=node)
-    hosts, state = ActorHostServicer(engine, schemas), StateServicer(engine, pending, system=system)
+    actors = ActorsServicer(
+        engine,
+        pending,
+        announcements,
+        system=system,
+        access=access,
+        schemas=schemas,
+        node=node,
+        read_definitions=read_definitions,
+    )
+    hosts, state = ActorHostServicer(engine, schemas, read_definitions), StateServicer(engine, pending, system=system)
     return [
         Service(
             "crdtmesh.v1.Actors", partial(actors_pb2_grpc.add_ActorsServicer_to_server, actors), dismiss=actors.dismiss

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from crdtmesh.edge.adapters.projections import DAY_MS
 from crdtmesh.edge.adapters.registration import definitions_from
-from crdtmesh.edge.contracts.actor_options import with_options
+from crdtmesh.edge.contracts.actor_options import option_warning, with_option, with_options
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.transcoding import Transcoding
 from crdtmesh.runtime.definition import Follow, Kind, StateKind, check_definitions
@@ -47,10 +48,10 @@ def registered() -> protocol_pb2.RegistrationRequest:
         name: actor_pb2.Actor(
             id=actor_pb2.ActorId(name=name, system="shop"),
             settings=actor_pb2.ActorSettings(kind=kind, stateful=True),
-            actions=[actor_pb2.Action(name=action)],
+            actions=[actor_pb2.Action(name=action) for action in actions.split()],
         )
-        for name, kind, action in (
-            ("Sales", actor_pb2.PROJECTION, "Sum"),
+        for name, kind, actions in (
+            ("Sales", actor_pb2.PROJECTION, "Sum Less"),
             ("Cart", actor_pb2.UNNAMED, "Put"),
             ("Till", actor_pb2.NAMED, "Pay"),
         )
@@ -88,3 +89,49 @@ def test_start_time_in_milliseconds_instead_of_seconds_is_refused() -> None:
     subject.start_time.seconds = 1_800_000_000_000
     with pytest.raises(RegistrationRefused, match="actor 'Sales': start_time"):
         definitions_from(request)
+
+
+@pytest.fixture(scope="module")
+def option_of(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("protos")
+    (folder / "shop.proto").write_text(CONTRACT)
+    return Transcoding(read_protos(folder)).actor_option
+
+
+def declared(name, **changes):
+    return next(replace(each, **changes) for each in definitions_from(registered()) if each.address.name == name)
+
+
+def test_grpc_host_gets_the_same_definitions_as_an_http_host(option_of):
+    for expected in definitions_from(with_options(registered(), option_of)):
+        name = expected.address.name
+        assert expected == with_option(declared(name), option_of(name))
+        assert "" == option_warning(expected, option_of(name))
+        assert "restart its host" in option_warning(declared(name), option_of(name))
+
+
+@pytest.mark.parametrize(
+    ("name", "changes"), [("Sales", {"follows": (Follow("Sum", "Cart"),)}), ("Cart", {"history_ms": 5})]
+)
+def test_sources_and_history_of_a_grpc_host_take_precedence(option_of, name, changes):
+    definition = declared(name, **changes)
+    assert definition == with_option(definition, option_of(name))
+    assert "" == option_warning(definition, option_of(name))
+
+
+@pytest.mark.parametrize(
+    ("name", "changes", "reason"),
+    [
+        ("Sales", {"is_stateful": False}, "needs an opaque state"),
+        ("Sales", {"kind": Kind.UNNAMED}, "cannot be a template"),
+        ("Sales", {"is_available": True}, "placement owner"),
+        ("Sales", {"actions": frozenset({"Sum"})}, "has no action 'Less'"),
+        ("Cart", {"state_type": "crdtmesh.v1.PNCounter"}, "needs an opaque state"),
+    ],
+)
+def test_option_that_does_not_fit_the_actor_only_causes_a_warning(option_of, name, changes, reason):
+    definition = declared(name, **changes)
+    assert definition == with_option(definition, option_of(name))
+    warning = option_warning(definition, option_of(name))
+    assert f"shop/{name}" in warning
+    assert reason in warning
