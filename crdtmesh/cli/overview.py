@@ -33,6 +33,7 @@ GROUPS: Final = {
         "state": ("state.state", "Read, change and watch replicated state."),
         "sql": ("state.sql", "Query a system's state with SQL."),
         "mirror": ("state.mirror", "Copy a system's state into an SQLite file."),
+        "import": ("state.imports", "Import the states of Spawn's actors."),
         "lock": ("state.lock", "Run a command while holding a distributed lock."),
         "once": ("state.once", "Run a command at most once in the whole cluster."),
     },

@@ -18,6 +18,12 @@ NAMESAKE_PREFIX: Final = "namesake\x1f"
 ALIASES_KEY: Final = "aliases"
 """The key in `MESH_SYSTEM` of the map from new names to stored names; see `runtime.registry.aliases`."""
 
+SPAWN_IMPORTED: Final = ("spawn-import", "done", "EWFlag")
+"""System, key and type of the entry by which `crdtmesh import spawn` ends the nodes' warning about Spawn's table.
+
+The command does not write to Spawn's database, and an actor's state is no proof, because it may have started empty.
+"""
+
 
 def entry_key(name: str, parent: str = "") -> str:
     """Returns the storage key of an actor's state. `parent` is the template if the actor is an instance."""

@@ -61,6 +61,10 @@ store.set_back
     are lost.
   > Use synchronous replication for a database that fails over.
 
+store.spawn_not_imported
+    The database has states of Spawn's proxy, which a node does not read.
+  > Run `crdtmesh import spawn URL` before you start the hosts.
+
 store.unsafe
     The database runs with a setting under which its crash can lose acknowledged writes.
   > Change the setting that the warning names.

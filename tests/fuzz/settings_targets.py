@@ -18,6 +18,7 @@ from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.invitations import Token
 from crdtmesh.identity.keys import encode_keys, parse_keys
 from crdtmesh.identity.names import parse as parse_name
+from crdtmesh.persistence.sql.spawn_table import UnreadableSnapshot, decrypt, parse_tags
 from tests.fuzz.engine import Target
 
 
@@ -80,7 +81,20 @@ def _remotes(data):
         parse_remotes([data.decode("utf-8", "replace")], own_system="shop", is_insecure=False)
 
 
+def _spawn_row(data):
+    with suppress(UnreadableSnapshot):
+        parse_tags(data)
+    with suppress(UnreadableSnapshot):
+        decrypt(data, [bytes(32)])
+
+
 TARGETS: Final = (
+    Target(
+        "spawn_row",
+        ("crdtmesh.persistence.sql.spawn_table",),
+        lambda: [b'{"a": "b"}', b"\x01\x0aAES.GCM.V1" + bytes(40)],
+        _spawn_row,
+    ),
     Target("remotes", ("crdtmesh.config.remotes",), lambda: [b"a=tls:h:1, tls:[::1]:2,b=127.0.0.1:3"], _remotes),
     Target(
         "database_url",

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from crdtmesh.common.database_urls import DatabaseUrl
-from crdtmesh.common.entry_keys import MESH_SYSTEM
+from crdtmesh.common.entry_keys import MESH_SYSTEM, SPAWN_IMPORTED
 from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.engine.engine import Engine
 from crdtmesh.errors import ConfigError, StartError
@@ -35,6 +35,7 @@ from crdtmesh.persistence.sql.store import SqlOptions, SqlStore
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
 from crdtmesh.persistence.threaded import ThreadedStore
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StorageStatus, UnheldStore
 
@@ -74,6 +75,7 @@ class NodeStorage:
         self._releasing = contextlib.ExitStack()
         self._lasting: list[str] = []
         self._key_problem = ""
+        self._is_spawn_logged = False
         self._note: DatabaseNote | None = None
         self._replica: Replica | None = None
         _check(config, claims=self.claims)
@@ -245,7 +247,7 @@ class NodeStorage:
     def warnings(self) -> Iterator[str]:
         """Yields the warnings about the store."""
         yield from self._lasting
-        yield from filter(None, (self.outage, self._key_problem))
+        yield from filter(None, (self.outage, self._key_problem, self._spawn_warning()))
         if self._url is None:
             yield from disk_space_warnings(self.config.data_path)
         if missing := [key_id for key_id in self.store.key_ids if key_id != PLAIN and key_id not in self._keys]:
@@ -254,6 +256,21 @@ class NodeStorage:
             yield Condition.OLD_ROWS_REMAIN.says(reason=running.problem)
         if self._keys:
             yield from self._unheld_key_warnings()
+
+    def _spawn_warning(self) -> str:
+        """Returns a warning if the database has states of Spawn's proxy and the mesh has imported none."""
+        if not (isinstance(self.store, SqlStore) and self.store.has_spawn_states):
+            return ""
+        if self._replica is None or self._replica.read(EntryKey(*SPAWN_IMPORTED)) is not None:
+            return ""
+        assert self._url is not None
+        return Condition.SPAWN_NOT_IMPORTED.says(url=shlex.quote(self._url.text()))
+
+    def _log_spawn_warning(self, replica: Replica) -> None:
+        # A new node learns of an earlier import only when it has caught up.
+        if not self._is_spawn_logged and (text := self._spawn_warning()) and replica.is_reconciled:
+            self._is_spawn_logged = True
+            logs.event(_LOG, logging.WARNING, Condition.SPAWN_NOT_IMPORTED.event, meaning=text)
 
     def _unheld_key_warnings(self) -> Iterator[str]:
         """Warns of unheld stores that are plain or have an old key. Nodes outside the pool may have their own keys."""
@@ -286,6 +303,7 @@ class NodeStorage:
                 logs.event(_LOG, logging.INFO, "store.encrypted", key=store.key_ids[0])
             was_unreachable, key_ids = is_unreachable, store.key_ids
             self._record_voter()
+            self._log_spawn_warning(engine.replica)
             if clock() >= files_due_s:
                 files_due_s = clock() + FILES_PERIOD_S
                 self.reload_keys()

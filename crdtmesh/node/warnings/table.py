@@ -96,6 +96,12 @@ class Condition(Enum):
     STORE_UNSAFE = _Row(
         "{url} runs with {setting}, so a crash of that server can lose acknowledged writes", event="store.unsafe"
     )
+    SPAWN_NOT_IMPORTED = _Row(
+        "the database has Spawn's table snapshots, whose actors start empty until their states are imported. Before "
+        "you start the hosts, run: crdtmesh import spawn {url} --dry-run. If the states are not needed, rename the "
+        "table and restart",
+        event="store.spawn_not_imported",
+    )
     STORE_LEFT = _Row(
         "node {name!r} has left, but its store is not deleted yet: {reason}. To delete it anyway: "
         "crdtmesh stores delete {name} --force"

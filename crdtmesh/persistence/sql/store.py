@@ -38,6 +38,7 @@ from crdtmesh.persistence.sql import leases
 from crdtmesh.persistence.sql.connection import Connection, Statement, atomically
 from crdtmesh.persistence.sql.drivers import connect
 from crdtmesh.persistence.sql.leases import LeaseTimes, LeaseWatch, Listing, StoreRow
+from crdtmesh.persistence.sql.spawn_table import has_snapshots
 from crdtmesh.persistence.sql.tables import StoreRows, has_schema, parts_of, require_schema
 from crdtmesh.persistence.threaded import ThreadedStore
 
@@ -103,6 +104,11 @@ class SqlStore(ThreadedStore):
         return self._sql.unsafe_setting
 
     @property
+    def has_spawn_states(self) -> bool:
+        """Whether the database held states of Spawn's proxy when the store was opened."""
+        return self._sql.has_spawn_states
+
+    @property
     def others(self) -> Listing:
         """The other stores of the cluster. The writer thread lists them at every second renewal."""
         return self._sql.listing.where(lambda row: row.id != self._sql.store)
@@ -139,6 +145,7 @@ class _SqlBackend:
         self.commits = 0
         self.has_left = False
         self.unsafe_setting = ""
+        self.has_spawn_states = False
 
     def open(self, check: MetaCheck) -> StoreMeta:
         try:
@@ -147,6 +154,7 @@ class _SqlBackend:
                 self._require_last_store(connection)
                 require_schema(connection, str(self._options.url))
                 self.unsafe_setting = connection.unsafe_setting()
+                self.has_spawn_states = has_snapshots(connection)
                 while (taken := self._take(connection, check)) is None:
                     pass  # another process was faster
                 row, is_fresh = taken
