@@ -66,7 +66,8 @@ def read_activator(resource: Json) -> Activator:
     spec = Fields(resource.get("spec"), "spec", ("activator", "bindings"))
     activator = spec.section("activator")
     if (kind := activator.text("type")).lower() != "cron":
-        raise Rejected(f"{activator.path}.type: only Cron is supported, got {kind!r:.64}", UNSUPPORTED)
+        hint = "; nodes serve your .proto files themselves, with --protos" if kind.lower() in ("grpc", "http") else ""
+        raise Rejected(f"{activator.path}.type: only Cron is supported, got {kind!r:.64}{hint}", UNSUPPORTED)
     bindings = spec.section("bindings", ("sources", "sinks"))
     times = {}
     for source in bindings.sections("sources", ("name", "expr", "timeZone")):

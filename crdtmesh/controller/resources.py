@@ -46,7 +46,7 @@ _PROGRAM_FOLDERS: Final = re.compile(r"/(app|bin|etc|lib|opt|opt/crdtmesh|usr|us
 _CONTAINER_SECTIONS: Final = ("resources", "securityContext", "readinessProbe", "livenessProbe", "startupProbe")
 _HOST: Final = (
     *("image", "imagePullPolicy", "command", "args", "ports", "env", "envFrom", "volumeMounts", *_CONTAINER_SECTIONS),
-    *("sdk", "embedded", "pullSecretsRef", "pullSecretRef", "taskActors", "configuration"),
+    *("sdk", "embedded", "pullSecretsRef", "pullSecretRef", "taskActors", "configuration", "affinity"),
 )
 _ANNOTATIONS: Final = (
     *("actor-system", "app-port", "sidecar-image-tag", "sidecar-http-port", "sidecar-logger-level"),
@@ -188,7 +188,7 @@ def read_system(resource: Json) -> ActorSystem:
         verifies_ssl=store.flag("ssl_verify"),
         is_encrypted=store.flag("encrypted"),
         opt_in=read_opt_in(name, spec),
-        ignored=tuple(ignored),
+        ignored=(*ignored, *_ignored_namespace(resource, name)),
     )
 
 
@@ -242,7 +242,7 @@ def read_host(resource: Json) -> ActorHost:
         socket_path=_path(notes, "sidecar-uds-socket-path", SPAWN_SOCKET, is_file=True) if has_socket else "",
         protos_path=_path(notes, "grpc-include-protos-path", names.PROTOS_PATH),
         references=_checked_references(spec, host, node, system),
-        ignored=tuple(_ignored(notes, host)),
+        ignored=(*_ignored(notes, host), *_ignored_namespace(resource, system)),
     )
 
 
@@ -261,6 +261,16 @@ def _ignored(notes: Fields, host: Fields) -> Iterator[str]:
         yield f"annotation {names.GROUP}/{key}"
     if "taskActors" in host:
         yield f"{host.path}.taskActors (task actors run in the host's own pods)"
+
+
+def _ignored_namespace(resource: Json, system: str) -> Iterator[str]:
+    """Reports the namespace in a file of Spawn 1. Only `render` sees it, because the API server drops the field."""
+    given = Fields(resource.get("metadata"), "metadata").values.get("namespace")
+    if given and given != system:
+        yield (
+            f"metadata.namespace (pods and Services are in {system}, not in {given!r:.64}; "
+            "move the Secrets and ConfigMaps that they use)"
+        )
 
 
 def _http_port(notes: Fields) -> int:
@@ -353,11 +363,12 @@ def _pod(spec: Fields, host: Fields) -> Json:
         if volume.text("name").startswith(names.VOLUME_PREFIX):
             raise Rejected(f"{volume.path}.name: names that begin with {names.VOLUME_PREFIX} are the node's")
     pull_secret = host.text("pullSecretsRef", "") or host.text("pullSecretRef", "")
+    affinities = (each.section("affinity").values for each in (topology, spec, host))  # Spawn 1 has it in `host`
     found = {
         "volumes": [volume.values for volume in spec.sections("volumes")],
         "nodeSelector": topology.section("nodeSelector").values,
         "tolerations": [item.values for item in topology.sections("tolerations")],
-        "affinity": topology.section("affinity").values or spec.section("affinity").values,
+        "affinity": next(filter(None, affinities), None),
         "serviceAccountName": spec.section("pod").text("serviceAccountName", ""),
         "imagePullSecrets": [{"name": pull_secret}] if pull_secret else [],
         "terminationGracePeriodSeconds": spec.integer("terminationGracePeriodSeconds", 0, 10, 86_400),

@@ -105,6 +105,7 @@ def test_activator_gives_a_schedule_for_each_binding() -> None:
         (activator(binding=[{"name": "weekly"}]), "no source 'weekly'"),
         (activator(binding=[]), "at least one source"),
         (resource("Activator", "a", {"activator": {"type": "AMQP"}, "bindings": []}), "only Cron is supported"),
+        (resource("Activator", "a", {"activator": {"type": "gRPC"}}), "--protos"),
     ],
 )
 def test_unusable_activator_is_rejected(given: dict, text: str) -> None:
@@ -134,3 +135,17 @@ def test_any_value_in_any_field_is_translated_or_rejected_and_nothing_else(sampl
         parent[key] = original
 
     assert 0 < accepted < tried
+
+
+@pytest.mark.parametrize(("namespace", "count"), [("default", 2), ("spawn-system", 0)])
+def test_render_reports_a_namespace_that_it_does_not_use(namespace, count):
+    documents = [resource("ActorSystem", "spawn-system", {}), host()]
+    for document in documents:
+        document["metadata"]["namespace"] = namespace
+    assert count == sum("metadata.namespace" in note for note in render(documents, node_image="node").notes)
+
+
+def test_affinity_is_read_where_spawn_1_has_it():
+    affinity = {"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}}
+    given = resource("ActorHost", "shop", {"host": {"image": "shop:1", "affinity": affinity}})
+    assert affinity == read_host(given).pod["affinity"]
