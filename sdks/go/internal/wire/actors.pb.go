@@ -29,6 +29,7 @@ const (
 )
 
 // Binds a name to a numeric handle on this stream, in this direction. Binding a handle again replaces its name.
+// Actors, actions and type URLs each have their own table, so one number may be bound in all three.
 type Binding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 65,535.

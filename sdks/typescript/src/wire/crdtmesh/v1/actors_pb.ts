@@ -30,6 +30,7 @@ export const file_crdtmesh_v1_actors: GenFile = /*@__PURE__*/
 
 /**
  * Binds a name to a numeric handle on this stream, in this direction. Binding a handle again replaces its name.
+ * Actors, actions and type URLs each have their own table, so one number may be bound in all three.
  *
  * @generated from message crdtmesh.v1.Binding
  */
