@@ -27,7 +27,7 @@ ROWS: Final = (
     Row(
         "a removed element comes back",
         "a merge keeps what the other side has removed",
-        "what a context holds and a store does not was removed",
+        "the causal context records removals",
         types=(
             "test_removed_element_does_not_come_back_with_an_old_state",
             "test_deleted_elements_of_a_grown_set_do_not_come_back",
@@ -35,24 +35,24 @@ ROWS: Final = (
     ),
     Row(
         "an element vanishes although nobody removed it",
-        "a context that claims what was never seen",
+        "a causal context claims updates that never arrived",
         "contexts keep every gap, and no two elements share a dot",
         types=("test_element_after_a_gap_does_not_vanish", "test_two_elements_of_one_turn_are_removed_one_by_one"),
         replication=("test_repair_does_not_remove_what_its_sender_has_not_seen",),
     ),
     Row(
-        "replicas differ forever although all they know is equal",
-        "knowing of an event is taken for having applied it",
-        "repair goes by what was applied",
+        "replicas differ forever",
+        "knowing of an event is mistaken for having applied it",
+        "repair compares applied events",
         replication=(
             "test_event_that_is_known_but_not_applied_is_still_repaired",
             "test_repair_drops_elements_that_were_superseded_long_ago",
         ),
     ),
     Row(
-        "the result depends on the order of arrival after a key was removed and recreated",
-        "a nested value with a context of its own",
-        "one context for a map and all in it",
+        "a recreated key depends on the order of arrival",
+        "a nested value has its own context",
+        "a map shares one context with its contents",
         types=(
             "test_counter_of_a_deleted_key_restarts_whatever_arrives_late",
             "test_key_is_usable_again_after_its_removal_and_late_states_bring_nothing_back",
@@ -61,13 +61,13 @@ ROWS: Final = (
     Row(
         "a counter survives the removal of its key with its old value",
         "one sum for each writer",
-        "so it is with `PNCounter`; `ExactCounter` keeps the concurrent part alone",
+        "`PNCounter` does this too; `ExactCounter` keeps only the concurrent update",
         types=("test_counter_of_a_removed_key_survives_with_its_old_value_only_where_it_keeps_sums",),
     ),
     Row(
-        "a value put in place of another is merged with it",
-        "a plain lattice under a key",
-        "there is no `put` of a ready-made value; `remove` and `update` in one turn replace",
+        "a replaced value is merged with the old one",
+        "the map can only join values",
+        "`remove` and `update` in one turn replace a value",
         types=(
             "test_value_replaced_under_a_key_is_not_merged_with_the_old_one",
             "test_wrong_use_says_what_to_call_instead_and_takes_no_dot",
@@ -90,14 +90,14 @@ ROWS: Final = (
     ),
     Row(
         "the later write loses",
-        "clocks that differ, equal stamps",
-        "a hybrid clock above all it has seen, ids break ties",
+        "clocks differ, or timestamps are equal",
+        "a hybrid logical clock, with replica ids to break ties",
         types=("test_later_write_wins_over_a_clock_that_is_behind", "test_concurrent_writes_of_one_instant_end_equal"),
     ),
     Row(
-        "a stamp from the future freezes a register",
+        "a timestamp from the future freezes a register",
         "a wrong clock",
-        "the guard against drift, and writes above the stored stamp",
+        "a write's timestamp always exceeds the stored one",
         types=(
             "test_register_with_a_stamp_from_the_future_stays_writable",
             "test_stamp_beyond_the_drift_guard_does_not_advance_the_clock",
@@ -105,21 +105,22 @@ ROWS: Final = (
     ),
     Row(
         "increments are lost after a restart",
-        "an identity used again without its state",
+        "a replica id is reused without its state",
         "a fresh replica id at every start",
         types=("test_increments_after_a_restart_under_a_fresh_replica_id_are_not_lost",),
         replication=("test_replica_id_of_an_earlier_run_is_refused",),
     ),
     Row(
-        "what a departed node counted is counted twice",
+        "a departed node's increments count twice",
         "two nodes fold it into their own count",
-        "nothing is folded: each replica's part stays under its own dots",
+        "only one node folds them, after all members have confirmed its claim",
         types=("test_contribution_of_a_departed_replica_counts_once",),
+        replication=("test_total_of_a_former_member_is_folded_only_if_it_left",),
     ),
     Row(
         "data of a departed node comes back",
         "it was folded away, and the node returns",
-        "the same: what a node brings back is joined, and what was removed meanwhile is not",
+        "repair drops data that was removed meanwhile",
         types=("test_contribution_of_a_departed_replica_counts_once",),
         replication=("test_repair_does_not_remove_what_its_sender_has_not_seen",),
     ),
@@ -141,12 +142,12 @@ ROWS: Final = (
     Row(
         "a bounded counter gets stuck",
         "rights of a node that is gone",
-        "a node that is stopped hands them on first; of one that crashed, another reclaims them when told to",
+        "a node transfers its rights when it stops, and reclaims them after a crash",
         types=("test_rights_of_an_earlier_start_count_and_can_be_reclaimed_by_the_next_one",),
     ),
     Row(
         "two types under one key",
-        "two nodes make it at once",
+        "two nodes create it at once",
         "an entry is named by key *and* type",
         types=("test_one_key_made_with_two_types_keeps_both",),
         replication=("test_two_types_under_one_key_are_two_entries",),
@@ -159,9 +160,9 @@ ROWS: Final = (
         replication=("test_duplicate_event_changes_nothing_and_is_not_logged",),
     ),
     Row(
-        "an update is done twice by a retry",
-        "a client that can't know whether its first try got through",
-        "operation ids, kept beside the entry",
+        "a retry applies an update twice",
+        "the first attempt's outcome is unknown",
+        "operation ids, stored with the update",
         replication=(
             "test_update_with_a_repeated_id_is_not_applied_again",
             "test_id_comes_with_its_update_by_repair_too",
@@ -178,8 +179,8 @@ ROWS: Final = (
     ),
     Row(
         "a value of an unknown type is lost",
-        "an older node in the way",
-        "it is kept by its dots and passed on",
+        "it passes through a node without that type",
+        "that node stores and forwards it unread",
         types=("test_node_without_the_type_passes_on_what_it_was_given",),
     ),
 )

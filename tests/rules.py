@@ -23,8 +23,8 @@ class Row(NamedTuple):
 
 ROWS: Final = (
     Row(
-        "Where does a suspicion end in death?",
-        "A suspect has until its deadline to refute. Then `on_suspicion_over` declares it dead.",
+        "When is a member declared dead?",
+        "When it has not refuted a suspicion by the deadline.",
         "gossip/rules.py",
         "tests/unit/gossip/test_swim_rules.py::test_a_suspect_that_does_not_refute_is_declared_dead",
     ),
@@ -42,46 +42,37 @@ ROWS: Final = (
     ),
     Row(
         "What makes a retry of `unknown` safe?",
-        (
-            "An operation id is stored in the same event as its update. A node that has the update has the id, and "
-            "does not do it again."
-        ),
+        ("An operation id is stored in the same event as its update, so every node with the update detects a retry."),
         "crdtmesh/replication/state/operation_ids.py",
         "tests/unit/crdtmesh/replication/state/test_operation_ids.py::test_update_with_a_repeated_id_is_not_applied_again",
     ),
     Row(
-        "When does an editor hear that its change is saved?",
-        (
-            "When it is on this node's disk, and on as many others as the settings ask for. Others see it as soon as "
-            "it is on this disk."
-        ),
+        "When is an editor's change saved?",
+        ("When it is on as many disks as `document_write` requires."),
         "crdtmesh/edge/documents/saving.py",
         (
             "tests/unit/crdtmesh/edge/documents/test_open_document.py::test_unsaved_change_is_not_broadcast_and_its_writer_must_reconnect"
         ),
     ),
     Row(
-        "Two editors use one client id of Yjs at two nodes: whose text holds?",
-        "That of the smaller replica id, on all nodes. The other node sends its editors away.",
+        "What if two editors use one Yjs client id?",
+        "The text from the smaller replica id wins. The other node disconnects its editors.",
         "crdtmesh/crdts/yjs/y_document.py",
         (
             "tests/unit/crdtmesh/crdts/yjs/test_y_document.py::test_smaller_replica_id_wins_if_one_client_has_two_contents"
         ),
     ),
     Row(
-        "Who makes a Yjs document small again?",
-        (
-            "Writers merge what they wrote themselves. The rest is rewritten by the key's owner, in bounded steps,"
-            " and waits for nobody."
-        ),
+        "Who compacts a Yjs document?",
+        ("Writers merge their own updates, and the key's owner rewrites the rest."),
         "crdtmesh/node/data/document_compaction.py",
         (
             "tests/unit/crdtmesh/node/data/test_document_compaction.py::test_unreachable_node_delays_nothing_and_catches_up_later"
         ),
     ),
     Row(
-        "What gives the writes of a linearizable register one order?",
-        "Each is made under a ballot that a majority has promised; voters confirm none of a lower one.",
+        "What orders the writes of a linearizable register?",
+        "Each has a ballot that a majority has promised. Voters reject lower ballots.",
         "crdtmesh/runtime/turns/register_updates.py",
         (
             "tests/unit/crdtmesh/runtime/state/test_linearizable_registers.py::test_write_during_a_partition_is_retried_on_the_value_of_the_majority"
@@ -96,11 +87,8 @@ ROWS: Final = (
         ),
     ),
     Row(
-        "What if the voter list changes while voters answer?",
-        (
-            "A request carries the list's configuration id. A voter responds only under that list. If the list "
-            "changes, all voters are asked again."
-        ),
+        "What if the voter list changes during a request?",
+        ("All voters are asked again, because a response is valid only under one list."),
         "crdtmesh/replication/quorum/voter_registrations.py",
         (
             "tests/unit/crdtmesh/replication/quorum/test_voter_lists.py::test_two_new_nodes_and_a_voter_that_missed_a_write_are_no_majority"
@@ -109,18 +97,15 @@ ROWS: Final = (
     Row(
         "Where does a call run?",
         (
-            "A replicated actor runs on every node that has a host for it. Any other one runs at its owner: a keyed "
-            "rendezvous hash picks it from the live nodes that offer the actor."
+            "An actor with CRDT state runs on every node that hosts it. For a single-writer actor, a rendezvous hash "
+            "picks one of those nodes, its owner."
         ),
         "crdtmesh/runtime/registry/placement.py",
         "tests/unit/crdtmesh/runtime/routing/test_router.py::test_call_without_local_host_runs_where_one_is",
     ),
     Row(
-        "Who makes a delayed call?",
-        (
-            "It is an entry of the system `_mesh`. The actor's owner makes it when its time has come, and again if "
-            "the host went away with it."
-        ),
+        "Who runs a delayed call?",
+        ("The owner of the actor's queue. The call is replicated, so another node can take over."),
         "crdtmesh/runtime/durable/scheduler.py",
         (
             "tests/unit/crdtmesh/runtime/durable/test_delayed_calls.py::test_delayed_call_runs_at_one_node_and_outlives_the_node_that_accepted_it"
@@ -128,21 +113,15 @@ ROWS: Final = (
     ),
     Row(
         "Who runs a timer?",
-        (
-            "The actor's owner, also where the actor runs on every node. Which actors have timers stands in the "
-            "system `_mesh`, so the next owner goes on."
-        ),
+        ("The actor's owner, even if the actor runs on every node."),
         "crdtmesh/runtime/durable/timers.py",
         (
             "tests/unit/crdtmesh/runtime/durable/test_timer_calls.py::test_timer_of_a_replicated_state_fires_only_at_its_owner"
         ),
     ),
     Row(
-        "Who runs a tick of a schedule?",
-        (
-            "The actor's owner, once a majority has agreed that it took this tick. The same write leaves the call, so "
-            "whoever follows makes it."
-        ),
+        "Who runs a cron occurrence?",
+        ("The actor's owner. One majority write claims the occurrence and stores its durable call."),
         "crdtmesh/runtime/durable/cron_schedules.py",
         (
             "tests/unit/crdtmesh/runtime/durable/test_cron_schedules.py::test_missing_majority_blocks_occurrences_and_is_reported"
@@ -150,22 +129,19 @@ ROWS: Final = (
     ),
     Row(
         "Who may call an action?",
-        "Everyone, unless a policy says `deny`, or there are some that say `allow` and none of them fits.",
+        "Any caller that no `deny` policy matches. If `allow` policies exist, one of them must match.",
         "crdtmesh/edge/policies.py",
         "tests/unit/crdtmesh/edge/test_policies.py::test_deny_wins_and_one_allow_is_enough",
     ),
     Row(
-        "What becomes of a call to a busy actor?",
-        "It waits in the actor's queue. A full one refuses it with `mailbox_full`, and nothing is applied.",
+        "What if an actor is busy?",
+        "The call waits in its mailbox. A full mailbox refuses it.",
         "crdtmesh/runtime/routing/router.py",
         "tests/unit/crdtmesh/runtime/test_calls.py::test_full_mailbox_refuses_new_calls_and_still_runs_the_queued_calls",
     ),
     Row(
-        "When does an actor leave memory?",
-        (
-            "After its idle timeout, or earlier when the node needs the room: the longest idle ones go first. Its "
-            "state stays."
-        ),
+        "When is an actor passivated?",
+        ("After its idle timeout, or earlier if memory is short."),
         "crdtmesh/runtime/routing/lifecycle.py",
         (
             "tests/unit/crdtmesh/runtime/registry/test_activation.py::test_idle_actor_is_passivated_and_its_next_turn_gets_the_whole_state"
@@ -173,24 +149,21 @@ ROWS: Final = (
     ),
     Row(
         "Who holds a lock?",
-        (
-            "The program that its linearizable register names, until it expires. Each holder has a greater token than "
-            "the one before."
-        ),
+        ("The program that its linearizable register names, until the lease expires."),
         "crdtmesh/sdk/handles/locks.py",
         "tests/unit/crdtmesh/sdk/handles/test_locks.py::test_lock_has_one_holder_at_a_time_and_tokens_increase",
     ),
     Row(
-        "Who gets the rights of a `BoundedCounter` that a crashed node had?",
-        "The next run on its data. Voters agree on one heir, so of two copies of a directory one gets them.",
+        "Who gets a crashed node's `BoundedCounter` rights?",
+        "The next run on its data directory. If the directory was copied, the voters choose one copy.",
         "crdtmesh/node/rights/own_rights.py",
         (
             "tests/unit/crdtmesh/node/rights/test_own_rights.py::test_of_two_copies_that_try_at_once_exactly_one_has_the_rights"
         ),
     ),
     Row(
-        "Two nodes each need the other's rights of a `BoundedCounter`. Which one sells?",
-        "The one with the lower replica id. A node that waits for rights gives its own only to such a peer.",
+        "Which node sells if each needs the other's rights?",
+        "The one with the lower replica id.",
         "crdtmesh/runtime/messaging/rights_exchange.py",
         "tests/unit/crdtmesh/runtime/test_fetched_rights.py::test_one_of_two_turns_that_need_each_others_rights_sells",
     ),
@@ -203,16 +176,16 @@ ROWS: Final = (
         ),
     ),
     Row(
-        "What does a node get that was away for too long?",
-        "Whole shards, each taken over in one step: the others' index has forgotten some of the events that it lacks.",
+        "How does a node catch up after a long absence?",
+        "It receives whole shards, each applied atomically.",
         "crdtmesh/replication/transfer/sender.py",
         (
             "tests/unit/crdtmesh/replication/transfer/test_sender.py::test_peer_that_lacks_trimmed_events_gets_a_shard_transfer"
         ),
     ),
     Row(
-        "Which of two concurrent writes is the later one?",
-        "That with the greater stamp of a hybrid clock, which is ahead of all that it has seen.",
+        "Which of two concurrent writes is later?",
+        "The one with the greater timestamp of the hybrid clock.",
         "crdtmesh/crdts/core/clock.py",
         "tests/unit/crdtmesh/crdts/test_anomalies.py::test_later_write_wins_over_a_clock_that_is_behind",
     ),
@@ -232,19 +205,20 @@ ROWS: Final = (
     ),
     Row(
         "What if the disk is torn or damaged?",
-        "SQLite drops a torn transaction, of which nobody was told. A damaged row or page stops the start.",
+        "SQLite drops a torn transaction, which was never acknowledged. With a damaged row or page, the node does not "
+        "start.",
         "crdtmesh/persistence/sqlite.py",
         "tests/unit/crdtmesh/persistence/test_sqlite.py::test_changed_row_stops_the_load",
     ),
     Row(
-        "Two nodes dial each other at once: which connection stays?",
-        "That of the node with the lower name, on both sides.",
+        "Which connection stays if two nodes dial each other?",
+        "The one that the node with the lower name opened.",
         "crdtmesh/links/peering.py",
         "tests/unit/crdtmesh/links/test_peering.py::test_crossed_dials_are_never_both_admitted_and_never_both_parked",
     ),
     Row(
-        "Two processes use one replica id: who notices?",
-        "The node that meets an event under its own id that it never made. It refuses updates until it has a fresh id.",
+        "What if two processes use one replica id?",
+        "A node that receives a foreign event under its own id refuses updates until it has a new id.",
         "crdtmesh/replication/push/recent_frames.py",
         (
             "tests/unit/crdtmesh/replication/test_hostile_peers.py::test_event_with_our_replica_id_that_we_never_issued_raises_an_alarm_and_stops_updates"

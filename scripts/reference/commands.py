@@ -20,7 +20,12 @@ _DEFAULT: Final = re.compile(r"\s*Default: (?P<default>.+?)\.$")
 
 
 # An option that this many commands share is described once.
-_COMMON_FROM: Final = 4
+_COMMON_FROM: Final = 3
+
+_SETTINGS: Final = f"""
+Each setting is a key in `crdtmesh.toml`, a flag and an environment variable, such as `data_dir`, `--data-dir` and
+`{ENVIRONMENT_PREFIX}DATA_DIR`.
+"""
 
 _TAKE_SETTINGS: Final = {"crdtmesh up", "crdtmesh config show"}
 
@@ -46,14 +51,21 @@ def settings() -> str:
         pass
 
     options = {option.name: option for option in up.params if isinstance(option, click.Option)}
-    spawn = {key: variable for variable, key in SPAWN_VARIABLES.items()}
-    rows = []
-    for field in dataclasses.fields(NodeConfig):
-        option = options[field.name]
-        meaning, default = _split_default(option.help or "")
-        variables = [ENVIRONMENT_PREFIX + field.name.upper(), *([spawn[field.name]] if field.name in spawn else [])]
-        rows.append((f"`{field.name}`", f"`{option.opts[0]}`", code(variables), meaning, default))
-    return table(("key in `crdtmesh.toml`", "flag", "variable", "meaning", "default"), rows)
+    rows = [
+        (f"`{each.name}`", *_split_default(options[each.name].help or "")) for each in dataclasses.fields(NodeConfig)
+    ]
+    assert all(
+        options[each.name].opts[0] == f"--{each.name.replace('_', '-')}" for each in dataclasses.fields(NodeConfig)
+    )
+    spawn = ((f"`{variable}`", f"`{key}`") for variable, key in SPAWN_VARIABLES.items())
+    return "\n".join(
+        (
+            _SETTINGS,
+            table(("setting", "meaning", "default"), rows),
+            "## Spawn's variables\n",
+            table(("variable", "setting"), spawn),
+        )
+    )
 
 
 def commands() -> str:

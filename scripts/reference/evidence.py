@@ -14,7 +14,7 @@ from tests.attacks.__main__ import markdown
 def evidence() -> str:
     """Returns the page with the simulator record, the attacks and the anomalies."""
     record = as_markdown(json.loads((ROOT / RECORD).read_text()))
-    anomalies = table(("anomaly", "cause", "here", "tests"), _anomalies())
+    anomalies = table(("anomaly", "usual cause", "in crdtmesh", "tests"), _anomalies())
     return "\n".join((record, markdown(), f"## Anomalies\n\n{anomalies}"))
 
 

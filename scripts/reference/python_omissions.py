@@ -23,11 +23,13 @@ These arguments mean the same everywhere, unless a method describes them:
 
 | argument | meaning |
 | --- | --- |
-| `system`, `actor`, `action`, `topic`, `key` | The names of the target. |
+| `system`, `actor`, `action`, `topic`, `key`, `name`, `names` | The names of the target. |
 | `argument` | A [value](../guides/values.md). A dict is passed as keyword arguments, and None means no argument. |
 | `parent` | The template, if the actor or entry is one of its instances. A call creates a missing instance. |
 | `metadata` | Strings that are passed on to the handler. |
 | `at`, `delay` | When to start: a time with a time zone, or seconds from now. |
+| `type_name` | The data type. It may be left out if the key has only one. |
+| `patience` | The reconnect timeout, as for `client.watch`. |
 | `timeout` | In seconds. None means the client's default. |
 
 Every request can raise a [`CallError`](#errors), whose `outcome` says whether it may have taken effect. Before anything
@@ -42,6 +44,11 @@ COMMON_ENTRIES: Final = {
     "action: name of the action.",
     "action: the action to call.",
     "topic: the topic.",
+    "name: the name of the subscription.",
+    "names: the names of the actors.",
+    "names: the names of the instances.",
+    "patience: the reconnect timeout in seconds, as for `watch`.",
+    "type_name: may be left out when only one type exists under the key.",
     "key: the entry's key.",
     (
         "argument: a plain value, a dataclass or a protobuf message; a dict is passed as keyword arguments, and None "

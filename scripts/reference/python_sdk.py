@@ -14,7 +14,17 @@ import crdtmesh
 from crdtmesh import sdk, testing
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.testing.actors import Asked
-from reference.markdown import Callable, Function, as_page, callable_of, described, is_property, table, without_entries
+from reference.markdown import (
+    Callable,
+    Function,
+    as_page,
+    callable_of,
+    code,
+    described,
+    is_property,
+    table,
+    without_entries,
+)
 from reference.python_omissions import COMMON_ARGUMENTS, COMMON_ENTRIES, COMMON_TO_HANDLES, internal_members, is_state
 
 _HEAD: Final = """
@@ -85,7 +95,15 @@ def python_sdk() -> str:
 def python_states() -> str:
     """Returns the page with the classes of `ctx.state`."""
     states = [each for name in sdk.__all__ if is_state(each := getattr(sdk, name))]
-    return "\n".join((_STATES, *(_compact(each, _functions(each), level="##") for each in states)))
+    parts = [_STATES]
+    first_with: dict[str, str] = {}
+    for each in states:
+        members = _member_table(each, _functions(each))
+        first = first_with.setdefault(members, each.__name__)
+        if first != each.__name__:
+            members = f"It has the members of [`{first}`](#{first.lower()}).\n"
+        parts.append(_compact(each, members, level="##"))
+    return "\n".join(parts)
 
 
 def _handles(handles: list[type]) -> Iterator[str]:
@@ -93,7 +111,8 @@ def _handles(handles: list[type]) -> Iterator[str]:
     yield _HANDLES.lstrip()
     yield _member_table(handles[0], (node for node in _functions(handles[0]) if node.name in COMMON_TO_HANDLES))
     for each in handles:
-        yield _compact(each, (node for node in _functions(each) if node.name not in COMMON_TO_HANDLES), level="###")
+        own = (node for node in _functions(each) if node.name not in COMMON_TO_HANDLES)
+        yield _compact(each, _member_table(each, own), level="###")
 
 
 def _classes(*classes: type, module: str = "") -> Iterator[str]:
@@ -101,9 +120,10 @@ def _classes(*classes: type, module: str = "") -> Iterator[str]:
     for each in classes:
         prefix = module if each.__name__ in _INSTANCES else ""
         attributes = (line for line in _attributes(each) if line.partition(":")[0] not in internal_members(each))
-        lines = [*_constructor(each), *attributes]
+        text, undescribed = _with_types(as_page(_class_doc(each)), attributes)
+        lines = [*_constructor(each), *undescribed]
         declaration = "```python\n" + "\n".join(lines) + "\n```\n\n" if lines else ""
-        yield f"### `{prefix}{each.__name__}`\n\n{declaration}{as_page(_class_doc(each))}\n"
+        yield f"### `{prefix}{each.__name__}`\n\n{declaration}{text}\n"
         properties = [callable_of(node, _doc(each, node)) for node in _functions(each) if is_property(node)]
         if properties:
             yield "**Properties**\n\n" + "".join(
@@ -112,14 +132,26 @@ def _classes(*classes: type, module: str = "") -> Iterator[str]:
         yield from _methods(each)
 
 
+def _with_types(text: str, attributes: Iterable[str]) -> tuple[str, list[str]]:
+    """Puts each `name: type` into the text's list of attributes. Also returns those that the list lacks."""
+    declared = {line.partition(":")[0]: line for line in attributes}
+
+    def typed(entry: re.Match[str]) -> str:
+        return f"- {code(declared.pop(name, name) for name in entry['names'].split(', '))}:"
+
+    before, heading, entries = text.partition("**Attributes**")
+    entries = re.sub(r"^- `(?P<names>[\w, ]+)`:", typed, entries, flags=re.MULTILINE)
+    return before + heading + entries, list(declared.values())
+
+
 def _methods(owner: type) -> Iterator[str]:
     found = (callable_of(node, _doc(owner, node)) for node in _functions(owner) if not is_property(node))
     return described(f"{_INSTANCES.get(owner.__name__, owner.__name__)}.", found)
 
 
-def _compact(owner: type, members: Iterable[ast.FunctionDef | ast.AsyncFunctionDef], *, level: str) -> str:
-    """Returns a section for a class with one table row for each of these members."""
-    return f"{level} `{owner.__name__}`\n\n{as_page(_class_doc(owner))}\n\n{_member_table(owner, members)}"
+def _compact(owner: type, members: str, *, level: str) -> str:
+    """Returns a section with the description of a class, followed by `members`."""
+    return f"{level} `{owner.__name__}`\n\n{as_page(_class_doc(owner))}\n\n{members}"
 
 
 def _member_table(owner: type, members: Iterable[ast.FunctionDef | ast.AsyncFunctionDef]) -> str:
@@ -152,7 +184,7 @@ def _errors(errors: Iterable[type]) -> str:
         (
             f"`{each.__name__}`",
             f"`{each.__bases__[0].__name__}`",
-            f"`{code}`" if (code := getattr(each, "code", "")) else "",
+            f"`{name}`" if (name := getattr(each, "code", "")) else "",
             _summary(_tree(each)),
         )
         for each in sorted(errors, key=lambda each: inspect.getsourcelines(each)[1])

@@ -100,14 +100,11 @@ def as_markdown(record: Mapping[str, Any]) -> str:
         "## Record of the simulator\n",
         f"`{again}` wrote this record at commit `{record['commit']}`.",
         "[The simulator](../../simulations/README.md) explains the runs, and [Faults](simulator.md) each fault.",
-        "`tests/simulation/record.json` has the same figures.\n",
+        "`tests/simulation/record.json` also counts each kind of fault.\n",
         "| | |\n|---|---|",
         *(f"| {name} | {value} |" for name, value in rows),
         f"\n{bound(record)}\n",
         *(f"Failed: `{command}`\n" for command in record["replay"]),
-        "### Faults that happened\n",
-        "| fault | times |\n|---|---|",
-        *(f"| `{kind}` | {count:,} |" for kind, count in record["faults"].items()),
     ]
     return "\n".join(parts) + "\n"
 

@@ -76,12 +76,12 @@ def markdown() -> str:
         "",
         "`python -m tests.attacks --json` runs the tests of all rows.",
         "",
-        "| attack | guard | what stays possible | tests |",
+        "| attack | defence | known remaining risk | tests |",
         "|---|---|---|---|",
     ]
     for row in ROWS:
         tests = ", ".join(f"[`{name}`](../../{path})" for path, _, name in (test.partition("::") for test in row.tests))
-        lines.append(f"| {row.attack} | {row.guard} | {row.limit or 'nothing known'} | {tests} |")
+        lines.append(f"| {row.attack} | {row.guard} | {row.limit or 'none'} | {tests} |")
     return "\n".join(lines) + "\n"
 
 

@@ -50,9 +50,7 @@ class Row:
 ROWS: Final = (
     Row(
         attack="Unauthenticated join, read, inject",
-        guard="no start beyond loopback without certificate and gossip key; AES-GCM on every packet, with the "
-        "cluster's "
-        "label in what is authenticated; TLS 1.3 on both sides of every link",
+        guard="beyond loopback, links need mutual TLS 1.3, and gossip is encrypted with AES-GCM",
         tests=(
             f"{SECURITY}::test_exposed_node_without_an_identity_is_shown_two_commands_that_create_one",
             "tests/unit/gossip/test_security.py::test_wrong_key_wrong_label_or_a_flipped_bit_fails_decryption",
@@ -64,19 +62,17 @@ ROWS: Final = (
     ),
     Row(
         attack="Message replay",
-        guard="links: TLS. Gossip: a claim counts only with a newer incarnation, and a refuted one never again",
+        guard="links use TLS; a gossip claim needs a newer incarnation",
         tests=(
             f"{OWN}::test_replayed_gossip_changes_no_member_table",
             f"{SWIM}::test_a_stale_announcement_can_not_bring_the_old_address_back",
             f"{REPAIR}::test_duplicate_event_changes_nothing_and_is_not_logged",
         ),
-        limit="memberlist's wire has no replay protection: a packet opens until its key is rotated, and can make a "
-        "member "
-        "that was forgotten a day ago appear until a probe finds nobody",
+        limit="until its key is rotated, a replayed gossip packet can make a forgotten member reappear briefly",
     ),
     Row(
         attack="Forged incarnation: a jump to the maximum",
-        guard="one announcement raises a known incarnation by a bounded step; the bound is relative, so uptime is free",
+        guard="one announcement can raise an incarnation only by a bounded step",
         tests=(
             f"{SWIM}::test_an_incarnation_may_only_jump_so_far",
             f"{SWIM}::test_an_echo_of_a_former_run_is_refuted_above_its_incarnation",
@@ -84,8 +80,7 @@ ROWS: Final = (
     ),
     Row(
         attack="Speaking for others: forged leave, dead, alive, liveness",
-        guard="links take names from certificates only; membership claims move no data and no votes; the accused "
-        "refutes",
+        guard="links take names only from certificates; gossip moves no data or votes",
         tests=(
             f"{SWIM}::test_a_false_claim_about_this_node_is_refuted_with_a_higher_incarnation",
             "tests/unit/gossip/test_exchange.py::test_remote_dead_members_become_suspects_and_left_members_stay_left",
@@ -93,21 +88,19 @@ ROWS: Final = (
             f"{HOSTILE}::test_payload_of_a_peer_without_a_link_is_rejected",
             f"{TLS}::test_foreign_certificate_gets_no_link_and_only_the_verifier_learns_why",
         ),
-        limit="who holds the gossip key can declare members dead or left, which they refute within seconds, and "
-        "announce "
-        "members that do not exist, in a bounded table",
+        limit="a holder of the gossip key can invent members, and declare others dead until they refute it",
     ),
     Row(
-        attack="Quorum forging: acknowledgements counted by a name in the payload",
-        guard="acknowledgements count by the peer that the link's certificate names, once each",
+        attack="Forged acknowledgements of a quorum",
+        guard="each peer counts once, by the name in its certificate",
         tests=(
             "tests/unit/crdtmesh/replication/quorum/test_writes.py::test_peer_that_confirms_twice_counts_once",
             f"{HOSTILE}::test_payload_of_a_peer_without_a_link_is_rejected",
         ),
     ),
     Row(
-        attack="Poison value that stops the loop and is passed on",
-        guard="everything is decoded into our types before any state changes; what is unknown is refused or sealed",
+        attack="A poison value that crashes each node in turn",
+        guard="input is fully decoded before any state changes",
         tests=(
             f"{FUZZ}::test_mutated_packets_raise_nothing_and_leave_memory_flat",
             "tests/property/test_links_session.py::test_random_bytes_never_raise_and_never_make_a_link",
@@ -118,7 +111,7 @@ ROWS: Final = (
     ),
     Row(
         attack="Flood of members and tombstones",
-        guard="a capped table that keeps who is there, bounded joins and refutations, an allow-list of networks",
+        guard="the member table and the rates of joins and refutations are bounded",
         tests=(
             f"{SWIM}::test_full_table_keeps_its_existing_members",
             "tests/unit/gossip/test_refutation.py::test_a_flood_of_accusations_is_refuted_at_a_bounded_rate",
@@ -127,26 +120,23 @@ ROWS: Final = (
     ),
     Row(
         attack="Inflated causal contexts, counters pinned to the maximum",
-        guard="44-bit dot numbers and 63-bit amounts, caps on replicas and ranges of a context; events claim only "
-        "dots they "
-        "speak for; a claim about the own replica id beyond its own count is an alarm and a new id",
+        guard="contexts and amounts are bounded; a node takes a new replica id if its own is forged",
         tests=(
             "tests/unit/crdtmesh/crdts/core/test_dots.py::test_full_table_refuses_new_ids_and_keeps_old_ones",
             f"{CODEC}::test_message_with_more_replicas_than_the_table_takes_is_refused",
             f"{HOSTILE}::test_event_that_claims_dots_outside_its_deltas_is_rejected",
             f"{HOSTILE}::test_event_with_our_replica_id_that_we_never_issued_raises_an_alarm_and_stops_updates",
         ),
-        limit="a node with a certificate is trusted: one that claims what another is about to write has those updates "
-        "dropped, until the other has noticed and taken its new id",
+        limit="a node with a certificate can suppress another's updates until that node notices",
     ),
     Row(
-        attack="Removals of dots that are yet to come",
-        guard="a replica id is 128 random bits, new at each start, so future dots can't be named",
+        attack="Removal of future updates",
+        guard="each start takes a new, random replica id of 128 bits",
         tests=(f"{OWN}::test_dots_of_a_future_start_cannot_be_removed_in_advance",),
     ),
     Row(
         attack="Clock poisoning of last-writer-wins",
-        guard="a stamp beyond the drift is merged, never advances a clock, is counted; writers go one tick above it",
+        guard="a timestamp far ahead does not advance the node's clock, and its key stays writable",
         tests=(
             "tests/unit/crdtmesh/crdts/core/test_clock.py::test_poisoned_key_stays_writable_and_keeps_its_poison",
             "tests/unit/crdtmesh/crdts/core/test_clock.py::test_stamp_beyond_the_drift_guard_does_not_advance_the_clock",
@@ -155,7 +145,8 @@ ROWS: Final = (
     ),
     Row(
         attack="Decompression bomb",
-        guard="links and endpoints know no compression; gossip unpacks after it was opened, into a bounded buffer",
+        guard="links and endpoints accept no compression; gossip is decompressed after decryption, into a bounded "
+        "buffer",
         tests=(
             f"{PACKETS}::test_a_decompression_bomb_is_refused",
             f"{PACKETS}::test_bombs_in_one_packet_share_one_budget",
@@ -163,8 +154,8 @@ ROWS: Final = (
         ),
     ),
     Row(
-        attack="Length fields that ask for memory",
-        guard="each length is checked against a named cap before anything is set aside",
+        attack="Oversized length fields",
+        guard="each length is checked before memory is allocated",
         tests=(
             f"{FRAMES}::test_length_above_the_limit_is_refused_from_its_four_bytes",
             "tests/unit/crdtmesh/links/test_session.py::test_unauthenticated_client_may_not_announce_a_frame_above_one_kilobyte",
@@ -174,10 +165,7 @@ ROWS: Final = (
     ),
     Row(
         attack="Protobuf bombs: nested messages, JSON transcoding",
-        guard="payloads are carried unread, but for calls by the user's own `.proto` files (`--protos`), where JSON is "
-        "bounded at 1 MiB each way; a host reads JSON for an action that takes a message, 100 levels deep at most; the "
-        "command line prints answers as JSON, and as base64 what is nested too deep; 16 MiB a message; "
-        "the request of a SQL view is converted in the separate query process",
+        guard="nodes forward payloads unread; where JSON is converted, its size and depth are bounded",
         tests=(
             f"{OWN}::test_protobuf_json_conversion_occurs_only_in_known_modules",
             "tests/unit/crdtmesh/edge/contracts/test_transcoding.py::test_request_with_too_many_objects_is_refused",
@@ -188,7 +176,7 @@ ROWS: Final = (
     ),
     Row(
         attack="`Any` of a confusing type",
-        guard="what a host answers is compared with exact full names; the node parses nothing else",
+        guard="type names must match exactly",
         tests=(f"{OWN}::test_type_url_with_only_a_matching_suffix_is_not_a_state",),
     ),
     Row(
@@ -202,7 +190,7 @@ ROWS: Final = (
     ),
     Row(
         attack="Unsafe deserialisation",
-        guard="no pickle, marshal, eval or import from what came; a lint rule bans them",
+        guard="a lint rule bans pickle, marshal and eval",
         tests=(
             f"{OWN}::test_no_module_can_execute_its_input",
             f"{OWN}::test_resource_file_cannot_construct_python_objects",
@@ -210,9 +198,8 @@ ROWS: Final = (
     ),
     Row(
         attack="Requests forged through the address of a user function",
-        guard="loopback only unless a network is allowed; addresses are checked after resolving and then used; no "
-        "redirects, "
-        "no proxies, our own ports denied, deadlines and response caps",
+        guard="callbacks go only to loopback or allowed networks, checked after DNS resolution; redirects, proxies "
+        "and the node's own ports are excluded",
         tests=(
             f"{CALLBACKS}::test_each_address_of_a_name_must_be_allowed",
             f"{CALLBACKS}::test_no_other_way_to_write_an_address_is_understood",
@@ -223,7 +210,7 @@ ROWS: Final = (
     ),
     Row(
         attack="Spoofed mDNS and DNS answers",
-        guard="answers are candidates, capped and tried ever more rarely; trust begins at the key",
+        guard="discovered addresses are bounded in number, and must still authenticate",
         tests=(
             "tests/unit/gossip/discovery/test_candidates.py::test_a_flood_costs_bounded_memory_and_a_bounded_number_of_contacts",
             "tests/contract/test_gossip_agent.py::test_an_encrypted_cluster_lets_nobody_in_without_the_key",
@@ -231,7 +218,7 @@ ROWS: Final = (
     ),
     Row(
         attack="Reflection by indirect probes",
-        guard="probes only for members and to members, and never more bytes than came",
+        guard="only members can request or receive a probe, and other senders get no more bytes than they sent",
         tests=(
             "tests/unit/gossip/test_probing.py::test_we_ping_nobody_but_members_and_for_nobody_but_members",
             "tests/unit/gossip/test_probing.py::test_a_non_member_gets_no_more_than_it_sent",
@@ -240,7 +227,7 @@ ROWS: Final = (
     ),
     Row(
         attack="Flood of calls, timers and activations",
-        guard="bounded mailboxes, calls in flight, actors in memory, connections and watches, with typed refusals",
+        guard="mailboxes, calls in flight, activations, connections and watches are bounded",
         tests=(
             "tests/unit/crdtmesh/runtime/test_calls.py::test_full_mailbox_refuses_new_calls_and_still_runs_the_queued_calls",
             "tests/unit/crdtmesh/runtime/routing/test_router.py::test_too_many_calls_for_one_peer_are_refused",
@@ -249,7 +236,7 @@ ROWS: Final = (
             f"{ACTIVATION}::test_longest_idle_actors_are_evicted_at_the_activation_limit",
             f"{TLS}::test_clients_that_never_finish_their_handshake_are_bounded",
         ),
-        limit="that an instance of a template was spawned is remembered, in some hundred bytes, without a cap",
+        limit="the number of spawned instances is unlimited, and each takes a few hundred bytes",
     ),
     Row(
         attack="Names chosen to land on one node",
@@ -258,8 +245,7 @@ ROWS: Final = (
     ),
     Row(
         attack="Paths and keys injected by names",
-        guard="names of actors and keys are data in SQLite, never file or table names; names of nodes are a closed "
-        "alphabet",
+        guard="actor names and keys are never used as file or table names; node names have a restricted alphabet",
         tests=(
             f"{OWN}::test_actor_names_touch_no_file_and_are_returned_unchanged",
             "tests/unit/crdtmesh/identity/test_names.py::test_malformed_name_is_refused",
@@ -286,7 +272,7 @@ ROWS: Final = (
     ),
     Row(
         attack="A revoked machine returns",
-        guard="its name is banned; records travel before state and before the new gossip key",
+        guard="its name is banned, and nodes exchange bans before any state or new key",
         tests=(
             f"{TRUST}::test_ban_covers_a_renewed_certificate_and_a_readmission_only_the_new_key",
             f"{TRUST}::test_link_waits_until_the_records_are_merged",
@@ -305,7 +291,7 @@ ROWS: Final = (
     ),
     Row(
         attack="Forged and flooding log lines",
-        guard="fields are escaped and cut; what an unauthenticated client can cause is logged at a bounded rate",
+        guard="fields are escaped and truncated, and unauthenticated clients are logged at a bounded rate",
         tests=(
             f"{LOGS}::test_a_field_can_not_forge_a_line",
             f"{LOGS}::test_long_field_is_truncated",

@@ -151,7 +151,7 @@ TAKE_OVER_S: Final = 10.0
 NETWORKS: Final[dict[str, NetworkFault]] = {
     "clean": NetworkFault("nothing"),
     "wan": NetworkFault(
-        "40 to 50 ms, 1 % half a second more, 2 % lost, 2 % reordered; 4 Mbit/s",
+        "40 to 50 ms of latency, 1 % delayed by 0.5 s, 2 % lost, 2 % reordered; 4 Mbit/s",
         Shape(
             delay_s=0.040,
             jitter_s=0.010,
@@ -173,7 +173,7 @@ NETWORKS: Final[dict[str, NetworkFault]] = {
         "two halves; 20 s, and 60 s when nothing else happens", seconds=20.0, cut=split, shows=("cut",)
     ),
     "sites": NetworkFault(
-        "two sites, 150 to 160 ms and 2 % loss on each way between them: nobody may be taken for dead",
+        "two sites, 150 to 160 ms and 2 % loss in each direction; no node may be declared dead",
         seconds=60.0,
         cut=sites,
         shows=("delayed", "lost"),
@@ -181,9 +181,9 @@ NETWORKS: Final[dict[str, NetworkFault]] = {
         is_alone=True,
         is_bearable=True,
     ),
-    "oneway": NetworkFault("one host is not heard by half of the others, and hears all", cut=one_way, shows=("cut",)),
+    "oneway": NetworkFault("one host's packets to half of the others are lost", cut=one_way, shows=("cut",)),
     "flapping": NetworkFault(
-        "two halves, split and whole in turns of 2 s", cut=split, turn_s=(2.0, 2.0), shows=("cut",)
+        "two halves, partitioned and healed every 2 s", cut=split, turn_s=(2.0, 2.0), shows=("cut",)
     ),
     "bridge": NetworkFault("two halves that reach each other through one host only", cut=bridge, shows=("cut",)),
     "single": NetworkFault(
@@ -223,7 +223,9 @@ PROCESSES: Final[dict[str, HostFault]] = {
     "none": HostFault("none", "nothing", 0.0),
     "kill": HostFault("kill", "SIGKILL; started again with its data while the network is still bad"),
     "pause": HostFault("pause", "SIGSTOP for 16 s or more, then SIGCONT", 20.0),
-    "diskfull": HostFault("diskfull", "its file system is filled soon after a restart; restarted with room at the end"),
+    "diskfull": HostFault(
+        "diskfull", "its file system is filled soon after a restart; restarted with space at the end"
+    ),
     "syncerror": HostFault("syncerror", "the kernel answers `fsync` with EIO (strace); restarted at the end"),
     "wipe": HostFault(
         "wipe", "SIGKILL, and its disk is lost; started with an empty one while the network is still bad"

@@ -33,6 +33,12 @@ def documented(owner):
     return members(owner) - internal_members(owner)
 
 
+def section_of(name):
+    section = re.split(r"\n#+ `", TEXT.partition(f"# `{name}`\n")[2])[0]
+    twin = re.search(r"It has the members of \[`(\w+)`\]", section)
+    return section_of(twin[1]) if twin else section
+
+
 def test_every_exported_name_has_an_entry():
     missing = [name for name in sdk.__all__ if not re.search(rf"^(#+ |\| )[`@]{name}\b", TEXT, re.MULTILINE)]
 
@@ -61,7 +67,7 @@ def test_every_method_has_a_heading_and_an_annotated_signature(owner, instance):
 def test_every_member_of_an_exported_class_is_in_its_section():
     missing = []
     for owner in (each for each in CLASSES if members(each) and not issubclass(each, sdk.SdkError)):
-        section = re.split(r"\n#+ `", TEXT.partition(f"# `{owner.__name__}`\n")[2])[0]
+        section = section_of(owner.__name__)
         own = documented(owner) - (COMMON_TO_HANDLES if owner.__name__.endswith("Handle") else set())
         missing += [f"{owner.__name__}.{name}" for name in own if not re.search(rf"\b{name}[(:]", section)]
 

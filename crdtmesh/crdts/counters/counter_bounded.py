@@ -100,9 +100,7 @@ class BoundedCounter(DotFunType[Sums]):
     node that is the only voter cannot check this, so two copies of its directory that run separately both get the
     rights.
 
-    **Too few rights.** A node fetches the rights that a `decrement` lacks from its peers, and keeps a share of each
-    counter that it has updated. The error is `SoldOut` if the whole count is too low, and `RightsUnreachable` if the
-    rest is at a node that cannot be reached. Both are subclasses of `InsufficientRights`.
+    Nodes [fetch and spread rights](../../guides/state.md#selling-offline-without-overselling) automatically.
 
     **A node that never comes back** leaves its rights stranded: they count in the value, and nobody can spend them
     until you reclaim them. `InsufficientRights` names the command:

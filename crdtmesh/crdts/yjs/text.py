@@ -183,15 +183,13 @@ class Text:
     For rich-text editors, use [YDocument](y_document.md): it holds formatting, pictures and tables too, and it
     preserves the editors' cursor positions.
 
-    Changing and reading texts needs the extra: `pip install 'crdtmesh[text]'`. A node without it keeps, joins,
-    repairs and passes on texts like any other state, and reads them as null. Updates from peers are checked before
-    the library (pycrdt) gets them, with and without the extra: an update that contains anything but characters, or
-    exceeds a limit, is rejected ([decision](../../decisions/crdts/texts-are-updates-under-dots.md)).
+    Changing and reading texts needs the extra: `pip install 'crdtmesh[text]'`. A node without it stores and
+    replicates texts, but reads them as null.
 
     An edit becomes visible once its writer's earlier edits and its neighbouring characters have arrived. Replicas with
     the same edits read the same text, in whatever order the edits arrived.
 
-    What it keeps, and when updates are merged: [decision](../../decisions/crdts/texts-are-updates-under-dots.md).
+    See also [how texts are stored and validated](../../decisions/crdts/texts-are-updates-under-dots.md).
     """
 
     name: Final = "Text"

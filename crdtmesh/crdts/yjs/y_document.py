@@ -247,9 +247,9 @@ class YDocument:
     back.
 
     An update must be smaller than 8 MiB. A document can have 64 MiB ([configurable](../settings.md)) and 4,096 named
-    texts, maps and arrays; anything larger is rejected. A node reads a document of 10 MiB in some 20 ms. It writes only
-    the changed parts to disk. Nodes merge updates, so that a document is about as large as a Yjs library's encoding of
-    it. Each deletion leaves a permanent tombstone of a few bytes.
+    texts, maps and arrays; anything larger is rejected. A node writes only the changed parts to disk. Nodes merge
+    updates, so that a document is about as large as a Yjs library's encoding of it. Each deletion leaves a permanent
+    tombstone of a few bytes.
 
     Use [Text](text.md) for plain text that actors and commands edit by index, and `YDocument` for editors. No key of an
     `ORMap`, `UWMap` or `RWMap` can hold one.

@@ -93,9 +93,8 @@ class Member:
         tags: the names and values that the member announces about itself.
         is_linked: whether a peer link to it is up; true for the queried node.
         start_id: hex; fresh each time its process starts.
-        state_ms: for how long it has been in this state, as the queried node saw it; 0 from older nodes.
-        heard_at_ms: when the queried node last heard from the member, in milliseconds since 1970; 0 for never, and from
-            older nodes.
+        state_ms: for how long it has been in this state, as the queried node saw it.
+        heard_at_ms: when the queried node last heard from the member, in milliseconds since 1970; 0 for never.
         version: its version of crdtmesh; empty if it or the queried node is older than 0.3.0.
         certificate_ends_s: when its certificate expires, in seconds since 1970; 0 for none or unknown.
         unlinked: up to six live nodes to which it has had no link for several seconds.
@@ -224,7 +223,7 @@ class StorageStatus:
     """Where a node stores its state, and the status of its encryption.
 
     Attributes:
-        store: the SQLite file, or the URL of the database without a password; empty for older nodes.
+        store: the SQLite file, or the URL of the database without a password.
         keys: ids of the keys that rows are encrypted with, the current key first; "plain" stands for rows that are not
             encrypted yet. Empty without encryption, and a single id once all rows have the current key.
         rows_to_encrypt, rows_encrypted: progress of the re-encryption that is running; both are 0 otherwise.
@@ -322,7 +321,7 @@ class NodeStatus:
         security: of its links and its gossip.
         lags: the replication lag of the peers that report it.
         majority: the nodes that count in majorities.
-        is_compiled: whether the node is a compiled build. An uncompiled build needs 1.5 to 1.8 times the CPU time.
+        is_compiled: whether the node is a compiled build, which needs less CPU time.
         storage: its store and its encryption.
         work: the jobs, durable calls, durable messages and dead letters of the whole mesh.
         consumer_lags, projection_lags: how far consumer groups and projections are behind.
