@@ -112,6 +112,11 @@ class Api:
         found = await self._request("GET", _path(kind, namespace), params=params)
         return [{"kind": kind, **item} for item in found["items"]]
 
+    async def own_resources(self) -> dict[str, bool]:
+        """Returns whether each resource of the controller's API group is namespaced, by its plural name."""
+        found = await self._request("GET", f"apis/{names.API_VERSION}")
+        return {each["name"]: each["namespaced"] for each in found["resources"]}
+
     async def create(self, body: Json, *, is_dry_run: bool = False) -> Json:
         """Creates an object. Fails with status 409 if it exists."""
         path = _path(body["kind"], body["metadata"].get("namespace", ""))

@@ -36,6 +36,8 @@ RESYNC_S: Final = 30.0
 
 HEALTH_PORT: Final = 8080
 
+_IS_NAMESPACED: Final = {"actorsystems": False, "actorhosts": False, "actorhostscales": True, "activators": False}
+
 
 class Worker:
     """Runs reconciliation passes, one at a time: after each `wake`, and periodically.
@@ -134,6 +136,7 @@ async def run(environment: Mapping[str, str], *, node_image: str) -> None:
     async with aiohttp.ClientSession() as session:
         api = Api(session, access)
         node_image = node_image or await _own_image(api, access, environment)
+        await _await_definitions(api)
         logs.event(_LOG, logging.INFO, "controller.started", node_image=node_image)
         async with asyncio.TaskGroup() as tasks:
             controller = Controller(api, tasks, node_image=node_image)
@@ -148,6 +151,32 @@ async def run(environment: Mapping[str, str], *, node_image: str) -> None:
                 )
             finally:
                 controller.stop()
+
+
+async def _await_definitions(api: Api) -> None:
+    """Waits until the API server has the controller's resource definitions, and not those of Spawn 1.
+
+    kopf looks for them only at its start, and would then run without watching them.
+    """
+    logged = ""
+    while problem := await _definition_problem(api):
+        if problem != logged:
+            logged = problem
+            logs.event(_LOG, logging.WARNING, "controller.no_definitions", reason=problem)
+        await asyncio.sleep(POLL_S)
+
+
+async def _definition_problem(api: Api) -> str:
+    try:
+        found = await api.own_resources()
+    except ApiError as error:
+        return str(error)
+    for plural, is_namespaced in _IS_NAMESPACED.items():
+        if plural not in found:
+            return f"{plural} is not defined"
+        if found[plural] != is_namespaced:
+            return f"{plural} has the scope of Spawn 1"
+    return ""
 
 
 def _health_host(environment: Mapping[str, str]) -> str:
@@ -186,7 +215,7 @@ def _registry(controller: Controller, access: Access) -> kopf.OperatorRegistry:
         controller.changed(resource.plural, event["object"], is_deleted=event["type"] == "DELETED")
 
     kopf.on.login(registry=registry)(login)
-    for plural in ("actorsystems", "actorhosts", "actorhostscales", "activators"):
+    for plural in _IS_NAMESPACED:
         kopf.on.event(names.GROUP, "v1", plural, registry=registry)(changed)
     # StatefulSets are watched, and pods are not: a cluster has far fewer of them, and their status follows the pods.
     own = {names.MANAGER_LABEL: names.MANAGER}

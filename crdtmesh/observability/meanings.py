@@ -220,6 +220,10 @@ state.not_handed_over
     replication events that the most complete peer lacks.
   > Start the node again if its disk still exists. Otherwise check what is missing.
 
+controller.no_definitions
+    The Kubernetes controller waits, because its resource definitions are missing or are those of Spawn 1.
+  > Apply `controller.yaml`. With Spawn 1, first follow "Coming from Spawn" in the manual.
+
 controller.pass_failed
     The Kubernetes controller could not finish reconciling `subject`, a system or the activators. Running pods are not
     affected.

@@ -32,6 +32,7 @@ async def migration(bed):
         type_url, state = payloads.encode({"count": 950})
         create_snapshots(url, [Row("till", encrypted(state), type_url, SYSTEM)])
         await install_spawn(bed, url)
+        # This mistake leaves a controller running, which must wait for the right definitions.
         with pytest.raises(KubectlFailed, match=r"spec\.scope.*immutable"):
             await bed.install_controller()
 
