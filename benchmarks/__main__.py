@@ -33,6 +33,7 @@ BENCHMARKS: Final = (
     "ageing",
     "many_actors",
     "spawn_http",
+    "spawn_import",
     "node_cores",
     "convergence",
     "stores",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from crdtmesh.cli.state.spawn_import.plan import AmbiguousRow, Plan
 from crdtmesh.cli.state.spawn_import.report import Caveat, Report
@@ -19,6 +19,8 @@ from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.entries.read_values import readable
 from crdtmesh.sdk.errors import CallError
+from crdtmesh.sdk.state import StateClient
+from crdtmesh.sdk.transport.multiplex import whole
 
 # The rows in flight: enough to share commits, and few enough to leave the node to its other clients.
 BATCH_ROWS: Final = 128
@@ -39,11 +41,24 @@ async def declared_actors(client: Client) -> Declared:
     return declared
 
 
+def one_time_state(client: Client) -> StateClient:
+    """Returns `client.state` for keys that are used once.
+
+    Both ends of a connection normally remember up to 65,535 keys, so that a later request can omit its key.
+    """
+
+    async def unary(method: str, request: Any, *arguments: Any, **options: Any) -> Any:
+        return await client.unary(method, whole(request), *arguments, **options)
+
+    return StateClient(unary)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Importer:
     """Imports rows, and adds the result of each to `report`. `keys` decrypt the states."""
 
     client: Client
+    state: StateClient
     plan: Plan
     declared: Declared
     keys: Sequence[bytes]
@@ -124,10 +139,10 @@ class Importer:
     async def _create(self, system: str, key: str, state: PlainValue) -> object:
         """Writes a state unless the actor has one. Returns that existing state, or None."""
         if self.is_dry_run:
-            entry = await self.client.state.get(system, key, OPAQUE_TYPE, read="majority")
+            entry = await self.state.get(system, key, OPAQUE_TYPE, read="majority")
             return None if entry is None else entry.value
         # A read followed by a write could overwrite the result of a turn that runs between the two.
-        swapped = await self.client.state.compare_and_set(system, key, None, state)
+        swapped = await self.state.compare_and_set(system, key, None, state)
         return None if swapped.applied else swapped.value
 
     async def _spawn(self, system: str, parent: str, rows: Sequence[Snapshot]) -> None:

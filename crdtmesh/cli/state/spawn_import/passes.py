@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import closing
 
-from crdtmesh.cli.state.spawn_import.importer import Importer, declared_actors
+from crdtmesh.cli.state.spawn_import.importer import Importer, declared_actors, one_time_state
 from crdtmesh.cli.state.spawn_import.plan import Plan
 from crdtmesh.cli.state.spawn_import.report import Report
 from crdtmesh.cli.support.progress import Progress
@@ -36,8 +36,16 @@ async def run_import(
     keys = list(storage_keys(config).values())
     if not keys:
         raise ConfigError("Spawn encrypts its states; set SPAWN_STATESTORE_KEY as in its proxy, or --storage-key-file")
-    report, declared = Report(is_dry_run=is_dry_run), await declared_actors(client)
-    importer = Importer(client=client, plan=plan, declared=declared, keys=keys, report=report, is_dry_run=is_dry_run)
+    report = Report(is_dry_run=is_dry_run)
+    importer = Importer(
+        client=client,
+        state=one_time_state(client),
+        plan=plan,
+        declared=await declared_actors(client),
+        keys=keys,
+        report=report,
+        is_dry_run=is_dry_run,
+    )
     with refusing(url), closing(_connect(config, url)) as connection:
         connection.begin_snapshot()
         if not connection.has_table(spawn_table.TABLE):
