@@ -35,6 +35,7 @@ from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.outputs import (
     CaughtUp,
     Changed,
+    ChangesDelayed,
     CommitFailed,
     PeerExplained,
     Persist,
@@ -474,6 +475,8 @@ class Engine:
                 self._answered(event)
             elif isinstance(event, OffloadedWork):
                 self._offload(event.work).add_done_callback(partial(self._offload_done, event))
+            elif isinstance(event, ChangesDelayed):
+                self.runtime.changes_delayed(event)
             else:
                 self._reports.replica_event(event)
                 if isinstance(event, CaughtUp | Reconciled):

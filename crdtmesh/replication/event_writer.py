@@ -5,7 +5,9 @@ as PUSH messages, and the same bytes are stored as log rows. `Replica` and the c
 module.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
 from typing import Final
 
 from crdtmesh.common.durations import NEVER_MS, SYNC_MS
@@ -18,16 +20,21 @@ from crdtmesh.replication.log.checkpoint import Checkpoints, clock_record, count
 from crdtmesh.replication.log.durability import Durability
 from crdtmesh.replication.log.formats import FormatTracker
 from crdtmesh.replication.options import POSTPONED_BYTES_MAX, PUSH_WRITE_DELAY_MS
-from crdtmesh.replication.outputs import Changed, EntryKey, Persist
+from crdtmesh.replication.outputs import ROW_VERSION, Changed, ChangesDelayed, EntryKey, Persist
 from crdtmesh.replication.push.outbox import FrameEncoder
 from crdtmesh.replication.push.recent_frames import RecentFrames
 from crdtmesh.replication.push.tree import Relay, RelayBatch
-from crdtmesh.replication.state.events import EntryName, Event
+from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.expiry import Expiry
+from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 _MILLISECOND_NS: Final = 1_000_000
+
+# `Changed` events of a shard transfer in one loop iteration. The runtime decodes each changed register, so a step takes
+# about 10 ms, and a large shard at once would take seconds.
+ANNOUNCED_PER_STEP: Final = 256
 
 
 class EventWriter:
@@ -56,6 +63,8 @@ class EventWriter:
         self._recent: Final[dict[str, RecentFrames]] = {}
         # Local events that are applied but not yet encoded, by system and shard. Emptied before the next disk write.
         self._unsent: dict[str, dict[int, list[Event]]] = {}
+        # For each shard transfer, the `Changed` events that are still to be emitted.
+        self._delayed: Final[deque[Iterator[Changed]]] = deque()
         self._durability: Final = Durability(options.durability_rules)
         self._postponed_bytes = 0
         # True if the next flush must also write the postponed records, which normally wait for a timer or a later
@@ -181,13 +190,31 @@ class EventWriter:
             if changes[0][0].key.system == MESH_SYSTEM:
                 self._kernel.recheck_voter_lists()
 
-    def announce_rows(self, system: str, names: Sequence[EntryName]) -> None:
-        """Emits `Changed` for entries that arrived as encoded rows, without decoding them."""
-        if names:  # they all belong to one shard
-            self.formats.check_rows(self._kernel.systems.make(system).shard_of(names[0].key), names)
-        self._kernel.events.extend([Changed(EntryKey(system, *name), WHOLE, False, 1) for name in names])
-        if system == MESH_SYSTEM:
+    def announce_rows(self, shard: Shard, rows: NamedRows) -> None:
+        """Emits `Changed` for entries that arrived as encoded rows: at once, or in steps if there are many.
+
+        Changes of `_mesh` are never delayed, because they decide who votes and who owns work.
+        """
+        self.formats.check_rows(shard, rows)
+        changes = _changes_of(shard.system, rows)
+        if shard.system == MESH_SYSTEM:
             self._kernel.recheck_voter_lists()
+        if shard.system == MESH_SYSTEM or len(rows) <= ANNOUNCED_PER_STEP:
+            self._kernel.events.extend(changes)
+        else:
+            self._kernel.emit(ChangesDelayed(shard.system, rows.has))
+            self._delayed.append(changes)
+            self.announce_delayed()
+
+    def announce_delayed(self) -> None:
+        """Emits the next few of the `Changed` events that `announce_rows` has delayed."""
+        kernel = self._kernel
+        changes = list(islice(self._delayed[0], ANNOUNCED_PER_STEP))
+        kernel.events.extend(changes)
+        if len(changes) < ANNOUNCED_PER_STEP:
+            self._delayed.popleft()
+        if self._delayed:
+            kernel.timers.arm_by((Timer.ANNOUNCE, None), kernel.now_ns + _MILLISECOND_NS)
 
     def recent(self, system: str) -> RecentFrames:
         """Returns a system's recent PUSH messages, which are kept to detect two processes with one replica id."""
@@ -291,3 +318,9 @@ class EventWriter:
                 for sections in self.relay.pushes(relayed, system, peer):
                     for body, _ in self._frames.encode_separately(system.table, systems.clock.time, sections):
                         outbox.push(head + body, peer)
+
+
+def _changes_of(system: str, rows: NamedRows) -> Iterator[Changed]:
+    # Not a generator expression, which mypyc would evaluate at once.
+    for name in rows.names():
+        yield Changed(EntryKey(system, *name), WHOLE, False, ROW_VERSION)

@@ -1,7 +1,7 @@
 """Outputs of a replica (records, messages and core events), and the key that identifies an entry."""
 
-from collections.abc import Hashable
-from typing import Any, Literal, NamedTuple, TypeAlias
+from collections.abc import Callable, Hashable
+from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from crdtmesh.crdts.core.base import Touched
 from crdtmesh.crdts.core.values import PlainValue
@@ -180,6 +180,24 @@ class Changed(NamedTuple):
     is_expired: bool = False
 
 
+ROW_VERSION: Final = 1
+"""The version of an entry that a shard transfer has added as an encoded row."""
+
+
+class ChangesDelayed(NamedTuple):
+    """A shard transfer has added many entries, at `ROW_VERSION`. Their `Changed` events follow in later ticks.
+
+    These events may come after the events of newer versions. A consumer that relies on the absence of an entry must
+    check it now.
+
+    Attributes:
+        is_added: takes a key and a type name, and returns True for the added entries.
+    """
+
+    system: str
+    is_added: Callable[[str, str], bool]
+
+
 class CaughtUp(NamedTuple):
     """This replica has caught up in one system: it has all events that a peer reported after this node started."""
 
@@ -264,6 +282,7 @@ Event = (
     | ReadAt
     | PeerExplained
     | Changed
+    | ChangesDelayed
     | CaughtUp
     | ShardTaken
     | Reconciled

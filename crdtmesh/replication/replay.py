@@ -9,6 +9,7 @@ from crdtmesh.replication import messages as wire
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.state.events import EntryName, Event, StaleOffer, are_applied
+from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.shard import NOTHING_READY, Change, Ready, Shard
 from crdtmesh.replication.state.systems import System, Systems
 from crdtmesh.replication.transfer import messages as shard_wire
@@ -65,7 +66,7 @@ class Replay:
     def _take_over(self, takeover: shard_wire.Takeover, system: System, _: int) -> None:
         stages = self._staged.pop((system.name, takeover.shard), [])
         states = [state for stage in stages for state in stage.entries]
-        rows = [row for stage in stages for row in stage.rows]
+        rows = [NamedRows(stage.rows) for stage in stages]
         spans = [span for stage in stages for span in stage.spans]
         take_over(system.shard(takeover.shard), takeover, states, rows, spans)
 

@@ -149,6 +149,7 @@ class Replica:
             Timer.LEASE: lambda _: self._quorum.renew_lease(),
             Timer.BASES: lambda _: self._bases.check(),
             Timer.SUCCESSION: lambda _: self.succession.check(),
+            Timer.ANNOUNCE: lambda _: self._event_writer.announce_delayed(),
             Timer.AGE: lambda _: self.bootstrap.record_doubled_age(),
         }
         self._on_flush: Final[Mapping[FlushStep, Callable[[], None]]] = {

@@ -57,6 +57,8 @@ class Timer(enum.IntEnum):
     """Moves the dots of ended runs into the shared bases (`ended_runs.base_exchange`)."""
     SUCCESSION = enum.auto()
     """Claims and confirms ended runs, so that counters can fold their totals (`ended_runs.succession`)."""
+    ANNOUNCE = enum.auto()
+    """Emits the next `Changed` events of a large shard transfer."""
 
 
 TimerKey = tuple[Timer, Hashable]

@@ -9,9 +9,18 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, 
 from types import MappingProxyType
 
 from crdtmesh.common.silence import Silence
-from crdtmesh.crdts.core.base import Touched
+from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.replication.agreement.ballots import Ballot
-from crdtmesh.replication.outputs import CommitFailed, Committed, EntryKey, LevelTimeout, ReadAt, TicketEvent
+from crdtmesh.replication.outputs import (
+    ROW_VERSION,
+    ChangesDelayed,
+    CommitFailed,
+    Committed,
+    EntryKey,
+    LevelTimeout,
+    ReadAt,
+    TicketEvent,
+)
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
@@ -567,6 +576,12 @@ class Runtime:
             self._reproposals.changed(key, now_ns=self._kernel.now_ns)
             if not is_companion:
                 self._stranded.changed(key)
+
+    def changes_delayed(self, event: ChangesDelayed) -> None:
+        """Reports added states to their activations at once, because a state may come from a higher ballot."""
+        for key in list(self._lifecycle.by_key):
+            if key.system == event.system and event.is_added(key.key, key.type_name):
+                self.state_changed(key, WHOLE, ROW_VERSION)
 
     def _aliases_changed(self) -> None:
         self.instances.aliases.load()

@@ -102,8 +102,8 @@ def take_over_without_the_known(patch: pytest.MonkeyPatch) -> None:
 def keep_what_the_sender_lacks(patch: pytest.MonkeyPatch) -> None:
     """Violates the rule that an entry missing from a transferred bucket is empty at the sender."""
 
-    def take_over(self: Shard, offered: Any, states: Any, *, is_sent: Any) -> Any:
-        return original(self, offered, states, is_sent=lambda entry: False)
+    def take_over(self: Shard, offered: Any, states: Any, *, buckets: Any, rows: Any) -> Any:
+        return original(self, offered, states, buckets=(), rows=rows)
 
     original = Shard.take_over
     patch.setattr(Shard, "take_over", take_over)

@@ -8,7 +8,7 @@ To declare a new kind of entry, add a line to one of the three tables. They matc
 text of a user's value. For data that no table describes, call `Replica.require_format` together with the write.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from crdtmesh.persistence.base import FORMAT_FIRST, Record, RequireFormat
@@ -22,6 +22,7 @@ from crdtmesh.replication.agreement.registers import (
     decoded,
 )
 from crdtmesh.replication.state.events import EntryName
+from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.state.shard import Shard
 
@@ -43,6 +44,9 @@ STATE_URLS: Final[Mapping[str, int]] = {
     LINEARIZABLE_URL: 3,
 }
 """Maps the type URL of a register's value to the store format that such a value needs."""
+
+# Small rows are searched together, because starting a search takes longer than searching one row.
+_ROWS_PER_SEARCH: Final = 64
 
 
 class FormatTracker:
@@ -74,14 +78,17 @@ class FormatTracker:
                 if self._is_candidate(cell[2]):
                     self.require(_format_of_value(decoded(cell)))
 
-    def check_rows(self, shard: Shard, names: Sequence[EntryName]) -> None:
-        """Upgrades the format on disk if needed, for entries that a shard transfer has delivered as encoded rows."""
-        registers = shard.entries.keys_of(REGISTER_TYPE)
-        for name in names:
-            self._check_key(name.key)
-            if name.type_name == REGISTER_TYPE:
-                row = shard.entries.packed(registers[name.key.encode()])
-                if (row is None or self._is_candidate(row)) and (entry := shard.entries.find(name)) is not None:
+    def check_rows(self, shard: Shard, rows: NamedRows) -> None:
+        """Upgrades the format on disk if needed, for the rows of a shard transfer, which are never companions."""
+        registers = rows.by_type.get(REGISTER_TYPE, {})
+        keys, encoded = list(registers), list(registers.values())
+        for start in range(0, len(keys), _ROWS_PER_SEARCH):
+            stop = start + _ROWS_PER_SEARCH
+            if not self._is_candidate(b"".join(encoded[start:stop])):
+                continue
+            for key in keys[start:stop]:
+                name = EntryName(key.decode(), REGISTER_TYPE)
+                if self._is_candidate(registers[key]) and (entry := shard.entries.find(name)) is not None:
                     self.check(name, entry.store)
 
     def _check_key(self, key: str) -> None:

@@ -3,6 +3,8 @@
 An entry that was loaded from disk stays *packed*, that is, kept as its encoded row, until it is first used. Most
 entries of a large node are never read, and decoding one takes thirty times as long as loading its row, and three times
 the memory. An entry that is no longer used is packed again (`decoded_entries`).
+
+The module is long because all its methods maintain the same tables of names and numbers.
 """
 
 from array import array
@@ -25,6 +27,7 @@ from crdtmesh.replication.state.decoded_entries import DecodedEntries
 from crdtmesh.replication.state.entry import Entry, EntryView
 from crdtmesh.replication.state.events import AnyType, EntryName
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE, with_pieces
+from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.replication.state.rows import CACHED_ROW_BYTES_MAX, is_bottom_in, name_in, names_in, read_row, write_row
 
@@ -113,6 +116,10 @@ class EntryTable:
         for type_name, numbers in self._by_type.items():
             for key, number in numbers.items():
                 yield EntryName(key.decode(), type_name), number
+
+    def numbers(self) -> list[int]:
+        """Returns the number of every entry, in the order of `names`."""
+        return [number for numbers in self._by_type.values() for number in numbers.values()]
 
     @property
     def types(self) -> Collection[str]:
@@ -287,23 +294,37 @@ class EntryTable:
         Raises:
             LimitExceeded: the shard would exceed its limit.
         """
-        if len(self) + count > ENTRIES_PER_SHARD_MAX:
+        if len(self) + len(self._dropped) + count > ENTRIES_PER_SHARD_MAX:
             raise LimitExceeded(f"a shard of {self._system!r:.64} holds {ENTRIES_PER_SHARD_MAX} entries, its limit")
 
-    def takes_row(self, name: tuple[str, str]) -> bool:
-        """Returns True if an entry with this name may be added as an encoded row (`add_row`).
+    def refused_rows(self, rows: NamedRows) -> list[EntryName]:
+        """Returns the names of the rows that `add_rows` must not get.
 
-        The name must be new. An added row starts at version 1, which a dropped entry of the same name may have used for
-        another state. Rows are therefore refused once this shard has dropped any entry that had changed.
+        A name must be new. An added row starts at version 1, which a dropped entry of the same name may have used for
+        another state. All rows are therefore refused once this shard has dropped any entry that had changed.
         """
-        return self._number_of(name) is None and name not in self._dropped and not self._version
+        if self._version:
+            return list(rows.names())
+        refused = [EntryName(*name) for name in self._dropped if rows.has(*name)]
+        for type_name, by_key in rows.by_type.items():
+            refused += [EntryName(key.decode(), type_name) for key in self.keys_of(type_name) if key in by_key]
+        return refused
 
-    def add_row(self, name: EntryName, data: bytes) -> int:
-        """Adds an entry from its encoded row without decoding it, and returns its number. Check `takes_row` first."""
-        number = self._number_for(name)
-        self._take(name, number)
-        self._numbered[number] = data
-        return number
+    def add_rows(self, rows: NamedRows) -> list[int]:
+        """Adds entries as rows, and returns their numbers. Check `refused_rows` and `require_room` first."""
+        added: list[int] = []
+        for type_name, by_key in rows.by_type.items():
+            remaining = iter(by_key.values())
+            numbers = [self._free.pop() for _ in range(min(len(self._free), len(by_key)))]
+            for number in numbers:
+                self._numbered[number] = next(remaining)
+            first = len(self._numbered)
+            self._numbered.extend(remaining)
+            numbers.extend(range(first, len(self._numbered)))
+            self._by_type.setdefault(type_name, {}).update(zip(by_key, numbers, strict=True))
+            added += numbers
+        self._find_voter_lists()
+        return added
 
     def restore(self, name: EntryName, data_type: AnyType, number: int, store: Any, size_bytes: int) -> Entry:
         """Restores a decoded entry from disk under its number; see `restore_row`."""
@@ -382,11 +403,14 @@ class EntryTable:
 
     def restored(self) -> None:
         """Finishes loading from disk: finds the voter lists, and marks unused numbers as free."""
+        self._find_voter_lists()
+        if len(self) < len(self._numbered):
+            self._free = [number for number, entry in enumerate(self._numbered) if entry is None]
+
+    def _find_voter_lists(self) -> None:
         if self._system == MESH_SYSTEM:
             lists = self.keys_of(VOTERS_TYPE).items()
             self._voter_lists.update(number for key, number in lists if key.startswith(VOTERS_PREFIX.encode()))
-        if len(self) < len(self._numbered):
-            self._free = [number for number, entry in enumerate(self._numbered) if entry is None]
 
     def drop_unused(self, entry: Entry) -> None:
         """Undoes `make` for an entry to which nothing was applied."""

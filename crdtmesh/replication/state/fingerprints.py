@@ -32,6 +32,7 @@ _ATTEMPTS_MAX: Final = 4
 _ENTRY_BYTES: Final = 512
 
 _NOTHING: Final = bytes(HASH_BYTES)
+_NO_BUCKET: Final = BUCKETS
 _HASH_MODULUS: Final = 1 << (8 * HASH_BYTES)
 _PERSON: Final = b"crdtmesh entry"
 _PLACE: Final = b"crdtmesh bucket"
@@ -81,12 +82,12 @@ class Fingerprints:
         self._bucket_hashes = [0] * BUCKETS
         # Each entry's current contribution to its bucket hash, by entry number; zeros if it has none.
         self._prints = bytearray()
-        # The bucket of each hashed entry, by entry number.
+        # The bucket of each entry, by entry number; _NO_BUCKET if it contributes nothing.
         self._buckets = array("H")
         # `_unhashed` lists the entries that must be hashed. An entry that is still an encoded row is not decoded for
         # this.
         self._entries = entries
-        self._unhashed = [number for _, number in entries.names()]
+        self._unhashed = entries.numbers()
         # An entry loses `needs_hashing` when it is packed, so it can be listed again. Duplicates are removed after this
         # many additions, because a node without peers never hashes, and its list would grow forever.
         self._marks_left = BUCKETS
@@ -109,11 +110,22 @@ class Fingerprints:
         """Removes an empty entry from the bucket hashes. Call it before the entry is dropped."""
         self._replace(entry.number, entry.name, _NOTHING)
 
-    def bucket(self, name: tuple[str, str], number: int) -> int:
-        """Returns the bucket of an entry, from the cache if the entry has been hashed."""
-        start = number * HASH_BYTES
-        is_hashed = self._prints[start : start + HASH_BYTES] not in (b"", _NOTHING)
-        return self._buckets[number] if is_hashed else bucket_of(name)
+    def members(self, buckets: Iterable[int]) -> dict[int, list[int]]:
+        """Returns the numbers of the non-empty entries in each of these buckets.
+
+        Reads only the entries that have no current hash, because reading all rows would stall the loop.
+        """
+        found: dict[int, list[int]] = {bucket: [] for bucket in buckets}
+        unhashed = set(self._unhashed)
+        for number in self._entries.numbers():
+            bucket = self._buckets[number] if number < len(self._buckets) else _NO_BUCKET
+            if bucket == _NO_BUCKET or number in unhashed:
+                if self._entries.is_bottom(number):
+                    continue
+                bucket = bucket_of(self._entries.name_of(number))
+            if bucket in found:
+                found[bucket].append(number)
+        return found
 
     @property
     def is_up_to_date(self) -> bool:
@@ -195,12 +207,13 @@ class Fingerprints:
             # Over-allocate by an eighth, as Python lists do.
             count = number + 1 + number // 8
             self._prints.extend(bytes(count * HASH_BYTES - len(self._prints)))
-            self._buckets.extend([0] * (count - len(self._buckets)))
+            self._buckets.extend([_NO_BUCKET] * (count - len(self._buckets)))
         old = self._prints[start : start + HASH_BYTES]
         if old == new:
             return
         self._prints[start : start + HASH_BYTES] = new
-        bucket = self._buckets[number] = bucket_of(name)
+        bucket = bucket_of(name)
+        self._buckets[number] = _NO_BUCKET if new == _NOTHING else bucket
         difference = int.from_bytes(new, "big") - int.from_bytes(old, "big")
         self._bucket_hashes[bucket] = (self._bucket_hashes[bucket] + difference) % _HASH_MODULUS
 

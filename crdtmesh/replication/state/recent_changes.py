@@ -173,6 +173,10 @@ class RecentChanges:
         if self._younger_bytes > self._half_bytes_max:
             self._rotate()
 
+    def recorded(self, system: str) -> list[EntryKey]:
+        """Returns the keys of a system that have recorded changes. A key may appear twice."""
+        return [key for key in (*self._older, *self._younger) if key.system == system]
+
     def forget(self, key: EntryKey) -> None:
         """Drops the changes of an entry whose state was replaced without a delta."""
         if key in self._older:

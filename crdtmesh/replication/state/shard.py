@@ -29,7 +29,8 @@ Once the checkpoint is loaded, all changes go through `update`, `update_all`, `a
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -40,7 +41,6 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.decoded_entries import DecodedEntries
 from crdtmesh.replication.state.dot_index import DotIndex
 from crdtmesh.replication.state.entry import Entry, Snapshot
@@ -58,6 +58,7 @@ from crdtmesh.replication.state.events import (
 )
 from crdtmesh.replication.state.fingerprints import Fingerprints
 from crdtmesh.replication.state.multi_key_events import Spans
+from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.offloaded_rows import OffloadedRows
 from crdtmesh.replication.state.own_dots import OwnDots
 from crdtmesh.replication.state.recent_changes import RecentChanges
@@ -65,7 +66,7 @@ from crdtmesh.replication.state.recent_changes import RecentChanges
 Change = tuple[Entry, Touched]
 Ready = tuple[Any, Touched]
 
-NO_ROWS: Final[Mapping[EntryName, bytes]] = MappingProxyType({})
+NO_ROWS: Final = NamedRows()
 NOTHING_READY: Final[Mapping[EntryName, Ready]] = MappingProxyType({})
 
 
@@ -384,8 +385,8 @@ class Shard:
         offered: Offered,
         states: Sequence[EntryState],
         *,
-        is_sent: Callable[[tuple[str, str]], bool],
-        rows: Mapping[EntryName, bytes] = NO_ROWS,
+        buckets: Sequence[int],
+        rows: NamedRows = NO_ROWS,
     ) -> list[Change]:
         """Atomically joins another replica's complete copy of this shard.
 
@@ -393,8 +394,8 @@ class Shard:
             offered: the dots that the sender knows, has applied and has trimmed from its index.
             states: the sender's entries that may differ from the local entries, or that have a dot which is unknown
                 here.
-            is_sent: tells how to treat a local entry that is not in `states`. If it returns True, the sender would have
-                sent the entry, so the entry is empty there. If it returns False, the entry is equal on both sides.
+            buckets: the hash buckets that were sent completely. A local entry that is not in `states` is empty at the
+                sender if it is in one of them, and otherwise equal on both sides.
             rows: further entries, still encoded. They must be new here, and the sender must have trimmed their dots.
 
         Returns:
@@ -416,9 +417,8 @@ class Shard:
         scoped = offered.known.union(owned)
         stores = [state.store for state in states]
         present = set(entries)
-        for name, number in list(self.entries.names()):
-            if self.entries.is_bottom(number) or not is_sent(name):
-                continue
+        members = self.fingerprints.members(buckets) if buckets else {}
+        for number in sorted(chain.from_iterable(members.values())):
             entry = self.entries.numbered(number)
             if entry is not None and entry not in present:
                 entries.append(entry)
@@ -437,10 +437,11 @@ class Shard:
         self.trim(offered.low)
         return changes
 
-    def _put_in(self, rows: Mapping[EntryName, bytes]) -> None:
-        for name in rows:
-            self._recent.forget(EntryKey(self.system, *name))
-        numbers = [self.entries.add_row(name, data) for name, data in rows.items()]
+    def _put_in(self, rows: NamedRows) -> None:
+        for key in self._recent.recorded(self.system):
+            if rows.has(key.key, key.type_name):
+                self._recent.forget(key)
+        numbers = self.entries.add_rows(rows)
         self.dirty += numbers
         if self._fingerprints is not None:
             self._fingerprints.added(numbers)

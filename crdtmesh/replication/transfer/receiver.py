@@ -14,8 +14,8 @@ from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import STAGED_BYTES_MAX, STAGED_KEPT_NS, ReplicationOptions
 from crdtmesh.replication.state.events import EntryName, EntryState, Offered
 from crdtmesh.replication.state.fingerprints import bucket_of
-from crdtmesh.replication.state.operation_ids import SEPARATOR
-from crdtmesh.replication.state.rows import context_of_foreign, name_in, read_row, require_below
+from crdtmesh.replication.state.named_rows import NamedRows
+from crdtmesh.replication.state.rows import context_of_foreign, read_row, require_below
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.transfer import lost_parts
@@ -34,6 +34,7 @@ class _Chunk(NamedTuple):
 
     message: bytes
     stage: shard_wire.Stage
+    rows: NamedRows
 
 
 class Complete(NamedTuple):
@@ -43,7 +44,7 @@ class Complete(NamedTuple):
         messages: the raw chunks, for the log.
         takeover: the log row that commits them.
         states: the entries of all chunks.
-        rows: further entries, in their disk format.
+        rows: each chunk's further entries, in their disk format.
         spans: the dot ranges of the events that changed several of the entries atomically.
         wants_back: whether the sender asked for this node's copy of the shard in return.
         began_ns: when the shard was offered.
@@ -52,7 +53,7 @@ class Complete(NamedTuple):
     messages: tuple[bytes, ...]
     takeover: shard_wire.Takeover
     states: tuple[EntryState, ...]
-    rows: tuple[bytes, ...]
+    rows: tuple[NamedRows, ...]
     spans: tuple[tuple[int, int], ...]
     wants_back: bool
     began_ns: int
@@ -63,12 +64,12 @@ class Taken(NamedTuple):
 
     Attributes:
         changes: the entries that changed, excluding those in `cold`.
-        cold: the names of the entries that were added in their disk format, without decoding.
+        cold: the entries that were added in their disk format, without decoding.
         lost: the names of the entries whose lost parts were restored (`lost_parts`).
     """
 
     changes: list[Change]
-    cold: list[EntryName]
+    cold: NamedRows
     lost: list[EntryName]
 
 
@@ -174,7 +175,7 @@ class Staging:
         self._awaited.difference_update(stage.done)
         if stage.grown is not None and self._awaited:
             raise CodecError(f"expected {len(self._awaited)} more buckets before the last chunk")
-        self._chunks.append(_Chunk(message, stage))
+        self._chunks.append(_Chunk(message, stage, NamedRows(stage.rows)))
         if sum(len(chunk.message) for chunk in self._chunks) > STAGED_BYTES_MAX:
             raise LimitExceeded(f"at most {STAGED_BYTES_MAX} bytes of one shard expected, more found")
         self._next_chunk += 1
@@ -206,7 +207,7 @@ class Staging:
             messages=tuple(chunk.message for chunk in self._chunks),
             takeover=shard_wire.Takeover(offer.shard, known, last.unapplied, offer.low, late, buckets),
             states=tuple(state for chunk in self._chunks for state in chunk.stage.entries),
-            rows=tuple(row for chunk in self._chunks for row in chunk.stage.rows),
+            rows=tuple(chunk.rows for chunk in self._chunks),
             spans=tuple(span for chunk in self._chunks for span in chunk.stage.spans),
             wants_back=offer.wants_back,
             began_ns=self.began_ns,
@@ -348,7 +349,7 @@ def take_over(
     shard: Shard,
     takeover: shard_wire.Takeover,
     states: Iterable[EntryState],
-    rows: Sequence[bytes],
+    rows: Iterable[NamedRows],
     spans: Iterable[tuple[int, int]],
 ) -> Taken:
     """Applies a complete shard transfer, either from a peer or during log replay.
@@ -357,11 +358,7 @@ def take_over(
         StaleOffer: the transfer does not fit the shard's current state; nothing was changed.
         LimitExceeded: too many entries; nothing was changed.
     """
-    buckets = frozenset(takeover.buckets)
-
-    def is_sent(name: tuple[str, str]) -> bool:
-        return bool(buckets) and bucket_of(name) in buckets
-
+    buckets = takeover.buckets
     # If an entry was sent more than once, for example in a resumed transfer, the last state is the newest.
     latest = {state.name: state for state in states}
     cold, opened = _split_rows(shard, takeover, rows, latest)
@@ -375,35 +372,45 @@ def take_over(
         # removed it, so it must be kept.
         found = lost_parts.compare(shard, applied, found.states)
         offered = offered._replace(late=CausalContext(shard.table))
-        buckets = frozenset()
-    changes = shard.take_over(offered, found.states, is_sent=is_sent, rows=cold)
+        buckets = ()
+    changes = shard.take_over(offered, found.states, buckets=buckets, rows=cold)
     changes += map(shard.put_back, found.whole)
     for first, last in spans:
         if last not in shard.low and (first, last) not in shard.spans.within(first, last):
             shard.spans.add(first, last)
-    return Taken(changes, list(cold), [state.name for state in found.whole])
+    return Taken(changes, cold, [state.name for state in found.whole])
 
 
 def _split_rows(
-    shard: Shard, takeover: shard_wire.Takeover, rows: Sequence[bytes], states: Mapping[EntryName, EntryState]
-) -> tuple[dict[EntryName, bytes], dict[EntryName, EntryState]]:
+    shard: Shard, takeover: shard_wire.Takeover, rows: Iterable[NamedRows], states: Mapping[EntryName, EntryState]
+) -> tuple[NamedRows, dict[EntryName, EntryState]]:
     """Splits the encoded entries (rows) of a shard transfer into those to store as they are and those to join.
 
     A row is stored as it is only if its entry is entirely new here, both by name and by dots. The rows' dots are all in
-    `takeover.low`. If this node knows any dot of that set, all rows are joined, because the dot could belong to any of
-    them. Hidden entries are always decoded, because `expiry` needs them. A row is skipped if `states` has the same
-    entry, because that state is newer.
+    `takeover.low`. If this node knows a dot of that set but not its entry, all rows are joined, because the dot could
+    belong to any of them. Hidden entries are always decoded, because `expiry` needs them. A row is skipped if `states`
+    has the same entry, because that state is newer.
     """
-    is_new = shard.known.isdisjoint(takeover.low)
-    cold: dict[EntryName, bytes] = {}
+    cold = NamedRows()
+    for chunk in rows:
+        cold.update(chunk)
+    for name in states:
+        cold.pop(name)
+    if len(cold) and _has_entries_of(shard, shard.known.intersection(takeover.low)):
+        joined = [*cold.companions, *shard.entries.refused_rows(cold)]
+    else:
+        joined = list(cold.names())
     opened: dict[EntryName, EntryState] = {}
-    for data in rows:
-        name = EntryName(*name_in(data))
-        if name in states:
-            continue
-        if is_new and SEPARATOR not in name.key and shard.entries.takes_row(name):
-            cold[name] = data
-        else:
+    for name in joined:
+        if (data := cold.pop(name)) is not None:
             row = read_row(data, shard.table)
             opened[name] = EntryState(name, row.data_type, row.store, row.context, CausalContext(shard.table))
     return cold, opened
+
+
+def _has_entries_of(shard: Shard, dots: CausalContext) -> bool:
+    """Returns True if the index maps each of these dots to an entry, as it does for the dots that a push overwrote."""
+    if not dots.isdisjoint(shard.low):
+        return False
+    owned = (owner for first, last in dots.intervals() for owner in shard.owners_within(first, last))
+    return len(dots) == sum(last - first + 1 for first, last, number in owned if shard.entries.is_taken(number))

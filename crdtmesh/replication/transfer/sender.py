@@ -100,6 +100,9 @@ class OutgoingTransfer(RepairSession):
     def __init__(
         self, shard: Shard, theirs: CausalContext, number: int, *, options: ReplicationOptions, wants_return: bool
     ) -> None:
+        if shard.low and theirs.isdisjoint(shard.low):
+            # A new node of a busy mesh already has a few pushes. Treat it as empty, so that it gets rows.
+            theirs = CausalContext(shard.table)
         chunk_bytes = options.repair_chunk_bytes
         super().__init__(shard, theirs, number, chunk_bytes=chunk_bytes, wants_back=False, options=options)
         self.staging: Chunk | None = None
@@ -149,17 +152,12 @@ class OutgoingTransfer(RepairSession):
     def want(self, buckets: tuple[int, ...]) -> None:
         """Queues the entries of the hash buckets that the peer has requested, and the other entries that it lacks."""
         self.is_wanted = True
-        shard = self.shard
-        wanted: dict[int, deque[int]] = {bucket: deque() for bucket in buckets}
-        for name, number in shard.entries.names():
-            numbers = wanted.get(shard.fingerprints.bucket(name, number))
-            if numbers is not None and not shard.entries.is_bottom(number):
-                numbers.append(number)
-        self._buckets = deque(wanted.items())
+        wanted = self.shard.fingerprints.members(buckets)
+        self._buckets = deque(zip(wanted, map(deque, wanted.values()), strict=True))
         self._refresh()
         # Also send the entries that have dots which the peer lacks and that were not listed above: those of other
         # buckets, and deleted entries.
-        within = {number for numbers in wanted.values() for number in numbers}
+        within = {number for numbers in wanted.values() for number in numbers if number in self._dots}
         self._queue = deque(number for number in self._dots if number not in within)
 
     def stage(self, clock: int) -> Chunk:

@@ -187,10 +187,11 @@ class Transfer:
         body = body_of(shard.table, shard_wire.TAKEOVER.write, complete.takeover)
         event_writer.log(wire.header(wire.Kind.TAKEOVER, kernel.systems.shards, shard.system) + body)
         event_writer.announce(taken.changes, sum(map(len, complete.messages)))
-        event_writer.announce_rows(shard.system, taken.cold)
+        event_writer.announce_rows(shard, taken.cold)
         if taken.lost:
             kernel.alarm("entry_restored", self.auditor.record_restored(taken.lost, shard.system, source))
-        entries, took_ns = len(complete.states) + len(complete.rows), kernel.now_ns - complete.began_ns
+        entries = len(complete.states) + sum(map(len, complete.rows))
+        took_ns = kernel.now_ns - complete.began_ns
         kernel.emit(ShardTaken(shard.system, shard.number, kernel.systems.shards, source, entries, took_ns))
         self._repairer.trimmed(shard)
         self._repairer.reset_backoff()

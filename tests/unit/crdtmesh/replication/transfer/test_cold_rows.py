@@ -115,6 +115,7 @@ def test_row_does_not_restore_elements_removed_during_the_transfer() -> None:
     mesh.deliver("a", chunk)
     mesh.settle()
     assert [None, None] == mesh.values(KEYS[3])
+    assert 99 == packed(mesh, "b")
     assert 99 == len(list(mesh["b"].replica.entries("shop")))
 
 
@@ -212,6 +213,18 @@ def test_interrupted_transfer_of_rows_resumes() -> None:
 
 def test_node_with_an_older_copy_gets_states() -> None:
     mesh = filled()
+    joined(mesh)
+    mesh.disconnect("a", "b")
+    mesh.update("a", STOCK, increment())
+    mesh["a"].sync()
+    mesh.forget_all("a")
+    joined(mesh)
+    assert 100 == packed(mesh, "b")
+    assert 1 == mesh.value("b", STOCK)
+
+
+def test_new_node_that_has_already_written_gets_rows() -> None:
+    mesh = filled()
     mesh.update("b", STOCK, increment())
     joined(mesh)
-    assert 0 == packed(mesh, "b")
+    assert 100 == packed(mesh, "b")
