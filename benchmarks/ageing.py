@@ -20,6 +20,7 @@ from typing import Final
 from benchmarks.harness import Options, progress
 from benchmarks.measures import Line, Sample, compare
 from benchmarks.processes import Children
+from crdtmesh.cli.node.up import GC_THRESHOLDS
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.rights.own_rights import RUNS_MAX
 from crdtmesh.persistence.base import StateRows
@@ -183,7 +184,10 @@ def run(children: Children, options: Options) -> Iterator[Line]:
         if options.cases and case not in options.cases:
             continue
         new, old = aged(0), aged(int(case.removeprefix("starts_")))
-        gc.freeze()  # as a node does after its start; here one collection would cover six replicas and their disks
+        # Collect garbage as a node does. Python's defaults would add full collections, which a node hardly ever runs.
+        thresholds = gc.get_threshold()
+        gc.freeze()
+        gc.set_threshold(*GC_THRESHOLDS)
         new.longest_s = old.longest_s = 0.0
         for kind in requests(new):
             pairs = [(_sample(new, kind), _sample(old, kind)) for _ in range(options.pairs)]
@@ -191,4 +195,5 @@ def run(children: Children, options: Options) -> Iterator[Line]:
         before, after = _footprint(new), _footprint(old)
         for name, figure in after.items():
             yield _line(f"{case}_{name}", [Sample(rate=before[name])], [Sample(rate=figure)], name.rpartition("_")[2])
+        gc.set_threshold(*thresholds)
         gc.unfreeze()
