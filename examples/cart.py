@@ -58,3 +58,11 @@ class ShoppingCart:
             raise ValueError(f"expected {total} cents, got {cents}")
         ctx.state.is_paid = True
         return ctx.state
+
+    @action
+    def resolve(self, ctx: Context[Cart], lost: Cart) -> None:
+        """Adds the missing lines of another cart.
+
+        Nodes call this only with `placement="available"` or `write="local"`, where two activations may both write.
+        """
+        ctx.state.lines += [line for line in lost.lines if line not in ctx.state.lines]

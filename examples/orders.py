@@ -10,7 +10,7 @@ The client calls the desk and receives the till's result. Desk, store and till m
 from dataclasses import dataclass
 from typing import Any
 
-from crdtmesh.sdk import Context, System, action
+from crdtmesh.sdk import Context, PNCounter, System, action
 
 CENTS = {"tea": 350, "coffee": 420}
 
@@ -66,23 +66,20 @@ class Till:
         return f"{parcel.order.count} x {parcel.order.item}: {parcel.cents} cents"
 
 
-@dataclass
-class Revenue:
-    """The sum of all bills."""
-
-    cents: int = 0
-
-
-@system.actor("ledger", state=Revenue)
+@system.actor("ledger", state=PNCounter)
 class Ledger:
-    """The total revenue. Single-writer state applies a redelivered call once, where a CRDT could count it twice."""
+    """A running total that every node can add to, even during a partition.
+
+    It is a statistic, because a CRDT can count a call twice if a node fails while it runs. For exact books, use
+    single-writer state, as the ledger of `examples.shop` does.
+    """
 
     @action
-    def add(self, ctx: Context[Revenue], cents: int) -> None:
+    def add(self, ctx: Context[PNCounter], cents: int) -> None:
         """Adds the amount of a bill."""
-        ctx.state.cents += cents
+        ctx.state.increment(cents)
 
     @action
-    def sum(self, ctx: Context[Revenue]) -> int:
+    def sum(self, ctx: Context[PNCounter]) -> int:
         """Returns the total in cents."""
-        return ctx.state.cents
+        return ctx.state.value

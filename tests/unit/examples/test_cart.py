@@ -18,3 +18,9 @@ def test_lines_add_up_until_they_are_paid() -> None:
         cart.pay(ctx, 500)
     assert cart.pay(ctx, 540).is_paid
     assert 1 == cart.put(ctx, Line("tea", 350))
+
+
+def test_items_of_a_lost_activation_are_restored() -> None:
+    ctx = Context(Cart([Line("milk", 120)]))
+    ShoppingCart().resolve(ctx, Cart([Line("milk", 120), Line("tea", 350)]))
+    assert [Line("milk", 120), Line("tea", 350)] == ctx.state.lines
