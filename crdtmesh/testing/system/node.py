@@ -29,7 +29,8 @@ from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable
 from crdtmesh.testing.system.channel import Channel
-from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+from crdtmesh.version import __version__
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, cluster_pb2
 
 _NAME: Final = "kit"
 _ID: Final = bytes(range(16))
@@ -93,6 +94,7 @@ class MemoryNode:
         self._servicers = {
             "crdtmesh.v1.Actors": actors,
             "crdtmesh.v1.ActorHost": _Hosts(engine, host_stream),
+            "crdtmesh.v1.Cluster": _Cluster(),
             "crdtmesh.v1.State": StateServicer(engine, pending, system=system),
         }
 
@@ -155,6 +157,12 @@ class _Actors(ActorsServicer):
                     return await super().Job(request, context)
             request.wait_ms = 0
         return await super().Job(request, context)
+
+
+class _Cluster:
+    async def Status(self, request: cluster_pb2.StatusRequest, context: Context) -> cluster_pb2.StatusResponse:  # noqa: N802
+        """Reports only the version, which clients check before they use a newer option."""
+        return cluster_pb2.StatusResponse(version=__version__)
 
 
 class _Hosts:

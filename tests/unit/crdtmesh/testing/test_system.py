@@ -15,6 +15,7 @@ from crdtmesh.sdk import (
     InsufficientRights,
     ORSet,
     PNCounter,
+    Refused,
     Retry,
     System,
     UnknownActor,
@@ -279,3 +280,27 @@ async def test_invalid_duration_is_refused(duration):
     async with ActorTestKit.running(system) as kit:
         with pytest.raises(ValueError, match="expected"):
             await kit.advance(duration)
+
+
+async def test_instance_with_an_init_action_exists_only_after_a_successful_call():
+    library = System("library")
+
+    @library.actor("copies", unnamed=True, state=BoundedCounter)
+    class Copies:
+        @action
+        def init(self, ctx):
+            ctx.state.increment(3)
+
+        @action
+        def lend(self, ctx, count: int) -> int:
+            ctx.state.decrement(count)
+            return ctx.state.value
+
+    async with ActorTestKit.running(library) as kit:
+        existing = kit.actor(Copies, "emma", existing=True)
+        with pytest.raises(InsufficientRights):
+            await kit.actor(Copies, "emma").lend(4)
+        with pytest.raises(Refused, match="does not exist"):
+            await existing.lend(1)
+        assert 2 == await kit.actor(Copies, "emma").lend(1)
+        assert 1 == await existing.lend(1)
