@@ -69,8 +69,29 @@ def _declares(owner: ActionOwner, actor: ActorRef) -> bool:
     return owner.declaration.system == actor.system and owner.declaration.name == (actor.parent or actor.name)
 
 
+def _of_one_class(method: Any, owners: list[ActionOwner]) -> list[ActionOwner]:
+    """Returns the actors of the class that a call without a name means.
+
+    Subclasses share the function of an inherited action, so `Mail.send` and `Sms.send` cannot be told apart.
+
+    Raises:
+        DefinitionError: several classes have the action, and it is not bound to an object of one of them.
+    """
+    if (actor := getattr(method, "__self__", None)) is not None:
+        owners = [each for each in owners if each.actor_class is type(actor)]
+    latest = {each.declaration: each.actor_class for each in owners}  # a notebook declares its classes repeatedly
+    classes = set(latest.values())
+    if len(classes) > 1:
+        names = ", ".join(sorted(each.__name__ for each in classes))
+        advice = f"choose an actor with name=, or pass self.{method.__name__} for the calling actor"
+        raise DefinitionError(f"{method.__qualname__} is shared by the classes {names:.200}; {advice}")
+    return owners
+
+
 def _target_of(method: Any, wanted: ActorRef, own: ActorRef | None) -> tuple[ActorRef, ActionOwner]:
     owners = [each for each in _owners_of(method) if wanted.system in ("", each.declaration.system)]
+    if not wanted.name and not wanted.parent:
+        owners = _of_one_class(method, owners)
     if own is not None:
         owners = [each for each in owners if each.declaration.system == own.system] or owners
         itself = next((each for each in owners if _declares(each, own)), None)

@@ -91,6 +91,27 @@ def test_type_checkers_know_every_option(method, options):
     assert keywords - {"answers", "returns"} | {"system", "name"} == options.__optional_keys__
 
 
+def test_inherited_action_of_another_class_does_not_go_to_the_calling_actor():
+    class Sender:
+        @action
+        def send(self, ctx): ...
+
+    post = System("post")
+
+    @post.actor("mail")
+    class Mail(Sender): ...
+
+    @post.actor("sms")
+    class Sms(Sender): ...
+
+    ctx = Context(None, ref=ActorRef("post", "mail"))
+    with pytest.raises(DefinitionError, match="shared by the classes Mail, Sms"):
+        ctx.effect(Sms.send)
+    ctx.effect(Sms.send, name="sms")
+    ctx.effect(Mail().send)
+    assert ["sms", "mail"] == [effect.request.actor.id.name for effect in ctx.asks.workflow.effects]
+
+
 def test_job_can_be_annotated_without_its_result():
     assert Job[Awaited, Any] == Job[Awaited]
 
