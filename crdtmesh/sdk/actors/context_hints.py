@@ -9,6 +9,7 @@ from typing import Any, get_args, get_origin
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.method_hints import hints_of
 from crdtmesh.sdk.actors.method_signature import signature_of
+from crdtmesh.sdk.actors.object_states import holds_objects
 from crdtmesh.sdk.actors.type_hints import bare, is_typed_dict, members_of
 
 
@@ -19,6 +20,8 @@ def contradiction(method: Callable[..., Any], state: Any) -> str:
     if get_origin(context) is not Context:
         return ""
     (annotated,) = get_args(context)
+    if state is get_origin(annotated) and holds_objects(annotated):
+        return f"{parameter}.state holds plain values; for objects, declare the actor with state={_shown(annotated)}"
     if _may_be(type(None) if state is None else state, annotated):
         return ""
     declared = "no state" if state is None else f"state={_shown(state)}"

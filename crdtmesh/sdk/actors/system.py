@@ -35,6 +35,7 @@ from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, ma
 from crdtmesh.sdk.actors.evolution import earlier_names
 from crdtmesh.sdk.actors.folding import folding_methods
 from crdtmesh.sdk.actors.follows import checking_methods, taking_events
+from crdtmesh.sdk.actors.object_states import holds_objects, object_state
 from crdtmesh.sdk.actors.opaque import OpaqueType, unstored_fields
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.errors import DefinitionError
@@ -375,7 +376,7 @@ def _state_class(state: Any) -> type[LiveState] | OpaqueType | None:
         return live_type(state)
     kind = get_origin(state) or state
     if isinstance(kind, type) and issubclass(kind, LiveState) and not inspect.isabstract(kind):
-        return kind
+        return object_state(state) if holds_objects(state) else kind
     return OpaqueType(state)
 
 

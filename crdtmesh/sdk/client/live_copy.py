@@ -5,12 +5,17 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import datetime as dt
 from collections.abc import AsyncGenerator, Callable, ItemsView, Iterator, Mapping, ValuesView
+from decimal import Decimal
+from enum import Enum
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
+from uuid import UUID
 
 from crdtmesh.common.entry_keys import key_text
 from crdtmesh.common.state_versions import state_version
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
+from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.actors.evolution import UpcastFailed, migrated, upcasters_of
 from crdtmesh.sdk.entries.read_values import JsonState
 from crdtmesh.sdk.errors import NotConnected
@@ -90,7 +95,7 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         with `name` and a column for each stored field, and `entries` for the rest. Lists and objects are JSON text.
 
         Args:
-            parameters: the values for `?`.
+            parameters: the values for `?`. Dates, UUIDs and decimals become text, as in stored fields.
             named: the values for `:name`.
 
         Raises:
@@ -98,7 +103,8 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         """
         if parameters and named:
             raise TypeError("expected parameters by position or by name, got both")
-        return self._usable().tables.query(query, named or parameters)
+        by_name = {name: _sql_parameter(value) for name, value in named.items()}
+        return self._usable().tables.query(query, by_name or list(map(_sql_parameter, parameters)))
 
     @method
     async def sync(self, *, timeout: float | None = None) -> None:
@@ -240,6 +246,20 @@ def _converter(kind: type[R]) -> Callable[[Any], R]:
         if isinstance(value, JsonState):
             pending = upcasters and upcasters[state_version(value.type_url) :]
             value = migrated(kind.__name__, copy.deepcopy(dict(value)), pending) if pending else dict(value)
-        return check(value)
+            return check(value)
+        return check(_with_lists(value))
 
     return convert
+
+
+def _with_lists(value: Any) -> Any:
+    """Replaces the tuples in a CRDT's value by lists, because checks expect the values of a JSON parser."""
+    if isinstance(value, dict):
+        return {key: _with_lists(item) for key, item in value.items()}
+    return list(map(_with_lists, value)) if isinstance(value, tuple) else value
+
+
+def _sql_parameter(value: Any) -> Any:
+    """Formats a parameter like a stored field. SQLite would put a space into a datetime, which sorts before "T"."""
+    is_converted = isinstance(value, dt.date | dt.time | Decimal | UUID | Enum)
+    return json_value(value) if is_converted else value

@@ -87,7 +87,7 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
         return await self._state.delete(*self._names, write=self._write_level, **self._shared)
 
     async def _do(self, name: str, *arguments: Any, operation_id: str) -> Value:
-        operation = Operation(name, self._records.stored(arguments))
+        operation = Operation(name, self._records.arguments(name, arguments))
         _, value = await self._state.update(
             *self._names,
             operation,

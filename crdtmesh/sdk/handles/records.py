@@ -1,4 +1,4 @@
-"""Converts the values of a handle whose `of=` is a dataclass or a Pydantic model.
+"""Converts the values of a handle whose `of=` is a dataclass or a Pydantic model, or a container of them.
 
 An object is stored as a map with the fields of its JSON form, so that programs in other languages can read it.
 """
@@ -6,7 +6,7 @@ An object is stored as a map with the fields of its JSON form, so that programs 
 from __future__ import annotations
 
 import dataclasses
-from typing import Any, Final, get_origin
+from typing import Any, Final, get_args, get_origin
 
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
 from crdtmesh.sdk.actors.conversions import json_value
@@ -28,23 +28,43 @@ class Records:
     """
 
     def __init__(self, of: Any, names: tuple[str, str, str]) -> None:
-        kind = get_origin(of) or of
-        is_record = of is not Any and isinstance(kind, type) and (dataclasses.is_dataclass(kind) or is_model(kind))
-        self._class = kind if is_record else None
-        self._check = check_for(of if is_record else Any, Purpose.RESULT)
+        self._of = of
+        self._has_records = _names_record(of)
+        self._check = check_for(of if self._has_records else Any, Purpose.RESULT)
         self._names = names
 
+    def arguments(self, operation: str, arguments: tuple[Any, ...]) -> tuple[Any, ...]:
+        """Returns the arguments of an operation with its objects replaced by maps. Raises as `stored` does."""
+        if not self._has_records:
+            return arguments
+        _, _, type_name = self._names
+        match type_name, operation, arguments:
+            case "ORMultiMap", "put", (key, items):
+                return key, tuple(map(self._checked, items))
+            case "LWWMap" | "ORMultiMap", _, (key, *items):
+                return key, *map(self._checked, items)
+        return tuple(map(self.stored if type_name in _SINGLE_VALUED else self._checked, arguments))
+
     def stored(self, value: Any) -> Any:
-        """Returns an argument of an operation with its objects replaced by maps.
+        """Returns the value of a register with its objects replaced by maps.
 
         Raises:
-            PayloadError: an object has no JSON form.
+            PayloadError: the value has no JSON form, or could not be read back.
         """
-        if self._class is None:
-            return value
-        if isinstance(value, tuple):
-            return tuple(map(self.stored, value))
-        return json_value(value) if isinstance(value, self._class) else value
+        return self._checked(value) if self._has_records and value is not None else value
+
+    def _checked(self, value: Any) -> Any:
+        fields = json_value(value)
+        try:
+            self._check(json_value(fields))  # on a copy, because a validator may change its input
+        except Mismatch as problem:
+            raise payloads.PayloadError(self._mismatch("the value", problem)) from None
+        return fields
+
+    def _mismatch(self, what: str, problem: Exception) -> str:
+        system, key, _ = self._names
+        expected = self._of.__name__ if isinstance(self._of, type) else self._of
+        return f"{system}/{key}: {what} does not fit {expected}: {problem}"
 
     def read(self, value: Any) -> Any:
         """Returns the value of the whole entry with its maps replaced by objects.
@@ -52,9 +72,9 @@ class Records:
         Raises:
             UnreadableAnswer: a stored value does not fit the class.
         """
-        if self._class is None or value is None:
+        if not self._has_records or value is None:
             return value
-        system, key, type_name = self._names
+        _, _, type_name = self._names
         try:
             found = json_value(value)
             if type_name in _SINGLE_VALUED:
@@ -65,5 +85,10 @@ class Records:
                 return {name: tuple(map(self._check, items)) for name, items in found.items()}
             return tuple(map(self._check, found))
         except (Mismatch, payloads.PayloadError) as problem:
-            message = f"{system}/{key}: a stored value does not fit {self._class.__name__}: {problem}"
-            raise payloads.UnreadableAnswer(message) from None
+            raise payloads.UnreadableAnswer(self._mismatch("a stored value", problem)) from None
+
+
+def _names_record(of: Any) -> bool:
+    kind = get_origin(of) or of
+    is_record = of is not Any and isinstance(kind, type) and (dataclasses.is_dataclass(kind) or is_model(kind))
+    return is_record or any(map(_names_record, get_args(of)))

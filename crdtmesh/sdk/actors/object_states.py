@@ -1,0 +1,171 @@
+"""`ctx.state` of maps and registers whose values are objects, as in `state=LWWMap[Product]`.
+
+An object is stored as a map with the fields of its JSON form, as a client's handle with `of=Product` stores it.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Mapping
+from typing import Any, ClassVar, Final, get_args, get_origin
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.sdk.actors.evolution import upcasters_of
+from crdtmesh.sdk.actors.opaque import LoadedState, OpaqueType
+from crdtmesh.sdk.actors.unknown_fields import UnknownFields
+from crdtmesh.sdk.errors import DefinitionError
+from crdtmesh.sdk.live.base import FixedDict, LiveState
+from crdtmesh.sdk.live.maps import LWWMap
+from crdtmesh.sdk.live.registers import FWWRegister, LWWRegister, MVRegister
+from crdtmesh.sdk.live.snapshot import Snapshot
+from crdtmesh.wire import payloads
+from crdtmesh.wire.model_notes import is_model
+
+_REGISTER_KEY: Final = ""
+
+
+class _Objects(Snapshot[Any]):
+    """Converts between objects and stored maps. Each read returns a new object."""
+
+    of: ClassVar[OpaqueType]
+
+    def _load(self, stored: Any) -> LoadedState:
+        return self.of.read(*payloads.encode_object(stored))
+
+    def _as_map(self, value: Any, unknown: UnknownFields | None = None) -> Any:
+        encoded = self.of.encode(value)
+        self.of.copy(*encoded, value)  # refuses a value that later turns could not read
+        return payloads.decode(*self.of.to_store(value, encoded, unknown or UnknownFields()))
+
+
+class _TrackedObjects(_Objects):
+    """Remembers the objects that a turn has read or written, and stores those that it has changed in place."""
+
+    def __init__(self, *initial: Any) -> None:
+        super().__init__(*initial)
+        self._tracked: dict[str, LoadedState] = {}
+
+    @property
+    def pending(self) -> list[Operation]:
+        for key, loaded in list(self._tracked.items()):
+            if self._holds(key) and self.of.encode(loaded.value) != loaded.known:
+                self._write(key, loaded.value)
+        return self._operations
+
+    def commit(self) -> None:
+        super().commit()
+        self._tracked.clear()
+
+    def roll_back(self) -> None:
+        super().roll_back()
+        self._tracked.clear()
+
+    def _read(self, key: str, stored: Any) -> Any:
+        if key not in self._tracked:
+            self._tracked[key] = self._load(stored)
+        return self._tracked[key].value
+
+    def _write(self, key: str, value: Any) -> None:
+        """Stores an object. If the turn has read the key, the fields that another release has added are preserved."""
+        before = self._tracked.get(key) if self._holds(key) else None
+        unknown = UnknownFields() if before is None else before.unknown
+        self._store(key, self._as_map(value, unknown))
+        self._tracked[key] = LoadedState(value, self.of.encode(value), unknown)
+
+    def _holds(self, key: str) -> bool:
+        raise NotImplementedError
+
+    def _store(self, key: str, fields: Any) -> None:
+        raise NotImplementedError
+
+
+class _LWWMap(_TrackedObjects, LWWMap[Any]):
+    @property
+    def value(self) -> dict[str, Any]:
+        return FixedDict({key: self[key] for key in self._value})
+
+    def put(self, key: str, value: Any) -> None:
+        self._write(key, value)
+
+    def update(self, entries: Mapping[str, Any]) -> None:
+        for key, value in entries.items():
+            self._write(key, value)
+
+    def __getitem__(self, key: str) -> Any:
+        return self._read(key, self._value[key])
+
+    def _holds(self, key: str) -> bool:
+        return key in self._value
+
+    def _store(self, key: str, fields: Any) -> None:
+        super().put(key, fields)
+
+
+class _LWWRegister(_TrackedObjects, LWWRegister[Any]):
+    @property
+    def value(self) -> Any:
+        return None if self._value is None else self._read(_REGISTER_KEY, self._value)
+
+    def set(self, value: Any) -> None:
+        self._write(_REGISTER_KEY, value)
+
+    def _holds(self, key: str) -> bool:
+        return self._value is not None
+
+    def _store(self, key: str, fields: Any) -> None:
+        super().set(fields)
+
+
+class _FWWRegister(_Objects, FWWRegister[Any]):
+    @property
+    def value(self) -> Any:
+        stored = super().value
+        return None if stored is None else self._load(stored).value
+
+    def set(self, value: Any) -> None:
+        super().set(self._as_map(value))
+
+
+class _MVRegister(_Objects, MVRegister[Any]):
+    @property
+    def value(self) -> tuple[Any, ...]:
+        return tuple(self._load(stored).value for stored in self._value.values())
+
+    def set(self, value: Any) -> None:
+        super().set(self._as_map(value))
+
+    def resolve(self, choose: Callable[[tuple[Any, ...]], Any]) -> None:
+        super().resolve(lambda values: self._as_map(choose(values)))
+
+    def __contains__(self, element: object) -> bool:
+        return element in self.value
+
+
+_CLASSES: Final[Mapping[Any, type[_Objects]]] = {
+    LWWMap: _LWWMap,
+    LWWRegister: _LWWRegister,
+    FWWRegister: _FWWRegister,
+    MVRegister: _MVRegister,
+}
+
+
+def holds_objects(state: Any) -> bool:
+    """Whether an annotation names a map or register of a dataclass or Pydantic model."""
+    if get_origin(state) not in _CLASSES:
+        return False
+    (of,) = get_args(state)
+    kind = get_origin(of) or of
+    return isinstance(kind, type) and (dataclasses.is_dataclass(kind) or is_model(kind))
+
+
+def object_state(state: Any) -> type[LiveState]:
+    """Returns the class of `ctx.state` for an annotation that `holds_objects`.
+
+    Raises:
+        DefinitionError: the class of the values has an unsupported field or an upcaster.
+    """
+    (of,) = get_args(state)
+    if upcasters_of(get_origin(of) or of):
+        raise DefinitionError(f"state: {of.__name__} has an upcaster, but the values in a CRDT have no version")
+    base = _CLASSES[get_origin(state)]
+    return type(base.type_name, (base,), {"of": OpaqueType(of)})

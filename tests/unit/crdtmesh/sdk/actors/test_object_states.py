@@ -1,0 +1,121 @@
+"""Dataclasses and Pydantic models as the values of CRDTs: in handlers, handles and live copies."""
+
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from decimal import Decimal
+
+import pytest
+from pydantic import BaseModel
+
+from crdtmesh.sdk import CallError, Context, FWWRegister, LWWMap, LWWRegister, MVRegister, System, action
+from crdtmesh.testing import ActorTestKit
+from crdtmesh.wire.payloads import PayloadError
+
+NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
+
+
+@dataclass
+class Product:
+    price: Decimal = Decimal("1.50")
+    tags: list[str] = field(default_factory=list)
+    since: datetime = NOON
+
+
+class Offer(BaseModel):
+    tags: list[str] = []
+
+
+def running(state, handler=None):
+    """Returns a kit whose actor shop/items passes its state to `handler` in the action `run`."""
+    system = System("shop")
+
+    @system.actor("items", state=state)
+    class Items:
+        @action
+        def run(self, ctx):
+            return handler(ctx.state)
+
+    return ActorTestKit.running(system)
+
+
+@pytest.mark.parametrize("of", [Product, Offer])
+async def test_object_that_is_changed_in_place_is_stored(of):
+    async with running(LWWMap[of], lambda state: state.setdefault("tea", of()).tags.append("new")) as kit:
+        await kit.invoke("shop", "items", "run")
+        await kit.invoke("shop", "items", "run")
+        assert {"tea": of(tags=["new", "new"])} == await kit.map("shop", "items", of=of).get()
+
+
+async def test_turn_preserves_unknown_fields_and_writes_only_the_changed_objects():
+    def handler(state):
+        state.value["tea"].tags.append("new")
+        state.pop("cake").tags.append("gone")
+
+    async with running(LWWMap[Offer], handler) as kit:
+        plain = kit.map("shop", "items")
+        for key in ("tea", "milk", "cake"):
+            await plain.put(key, {"colour": "green"})
+        await kit.invoke("shop", "items", "run")
+        assert {"tea": {"colour": "green", "tags": ("new",)}, "milk": {"colour": "green"}} == await plain.get()
+
+
+async def test_object_that_could_not_be_read_back_fails_its_turn_and_is_rolled_back():
+    tags = [5, "new"]
+    async with running(LWWRegister[Product], lambda state: state.value.tags.append(tags.pop(0))) as kit:
+        register = kit.register("shop", "items", of=Product)
+        await register.set(Product())
+        with pytest.raises(CallError, match="tags"):
+            await kit.invoke("shop", "items", "run")
+        await kit.invoke("shop", "items", "run")
+        assert Product(tags=["new"]) == await register.get()
+
+
+@pytest.mark.parametrize(
+    ("kind", "expected"),
+    [(LWWRegister, [None, Product()]), (FWWRegister, [None, Product()]), (MVRegister, [(), (Product(),)])],
+)
+async def test_register_returns_the_object_of_an_earlier_turn(kind, expected):
+    seen = []
+
+    def handler(state):
+        seen.append(state.value)
+        state.set(Product())
+
+    async with running(kind[Product], handler) as kit:
+        await kit.invoke("shop", "items", "run")
+        await kit.invoke("shop", "items", "run")
+    assert expected == seen
+
+
+def test_class_of_values_that_only_the_context_names_gets_a_warning():
+    class Items:
+        @action
+        def run(self, ctx: Context[LWWMap[Product]]): ...
+
+    with pytest.warns(UserWarning, match=r"state=LWWMap\[Product\]"):
+        System("shop").actor("items", state=LWWMap)(Items)
+
+
+@pytest.mark.parametrize("value", [Product(tags=None), Offer, 5])
+async def test_handle_does_not_store_a_value_that_would_make_its_map_unreadable(value):
+    async with running(None) as kit:
+        products = kit.map("shop", "products", of=Product)
+        with pytest.raises(PayloadError):
+            await products.put("tea", value)
+        assert {} == await products.get()
+
+
+@pytest.mark.parametrize(("of", "value"), [(Product, Product(tags=["a"])), (list[Offer], [Offer(tags=["a"])])])
+async def test_live_copy_reads_what_a_handle_has_written(of, value):
+    async with running(None) as kit:
+        assert value == await kit.register("shop", "tea", of=of).set(value)
+        async with kit.live("shop", of=of) as copy:
+            assert value == copy["tea"]
+
+
+async def test_sql_parameters_have_the_format_of_stored_fields():
+    async with running(Product, lambda state: state.tags.append("new")) as kit:
+        await kit.invoke("shop", "items", "run")
+        async with kit.live("shop") as copy:
+            assert 1 == len(copy.sql("SELECT * FROM items WHERE since <= ?", NOON))
+            assert 1 == len(copy.sql("SELECT * FROM items WHERE price = :price", price=Decimal("1.50")))
