@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.refused_calls import RefusedCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
 from crdtmesh.runtime.registry.crash_blame import SUSPECT_LOSSES, culprit_among
 
@@ -45,6 +46,7 @@ class Attempts:
         self._failures: OrderedDict[EntryKey, Failures] = OrderedDict()
         self._by_actor: Counter[ActorAddress] = Counter()
         self._pauses: KeyedHeap[EntryKey] = KeyedHeap()
+        self._refused = RefusedCalls()
 
     def __len__(self) -> int:
         return len(self._failures)
@@ -73,6 +75,7 @@ class Attempts:
         failures = self._failures.pop(key, None)
         if failures is not None:
             self._pauses.remove(key)
+            self._refused.remove(failures.task)
             self._by_actor[failures.task.actor] -= 1
             if not self._by_actor[failures.task.actor]:
                 del self._by_actor[failures.task.actor]
@@ -92,17 +95,31 @@ class Attempts:
         failures.retry_ns = until_ns
         self._pauses.put(failures.task.key, until_ns)
 
+    def pause_refused(self, failures: Failures, earliest_ns: int) -> None:
+        """Delays a call that another mesh has refused, until it is its turn (`refused_calls`)."""
+        failures.retry_ns = earliest_ns
+        failures.is_transient = False  # otherwise `hurry` would send the whole backlog
+        self._refused.add(failures.task, earliest_ns)
+
+    def release_refused(self, task: ScheduledCall, now_ns: int) -> None:
+        """Ends the pause of some refused calls, because `task`, a call of the same action, has succeeded."""
+        for key in self._refused.released_by(task):
+            self.pause(self._failures[key], now_ns)
+
     def hurry(self, now_ns: int) -> None:
         """Ends the backoff of the tasks whose last failure, such as a missing host, did not count as an attempt.
 
         Complexity: O(failed tasks).
         """
+        self._refused.hurry(now_ns)
         for failures in self._failures.values():
             if failures.is_transient and failures.retry_ns:
                 self.pause(failures, now_ns)
 
     def due(self, most: int, now_ns: int) -> list[Failures]:
         """Ends the pause of up to `most` tasks whose retry is due, and returns their failure records."""
+        for key in self._refused.due(most, now_ns):
+            self._pauses.put(key, now_ns)
         found = [self._failures[key] for key in self._pauses.pop_due(now_ns, most)]
         for failures in found:
             failures.retry_ns = 0
@@ -110,7 +127,8 @@ class Attempts:
 
     def next_ns(self) -> int | None:
         """Returns when the next retry is due, or None."""
-        return self._pauses.next_due()
+        times = self._pauses.next_due(), self._refused.next_ns()
+        return min([time_ns for time_ns in times if time_ns is not None], default=None)
 
     def sweep(self, most: int, is_open: Callable[[Failures], bool]) -> None:
         """Checks up to `most` failure records, round-robin, and drops those whose task another node has ended."""

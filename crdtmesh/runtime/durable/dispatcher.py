@@ -49,9 +49,6 @@ IN_FLIGHT_MAX: Final = 16_384
 # remembers only its last 1,024 operation ids.
 REMOTE_LANE_MAX: Final = 64
 
-REMOTE_RETRY_SPACING_NS: Final = 10_000_000
-"""A backlog that another mesh keeps refusing is retried at about one call per this interval, whatever its size."""
-
 SLICE: Final = 1_000
 """Bounds the work of starting tasks in one batch, so that the event loop is not blocked.
 
@@ -435,6 +432,8 @@ class Dispatcher:
         self._leave(run, answer if isinstance(answer, CallFailure) else None)
         if not isinstance(answer, CallFailure):
             self._forget(run.task)
+            if self.attempts:
+                self.attempts.release_refused(run.task, self._kernel.now_ns)
             try:
                 self._completions.complete(run.task, answer, run.result, run.pinned_in)
             except ReplicationError:
@@ -521,16 +520,16 @@ class Dispatcher:
             if failure.code is ErrorCode.HANDLER_ERROR:
                 failures.raised += 1
             failures.is_transient = is_transient(failure) or not is_charged
-            self.attempts.pause(failures, self._kernel.now_ns + retry.delay_ns)
+            if task.actor.system in self._remote.names and failure.outcome is Outcome.NOT_APPLIED:
+                self.attempts.pause_refused(failures, self._kernel.now_ns + retry.delay_ns)
+            else:
+                self.attempts.pause(failures, self._kernel.now_ns + retry.delay_ns)
         self._release(run)
 
     def _decide(self, run: _Run, failure: CallFailure, attempts: int, *, is_charged: bool) -> Retry | None:
         task, defaults = run.task, self._terms[run.task.about.kind].defaults
         if not is_charged:
-            delay_ns = defaults.policy.backoff_ms * MS_NS
-            if task.actor.system in self._remote.names:
-                delay_ns = max(delay_ns, len(self.attempts) * REMOTE_RETRY_SPACING_NS)
-            return Retry(delay_ns, attempts)
+            return Retry(defaults.policy.backoff_ms * MS_NS, attempts)
         actor = run.queue.actor
         remote = self._offers.offer(actor) or self._offers.offer_with_retries(actor)
         offer = (None if self._hosts.has_host(actor) else remote) or self._hosts.definition(actor)

@@ -278,3 +278,55 @@ def test_new_calls_are_refused_while_a_member_is_older_but_stored_calls_are_sent
 
     assert "upgrade 'till-2'" in node.failure(refused).message
     assert 1 == len(node.sent())
+
+
+def refuse_all(node: GatewayNode) -> int:
+    count = 0
+    while calls := node.sent():
+        node.fail(calls, ErrorCode.NO_HOST)
+        count += len(calls)
+    return count
+
+
+@pytest.fixture
+def refused() -> GatewayNode:
+    """A node whose 1,000 durable calls the other mesh has refused."""
+    node = GatewayNode()
+    for _ in range(1_000):
+        send_durable(node)
+    wait(node)
+    assert 1_000 == refuse_all(node)
+    return node
+
+
+def test_refused_backlog_is_only_probed_even_after_a_reconnect(refused: GatewayNode) -> None:
+    refused.report("no node answers")
+    refused.report("")
+    count = 0
+
+    for _ in range(10):
+        wait(refused)
+        count += refuse_all(refused)
+
+    assert 0 < count <= 50
+
+
+def test_refused_backlog_drains_as_soon_as_a_probe_succeeds(refused: GatewayNode) -> None:
+    wait(refused, 5)
+
+    while calls := refused.sent():
+        refused.succeed(calls)
+        refused.advance(1)
+
+    assert 0 == pending(refused)
+
+
+def test_refused_backlog_does_not_delay_the_retry_of_another_actor(refused: GatewayNode) -> None:
+    desk = ActorAddress(OFFICE, "desk")
+    send_durable(refused, desk)
+    wait(refused)
+    refuse_all(refused)
+
+    wait(refused, 6)
+
+    assert desk in [call.actor for call in refused.sent()]
