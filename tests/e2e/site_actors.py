@@ -19,6 +19,10 @@ class Till:
         ctx.effect("ledger", "book", receipt, system="office", keep=True)
 
     @action
+    def report(self, ctx: Context[PNCounter]) -> None:
+        ctx.effect("reports", "count", system="office", parent="tally", keep=True)
+
+    @action
     def pass_on(self, ctx: Context[PNCounter], name: str) -> None:
         ctx.effect("ledger", name, "effect", system="office")
 

@@ -27,6 +27,7 @@ from crdtmesh.trial.local_node import LocalNode
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.payloads import decode
 from tests.e2e.cli import crdtmesh, eventually
+from tests.e2e.conftest import Nodes
 from tests.e2e.sites import Line, Site, local
 
 TEST_TIMEOUT_S = 400.0
@@ -159,6 +160,32 @@ async def test_jobs_and_watches_of_results_are_refused(client: Client) -> None:
         await client.submit("office", "desk", "describe")
     with pytest.raises(InvalidRequest, match="watches stay within a mesh"):
         await anext(aiter(client.answers("office", "desk", "describe")))
+
+
+async def test_call_for_an_existing_instance_creates_none(client: Client) -> None:
+    with pytest.raises(Refused) as refused:
+        await client.invoke("office", "sunday", "count", parent="tally", existing=True)
+    assert "unknown_instance" == refused.value.reason
+
+
+async def test_equal_calls_of_two_shops_with_equal_settings_both_run(company: Company, tmp_path: Path) -> None:
+    remote = f"office={await company.line.to(company.office, 0)}"
+    arguments = ("--remote", remote, "--remote-dir", str(company.shop.credentials))
+
+    async def report(shop: Nodes) -> None:
+        shop.cluster = "crdtmesh"
+        try:
+            node = await shop.start("till", "--actors", "tests.e2e.site_actors:shop", *arguments)
+            async with Client(local(node), timeout=30) as client:
+                await client.invoke("shop", "till", "report", operation_id="monday")
+            await until_remote(node, is_connected=True, backlog=0)
+        finally:
+            await shop.kill()
+
+    await asyncio.gather(report(Nodes(tmp_path / "north")), report(Nodes(tmp_path / "south")))
+
+    async with Client(local(company.office.started[0])) as office:
+        assert 2 == (await office.state.get("office", "reports", "PNCounter", parent="tally")).value
 
 
 async def test_loop_is_named_and_its_durable_call_waits(company: Company, client: Client) -> None:

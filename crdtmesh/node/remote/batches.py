@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Callable
 from typing import NamedTuple
 
-from crdtmesh.common.call_metadata import CALLER_METADATA, VIA_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import CALLER_METADATA, EXISTING_METADATA, VIA_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import FAMILY_CHARS, NESTED_METADATA, parse_nested
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure
+from crdtmesh.runtime.registry.instances import EXISTING_ONLY
 from crdtmesh.runtime.routing.remote_calls import RemoteBatch
 from crdtmesh.runtime.state.durable_calls import is_call_name
 from crdtmesh.wire.columns import BoundNames, NameBinder, bound, column
@@ -22,11 +24,11 @@ class Origin(NamedTuple):
 
     Attributes:
         name: `CLUSTER/NODE`, for the error message of a loop.
-        mesh_key: equal on all nodes of this mesh, and different in other meshes.
+        mesh_key: returns a key that is equal on all nodes of this mesh, and different in other meshes.
     """
 
     name: str
-    mesh_key: bytes
+    mesh_key: Callable[[], bytes]
 
     def metadata(self, extra: CallExtra) -> dict[str, str]:
         """Returns a call's metadata for the other mesh. The caller's name is not sent, as it cannot be verified."""
@@ -35,27 +37,50 @@ class Origin(NamedTuple):
         if extra.is_kept or extra.caller is not None:
             # Marks the call as an actor's. A stateless target would refuse a client's call that has an operation id.
             metadata.setdefault(WAITING_METADATA, "")
-        if extra.caller is not None and OPERATION_METADATA in metadata:
+        if _has_derived_id(extra):
             self._scope_derived_id(metadata)
         return metadata
 
     def _scope_derived_id(self, metadata: dict[str, str]) -> None:
-        """Makes an operation id that was derived from a turn unique to this mesh. A program's own id is kept.
+        """Makes an operation id that was derived from a turn unique to this mesh.
 
         Two shops that run the same code derive equal ids, for example from the same occurrence of a schedule. The head
         office would drop the second shop's call as a duplicate.
         """
         derived = metadata[OPERATION_METADATA]
         nested = parse_nested(metadata.get(NESTED_METADATA, ""), derived)
-        if nested is None and not is_call_name(derived):
-            return
-        scoped = self._hash(derived[:FAMILY_CHARS])[:FAMILY_CHARS] + self._hash(derived)[FAMILY_CHARS:]
+        key = self.mesh_key()
+        scoped = _hash(key, derived[:FAMILY_CHARS])[:FAMILY_CHARS] + _hash(key, derived)[FAMILY_CHARS:]
         metadata[OPERATION_METADATA] = scoped
         if nested is not None:
             metadata[NESTED_METADATA] = nested._replace(operation_id=scoped, earlier_id="").encoded()
 
-    def _hash(self, text: str) -> str:
-        return hashlib.blake2b(self.mesh_key + text.encode(), digest_size=16).hexdigest()
+
+def _has_derived_id(extra: CallExtra) -> bool:
+    """Whether a call's operation id was derived from a turn, and not chosen by a program."""
+    if extra.caller is None or OPERATION_METADATA not in extra.metadata:
+        return False
+    # A host of version 0.2.0 marks its nested calls only as waiting.
+    is_nested = NESTED_METADATA in extra.metadata or WAITING_METADATA in extra.metadata
+    return is_nested or is_call_name(extra.metadata[OPERATION_METADATA])
+
+
+def _hash(key: bytes, text: str) -> str:
+    return hashlib.blake2b(key + text.encode(), digest_size=16).hexdigest()
+
+
+def split_unsupported(batch: RemoteBatch) -> tuple[RemoteBatch, list[CallFailure]]:
+    """Returns the calls that a node of version 0.2.0 understands, and a failure for each other call."""
+    supported = RemoteBatch([], batch.cancelled)
+    failures = []
+    for call in batch.calls:
+        number, actor, *_, extra = call
+        if extra is not None and extra.metadata.get(EXISTING_METADATA, "").lower() == "true":
+            message = f"{EXISTING_ONLY} needs version 0.3.0 on all nodes of remote system {actor.system!r}"
+            failures.append(CallFailure(number, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message))
+        else:
+            supported.calls.append(call)
+    return supported, failures
 
 
 class StreamCodec:

@@ -17,7 +17,7 @@ import grpc.aio
 from crdtmesh.config.remotes import TLS_PREFIX
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.background import end_task, start_task
-from crdtmesh.node.remote.batches import Origin, StreamCodec
+from crdtmesh.node.remote.batches import Origin, StreamCodec, split_unsupported
 from crdtmesh.node.remote.credentials import CredentialFiles
 from crdtmesh.observability import logs
 from crdtmesh.runtime.errors import ErrorCode
@@ -89,9 +89,11 @@ class Connection:
         contents = self._files.contents()
         channel = await self._open(address)
         try:
+            is_older = await _is_older(channel, address)
             self.address = address
             self._report("")
-            stream = _Stream(self._system, channel, StreamCodec(self._origin), self._engine, self._has_work)
+            codec = StreamCodec(self._origin)
+            stream = _Stream(self._system, channel, codec, self._engine, self._has_work, is_older=is_older)
             reason = await stream.run(is_outdated=lambda: self._files.contents() != contents)
             self._engine.woken().remote_calls.stream_lost(self._system, f"{address}: {reason:.200}")
         finally:
@@ -118,10 +120,27 @@ class Connection:
         self._engine.woken().remote_changed(self._system, problem)
 
 
+async def _is_older(channel: Any, address: str) -> bool:
+    """Returns whether a node has version 0.2.0, which lists no member's version.
+
+    Raises:
+        NotConnected: the server is no node, or hangs.
+    """
+    members = cluster_pb2_grpc.ClusterStub(channel).Members
+    try:
+        with kept_cancellation():
+            response = await members(cluster_pb2.MembersRequest(), timeout=CONNECT_TIMEOUT_S)
+    except grpc.aio.AioRpcError as error:
+        raise NotConnected(f"no node answers at {address}: {error.details()!s:.200}") from None
+    return not any(member.version for member in response.members)
+
+
 class _Stream:
     """One `Actors.InvokeStream`."""
 
-    def __init__(self, system: str, channel: Any, codec: StreamCodec, engine: Engine, has_work: asyncio.Event) -> None:
+    def __init__(
+        self, system: str, channel: Any, codec: StreamCodec, engine: Engine, has_work: asyncio.Event, *, is_older: bool
+    ) -> None:
         self._system = system
         self._channel = channel
         self._call = actors_pb2_grpc.ActorsStub(channel).InvokeStream(metadata=codec.headers)
@@ -129,6 +148,7 @@ class _Stream:
         self._engine = engine
         self._calls = engine.runtime.remote_calls
         self._has_work = has_work
+        self._is_older = is_older
         self._is_leaving = False
         self._reason = "the node ended the stream"
 
@@ -191,6 +211,9 @@ class _Stream:
             while not self._is_leaving:
                 if self._calls.has_work(self._system):
                     batch = self._calls.take(self._system, now_ns=time.monotonic_ns())
+                    if self._is_older:
+                        batch, refusals = split_unsupported(batch)
+                        self._engine.woken().remote_calls.answered(self._system, [], refusals)
                     await self._call.write(self._codec.encode(batch))
                 else:
                     await self._woken()

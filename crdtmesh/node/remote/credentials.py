@@ -6,6 +6,7 @@ import contextlib
 import os
 from pathlib import Path
 
+from crdtmesh.sdk.errors import NotTrusted
 from crdtmesh.sdk.transport.connection import Credentials, read_token
 
 
@@ -21,11 +22,13 @@ class CredentialFiles:
         """Returns the current credentials.
 
         Raises:
-            NotTrusted: the token is needed, and cannot be read.
+            NotTrusted: the token is needed, and is empty or cannot be read.
         """
         certificate = self._certificate if os.access(self._certificate, os.F_OK) else None
         uses_token = certificate is None or os.access(self._token, os.F_OK)
         token = read_token(self._token) if uses_token else ""
+        if not token and certificate is None:
+            raise NotTrusted(f"{self._token} is empty; save a token of the other mesh in it", outcome="not_applied")
         return Credentials(authority=self._authority, token=token, certificate=certificate)
 
     def rejection(self, credentials: Credentials) -> str:

@@ -13,6 +13,7 @@ from crdtmesh.config.settings import NodeConfig
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.background import end_task, start_task
 from crdtmesh.node.remote.batches import Origin
+from crdtmesh.node.remote.mesh_id import MeshId
 from crdtmesh.node.warnings.active import ActiveWarnings
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability.remotes import RemoteRow
@@ -28,7 +29,10 @@ class Gateway:
         self._config = config
         self._engine = engine
         self._systems = engine.runtime.remote_systems
-        self._origin = Origin(f"{config.cluster}/{config.name}", mesh_key + config.cluster.encode())
+        mesh_id = MeshId(engine)
+        # The settings still tell two meshes apart if one was restored from the other's backup.
+        settings_key = mesh_key + config.cluster.encode()
+        self._origin = Origin(f"{config.cluster}/{config.name}", lambda: settings_key + mesh_id.read().encode())
         self._connections: dict[str, Connection] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._noted = ActiveWarnings()

@@ -1,6 +1,6 @@
 """The metadata of forwarded calls."""
 
-from crdtmesh.common.call_metadata import CALLER_METADATA, VIA_METADATA
+from crdtmesh.common.call_metadata import CALLER_METADATA, VIA_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.node.remote.batches import Origin
@@ -9,8 +9,8 @@ from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.durable_calls import call_name, turn_name
 
 TILL = ActorAddress("shop", "till")
-NORTH = Origin("shop/a", b"north")
-SOUTH = Origin("shop/a", b"south")
+NORTH = Origin("shop/a", lambda: b"north")
+SOUTH = Origin("shop/a", lambda: b"south")
 
 
 def forwarded_id(origin: Origin, operation_id: str) -> str:
@@ -42,3 +42,9 @@ def test_path_is_passed_on_and_the_clients_name_stays_behind() -> None:
     extra = CallExtra({VIA_METADATA: "till/t", CALLER_METADATA: "operator/root"}, None)
 
     assert {VIA_METADATA: "till/t"} == NORTH.metadata(extra)
+
+
+def test_nested_call_of_an_older_host_gets_another_id_in_each_mesh() -> None:
+    extra = CallExtra({OPERATION_METADATA: "a" * 32, WAITING_METADATA: ""}, TILL)
+
+    assert NORTH.metadata(extra)[OPERATION_METADATA] != SOUTH.metadata(extra)[OPERATION_METADATA]

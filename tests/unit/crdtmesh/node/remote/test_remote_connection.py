@@ -11,22 +11,32 @@ from crdtmesh.node.background import end_task
 from crdtmesh.node.remote import connection
 from crdtmesh.node.remote.batches import Origin
 from crdtmesh.node.remote.credentials import CredentialFiles
-from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc, cluster_pb2_grpc
+from crdtmesh.sdk.errors import NotTrusted
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc, cluster_pb2, cluster_pb2_grpc
 
 
 class HungNode(actors_pb2_grpc.ActorsServicer, cluster_pb2_grpc.ClusterServicer):
-    async def hang(self, request: object, context: object) -> None:
+    """Hangs once a stream is open."""
+
+    is_hung = False
+
+    async def InvokeStream(self, request: object, context: object) -> None:  # noqa: N802
+        self.is_hung = True
         await asyncio.Event().wait()
 
-    InvokeStream = Members = hang
+    async def Members(self, request: object, context: object) -> cluster_pb2.MembersResponse:  # noqa: N802
+        if self.is_hung:
+            await asyncio.Event().wait()
+        return cluster_pb2.MembersResponse()
 
 
 async def test_stream_to_a_hung_node_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection, "CHECK_PERIOD_S", 0.01)
     monkeypatch.setattr(connection, "PROBE_TIMEOUT_S", 0.05)
+    node = HungNode()
     server = grpc.aio.server()
-    actors_pb2_grpc.add_ActorsServicer_to_server(HungNode(), server)
-    cluster_pb2_grpc.add_ClusterServicer_to_server(HungNode(), server)
+    actors_pb2_grpc.add_ActorsServicer_to_server(node, server)
+    cluster_pb2_grpc.add_ClusterServicer_to_server(node, server)
     address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
     await server.start()
     reasons: asyncio.Queue[str] = asyncio.Queue()
@@ -35,9 +45,17 @@ async def test_stream_to_a_hung_node_is_given_up(tmp_path: Path, monkeypatch: py
     engine.woken().remote_calls.stream_lost = lambda system, reason: reasons.put_nowait(reason)
     files = CredentialFiles(tmp_path, "office")
 
-    task = asyncio.create_task(connection.Connection("office", [address], files, Origin("c/n", b""), engine).run())
+    task = asyncio.create_task(connection.Connection("office", [address], files, Origin("c/n", bytes), engine).run())
     try:
         assert f"{address}: the node stopped answering" == await asyncio.wait_for(reasons.get(), 30)
     finally:
         await end_task(task)
         await server.stop(None)
+
+
+def test_empty_token_file_is_named(tmp_path: Path) -> None:
+    # A failed `crdtmesh tokens issue > office.token` leaves such a file.
+    (tmp_path / "office.token").touch()
+
+    with pytest.raises(NotTrusted, match=r"office\.token is empty"):
+        CredentialFiles(tmp_path, "office").read()
