@@ -122,6 +122,8 @@ func (a *ActorType[S]) ListenInOrder(topic, action string) *ActorType[S] {
 	return a.Listen(topic, action)
 }
 
+const prefetchTag = "crdtmesh.prefetch"
+
 // Prefetch limits how many durable messages this host holds for the actor, including the running one. The default and
 // maximum is 64.
 func (a *ActorType[S]) Prefetch(messages int) *ActorType[S] {
@@ -252,7 +254,7 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 	// The node activates an actor with metadata at registration, so that its timers run.
 	declared.Metadata = &wire.Metadata{Tags: map[string]string{}}
 	if a.prefetch > 0 {
-		declared.Metadata.Tags["crdtmesh.prefetch"] = fmt.Sprint(a.prefetch)
+		declared.Metadata.Tags[prefetchTag] = fmt.Sprint(a.prefetch)
 	}
 	if len(a.inOrder) > 0 {
 		names, err := json.Marshal(a.inOrder)

@@ -110,6 +110,10 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	if err := node.checkVersion(ctx); err != nil {
 		return false, err
 	}
+	// This comes before the registration, because the node would send queued work at once, and charge it an attempt.
+	if option := h.newerOption(); option != "" && node.isOlder.Load() {
+		return false, fmt.Errorf("%w of %s: %s needs version 0.3.0 on all nodes", errRefused, h.system, option)
+	}
 	stream, err := openStream[wire.HostBatch, wire.TurnBatch](ctx, node, "crdtmesh.v1.ActorHost/Connect")
 	if err != nil {
 		return false, err
@@ -129,9 +133,6 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	}
 	if status.GetStatus() != wire.Status_OK {
 		return false, fmt.Errorf("%w of %s: %s", errRefused, h.system, status.GetMessage())
-	}
-	if h.renames() && !first.GetKnowsRenames() { // an older node would run the actor with an empty state
-		return false, fmt.Errorf("%w of %s: renaming needs version 0.3.0 on all nodes", errRefused, h.system)
 	}
 	h.accept.Do(func() { close(h.accepted) })
 	return true, newTurns(ctx, h, stream).run(first)

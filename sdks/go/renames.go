@@ -45,13 +45,3 @@ func (n earlierNames) declare(declared *wire.Actor) error {
 	declared.Metadata.Tags[wasTag] = string(text)
 	return nil
 }
-
-// renames reports whether the host declares an earlier name for any actor or action.
-func (h *Host) renames() bool {
-	for _, defined := range h.actors {
-		if defined.declared.GetMetadata().GetTags()[wasTag] != "" {
-			return true
-		}
-	}
-	return false
-}

@@ -131,6 +131,9 @@ func consume[T any](ctx context.Context, mesh *Mesh, first *wire.ConsumeBatch) i
 	first.ReturnsMessages = true
 	return func(yield func(KeptMessage[T], error) bool) {
 		err := again(ctx, mesh, func(ctx context.Context, node *connection, reached func()) error {
+			if first.GetPrefetch() > 0 && node.isOlder.Load() {
+				return notApplied("invalid_request", "a prefetch limit needs version 0.3.0 on all nodes")
+			}
 			reader, err := openReader(ctx, mesh, node, first)
 			if err != nil {
 				return err

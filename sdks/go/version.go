@@ -21,6 +21,19 @@ func refuseNewerOptions(metadata map[string]string) error {
 	return nil
 }
 
+// newerOption names a declaration of the host that a node of version 0.2.0 would ignore, or returns "".
+func (h *Host) newerOption() string {
+	for _, defined := range h.actors {
+		switch tags := defined.declared.GetMetadata().GetTags(); {
+		case tags[wasTag] != "":
+			return "renaming"
+		case tags[prefetchTag] != "":
+			return "a prefetch limit"
+		}
+	}
+	return ""
+}
+
 // checkOptions returns an error if the connected node would ignore an option in a call's metadata.
 func (m *Mesh) checkOptions(ctx context.Context, metadata map[string]string) error {
 	refusal := refuseNewerOptions(metadata)

@@ -55,6 +55,7 @@ from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.resuming import Dialer
 from crdtmesh.sdk.transport.times import deadline_in, seconds
 from crdtmesh.sdk.transport.unary import Metadata, at, delete, send, spawn, stop
+from crdtmesh.sdk.transport.versions import is_older
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, cluster_pb2, state_pb2_grpc
 
@@ -85,7 +86,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             raise ValueError(f"expected a positive in_flight_max, got {in_flight_max}")
         self.addresses = addresses
         self.timeout = timeout
-        self._checked_address = ""
+        self._checked_channel: Any = None
         self._stream = self._stream_class(addresses, in_flight_max=in_flight_max, hint=hint)
 
     @property
@@ -152,12 +153,13 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return answer_as(type_url, payload, returns, action, may_repeat=bool(operation_id))
 
     async def _require_existing_support(self, timeout: float | None) -> None:
-        """Asks each node once for its version, because an older node would ignore `existing` and run the call."""
-        if self.address != self._checked_address:
+        """Asks for the version once per connection, because an older node would ignore `existing` and run the call."""
+        channel = self._stream.channel  # not the address, which may be a name for nodes of both versions
+        if channel is None or channel is not self._checked_channel:
             status = await self.unary("Cluster.Status", cluster_pb2.StatusRequest(), timeout)
-            if status.version.startswith(("0.1.", "0.2.")):
+            if is_older(status):
                 raise needs_newer_node("existing=")
-            self._checked_address = self.address or ""
+            self._checked_channel = channel
 
     def _invoker(self, node: str, operation_id: str, *, existing: bool) -> Any:
         """Returns the object whose `invoke` makes the calls of a proxy with these options."""

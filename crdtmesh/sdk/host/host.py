@@ -37,6 +37,7 @@ from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.child_processes import STOP_SIGNALS, ChildProcesses
 from crdtmesh.sdk.host.host_session import LEAVE_TIMEOUT_S, Contradicted, HostSession
 from crdtmesh.sdk.host.job_turns import JobHandlers
+from crdtmesh.sdk.host.newer_options import require_support
 from crdtmesh.sdk.host.reports import Reports
 from crdtmesh.sdk.transport.connection import Backoff, open_channel, target_of
 
@@ -147,6 +148,7 @@ class Host:
     async def _serve(self) -> None:
         channel = await open_channel(self.endpoint, timeout_s=_CONNECT_TIMEOUT_S)
         try:
+            await require_support(channel, self.system)
             if self._stopping.is_set():
                 return
             session = self._session = HostSession(

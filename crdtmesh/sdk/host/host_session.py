@@ -165,10 +165,6 @@ class HostSession:
             raise Contradicted(status.message[:500])
         if status.status != protocol_pb2.OK:
             raise RegistrationRefused(f"the node refused the actors of {self._system.name!r}: {status.message:.500}")
-        declared = request.actor_system.registry.actors.values()
-        if not first.knows_renames and any(WAS_TAG in actor.metadata.tags for actor in declared):
-            # An older node would run the actor with an empty state.
-            raise RegistrationRefused(f"the actors of {self._system.name!r}: was= needs version 0.3.0 on all nodes")
         self._calls.is_node_older = not first.knows_renames
         self._calls.run = first.node
         self._calls.aliases = dict(first.aliases)

@@ -116,11 +116,24 @@ export class Host {
     process.emitWarning(`the host of ${this.system} has no node, and tries again: ${message}`, 'crdtmesh')
   }
 
+  /**
+   * Throws if a node of version 0.2.0 would ignore a declaration. This comes before the registration, because the node
+   * would send queued work at once, and charge it an attempt.
+   */
+  #refuseNewerOptions(): void {
+    for (const { options } of this.actors) {
+      if (!wasTag(options) && !options.prefetch) continue
+      const option = options.prefetch ? 'a prefetch limit' : 'renaming'
+      throw notApplied('refused', `the actors of ${this.system}: ${option} needs version 0.3.0 on all nodes`)
+    }
+  }
+
   /** Runs one stream to its end. Throws if the node does not accept the actors. */
   async #serve(node: Connection): Promise<void> {
     let refusal: MeshError | undefined
     let isTaken = false
     await node.checkVersion(this.mesh.timeoutMs)
+    if (node.isOlder) this.#refuseNewerOptions()
     const stream = await openStream(
       node,
       ActorHost.method.connect,
@@ -129,12 +142,6 @@ export class Host {
         if (registered && registered.status?.status !== Status.OK) {
           const code = batch.isConflict ? 'conflict' : 'refused' // a conflicting host may leave
           refusal = notApplied(code, `the node refused the actors of ${this.system}: ${registered.status?.message}`)
-          stream.cancel()
-          return
-        }
-        if (registered && !batch.knowsRenames && this.actors.some(({ options }) => wasTag(options))) {
-          // An older node would run the actor with an empty state.
-          refusal = notApplied('refused', `the actors of ${this.system}: renaming needs version 0.3.0 on all nodes`)
           stream.cancel()
           return
         }
