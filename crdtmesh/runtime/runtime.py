@@ -156,7 +156,7 @@ class Runtime:
         declared = self._type_rules.applied(declared)
         check_definitions(declared)
         check_types(declared)
-        self.remote_systems.check_registration(declared)
+        self.remote_systems.check_registration(declared, self._remote_offers.is_live)
         plan = self.renames.plan(declared)
         self._conflicts.check(host, plan.names.definitions)
         return plan

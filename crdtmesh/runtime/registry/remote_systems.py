@@ -91,13 +91,18 @@ class RemoteSystems:
         number = crc32((actor.parent or actor.name).encode("utf-8", "surrogatepass")) % LANES
         return ActorAddress(actor.system, f"\x1f{number}")
 
-    def check_registration(self, definitions: Sequence[ActorDefinition]) -> None:
-        """Raises `RegistrationRefused` if a host declares an actor of a system to which this node is a gateway."""
-        for definition in definitions:
-            if definition.address.system in self.configured:
+    def check_registration(self, definitions: Sequence[ActorDefinition], is_live: Callable[[str], bool]) -> None:
+        """Raises `RegistrationRefused` if a host declares an actor of a remote system, whose backlog it would take.
+
+        An absent gateway does not count, because it may have stopped over a wrong setting.
+        """
+        for system in sorted(self.names.intersection([definition.address.system for definition in definitions])):
+            nodes = ["this node"] if system in self.configured else []
+            nodes += [f"node {node}" for node in self.gateways(system) if is_live(node)]
+            if nodes:
                 raise RegistrationRefused(
-                    f"system {definition.address.system!r} cannot be both local and remote: "
-                    "remove it from this node's setting remote, or connect the host to the other mesh"
+                    f"system {system!r} cannot be both local and remote: remove it from the setting remote of "
+                    f"{', '.join(nodes[:8])}, or connect the host to the other mesh"
                 )
 
     def refusal(self, system: str, metadata: Mapping[str, str]) -> str | None:

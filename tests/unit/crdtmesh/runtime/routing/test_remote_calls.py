@@ -330,3 +330,23 @@ def test_refused_backlog_does_not_delay_the_retry_of_another_actor(refused: Gate
     wait(refused, 6)
 
     assert desk in [call.actor for call in refused.sent()]
+
+
+def test_node_without_the_setting_refuses_a_host_that_would_take_the_backlog() -> None:
+    gateway, other = GatewayNode(), Node("b")
+    gateway.report("no node answers")
+    join(gateway, other)
+
+    with pytest.raises(RegistrationRefused, match=r"both local and remote.*node a"):
+        other.connect(definition(LEDGER))
+
+
+def test_setting_of_an_absent_node_keeps_no_host_out() -> None:
+    node = Node("b")
+    announce(GatewayNode(), node, is_live=False)
+    host = node.connect(definition(LEDGER))
+
+    call = node.call(LEDGER, "echo")
+    host.run()
+
+    assert node.reply(call)
