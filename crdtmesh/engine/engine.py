@@ -346,6 +346,11 @@ class Engine:
 
     # --- passes
 
+    @property
+    def is_awake(self) -> bool:
+        """Whether a pass is scheduled, because an input has arrived since the last pass."""
+        return self._is_awake
+
     def wake(self) -> None:
         """Schedules a pass, in which the engine processes pending inputs and sends the resulting outputs.
 

@@ -90,7 +90,8 @@ class SystemKit(Client):
         polls = 0
         while True:
             await self._node.run_until_idle()
-            if not self._node.running_handlers():
+            # A handler's result may have arrived just after the engine's last pass.
+            if not self._node.running_handlers() and not self._node.engine.is_awake:
                 return
             polls += 1
             if polls > _POLLS_WITHOUT_PAUSE:

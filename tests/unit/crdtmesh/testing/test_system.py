@@ -304,3 +304,22 @@ async def test_instance_with_an_init_action_exists_only_after_a_successful_call(
             await existing.lend(1)
         assert 2 == await kit.actor(Copies, "emma").lend(1)
         assert 1 == await existing.lend(1)
+
+
+@pytest.mark.parametrize("iterations", range(8))
+async def test_clock_waits_for_a_failure_in_whichever_loop_iteration_it_arrives(iterations):
+    flaky = System("flaky")
+
+    @flaky.actor("worker")
+    class Flaky:
+        @action(retry=Retry(attempts=2, backoff="10s"))
+        async def fail(self, ctx):
+            runs.append(ctx.attempt)
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+            raise ConnectionError("no route")
+
+    async with ActorTestKit.running(flaky) as kit:
+        await kit.submit(Flaky.fail, delay=1)
+        await kit.advance("11s")
+        assert [1, 2] == runs
