@@ -3,13 +3,15 @@
 import type { AnyState, Hosted } from './actors.js'
 import type { Answers } from './answers.js'
 import { BLOCKED_MS, catchUp } from './blocked.js'
+import { codeNamesOf } from './code-names.js'
 import { Refused } from './errors.js'
 import type { ActorName } from './handles.js'
 import { Opaque } from './opaque.js'
 import { decodePayload, encodePayload } from './payloads.js'
 import type { Progress } from './progress.js'
-import { refuseUnknown, Unreadable } from './releases.js'
+import { Unreadable } from './releases.js'
 import { isExcluded } from './retry.js'
+import { refuseUnknown, Shape } from './shapes.js'
 import { Replicated } from './states.js'
 import type { Turn } from './turn.js'
 import { fromData } from './values.js'
@@ -132,7 +134,7 @@ export class Cell {
 
   #begin(state: Opaque<unknown>): void {
     try {
-      state.begin()
+      state.begin(codeNamesOf(this.hosted))
     } catch (cause) {
       throw new Unreadable(`${describe(cause)} (actor ${this.actor.system}/${this.actor.name})`, { cause })
     }
@@ -141,7 +143,8 @@ export class Cell {
   #argumentOf(task: Task): unknown {
     try {
       const argument = decodePayload(task.typeUrl, task.payload)
-      if (task.isQueued) refuseUnknown(argument, this.hosted?.options.schemas?.[task.action]?.argument)
+      const schema = task.isQueued && this.hosted?.options.schemas?.[task.action]?.argument
+      if (schema) refuseUnknown(argument, Shape.of(argument, schema), codeNamesOf(this.hosted))
       return argument
     } catch (cause) {
       throw new Unreadable(`the argument of ${task.action}: ${describe(cause)}`, { cause })

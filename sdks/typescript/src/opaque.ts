@@ -2,21 +2,29 @@
 import { isDeepStrictEqual } from 'node:util'
 import { create } from '@bufbuild/protobuf'
 import { type Any, AnySchema } from '@bufbuild/protobuf/wkt'
+import { keysIn, NO_NAMES } from './code-names.js'
 import { checkFaithful } from './faithful.js'
-import { addSchemaDefaults, unknownItemFields } from './items.js'
-import { decodeDeclared, decodePayload, encodeDeclared, encodePayload, roundedInteger } from './payloads.js'
+import {
+  decodeDeclared,
+  decodeNamed,
+  decodePayload,
+  encodeDeclared,
+  encodeNamed,
+  encodePayload,
+  roundedInteger,
+} from './payloads.js'
 import {
   addDefaults,
   type Fields,
   fieldsOf,
-  isObject,
   migrated,
   stateVersion,
   Unreadable,
   type Upcaster,
-  unknownFields,
   versionedUrl,
 } from './releases.js'
+import { addSchemaDefaults, checkSchema, propertyNames, Shape } from './shapes.js'
+import { UnknownFields } from './unknown-fields.js'
 import { type ActorState, ActorStateSchema } from './wire/spawn/actors/actor_pb.js'
 
 /**
@@ -34,11 +42,14 @@ export abstract class Opaque<T> {
   #tags = ''
   #isLoaded = false
   #declared: Uint8Array = new Uint8Array() // the encoded names of the fields that this and earlier writers declare
-  #restore: ((value: unknown) => unknown) | undefined // puts back the fields that only other releases declare
+  #codeNames = NO_NAMES // the words in the source of the actor's handlers
+  #foreign = NO_NAMES // the state's keys that only other releases name
+  #unknown: UnknownFields | undefined
   #rounded: string | undefined // a stored integer that a `number` cannot hold
 
   protected readonly upcasters: readonly Upcaster[] = []
   protected readonly schema: object | undefined = undefined
+  protected readonly schemaNames = NO_NAMES
 
   protected abstract initial(): T
 
@@ -48,19 +59,27 @@ export abstract class Opaque<T> {
   }
 
   /** Makes `value` and `tags` ready for a turn. */
-  begin(): void {
-    if (this.#isLoaded) return
+  begin(codeNames = NO_NAMES): void {
+    this.#codeNames = codeNames
+    if (!this.#isLoaded) this.#decode()
+    this.#unknown?.beginTurn()
+  }
+
+  #isNamed(key: string): boolean {
+    return this.#codeNames.has(key) || this.schemaNames.has(key)
+  }
+
+  #decode(): void {
     const held = this.#kept?.state
     const initial = this.initial()
     const ours = fieldsOf(initial)
     this.value = initial
     this.#rounded = undefined
+    this.#foreign = NO_NAMES
     const all = held?.typeUrl ? fieldsOf(ours, this.#read(held, initial)) : ours
     this.#declared = encodeDeclared(all)
-    const restoreFields = unknownFields(this.value, ours, all)
-    const restoreItems = this.schema && unknownItemFields(this.value, this.schema)
-    this.#restore =
-      restoreFields && restoreItems ? (value) => restoreFields(restoreItems(value)) : (restoreFields ?? restoreItems)
+    const isNamed = (key: string) => this.#isNamed(key)
+    this.#unknown = UnknownFields.of(this.value, { schema: this.schema, ours, all, isNamed, foreign: this.#foreign })
     this.tags = { ...this.#kept?.tags }
     this.commit()
   }
@@ -73,12 +92,15 @@ export abstract class Opaque<T> {
     const recorded = decodeDeclared(value)
     const declared = recorded === undefined ? undefined : fieldsOf(recorded)
     addDefaults(this.value, initial, declared)
-    addSchemaDefaults(this.value, this.schema)
-    return version === this.upcasters.length ? declared : undefined
+    addSchemaDefaults(this.value, Shape.of(this.value, this.schema))
+    if (version < this.upcasters.length) return undefined
+    this.#foreign = new Set(decodeNamed(value).filter((key) => !this.#isNamed(key)))
+    return declared
   }
 
   /** Returns the state and tags to send to the node, or `undefined` if the turn changed neither. */
   left(): ActorState | undefined {
+    this.#unknown?.endTurn()
     const isSame = JSON.stringify(this.value) === this.#text
     try {
       if (!(this.value instanceof Uint8Array)) checkFaithful(this.value, 'state')
@@ -106,14 +128,20 @@ export abstract class Opaque<T> {
     if (this.#rounded) {
       throw new Unreadable(`the state has the integer ${this.#rounded}, which this host would round; store it as text`)
     }
-    const [typeUrl, payload] = encodePayload(this.#restore ? this.#restore(this.value) : this.value)
+    const whole = this.#unknown ? this.#unknown.restore(this.value) : this.value
+    const [typeUrl, payload] = encodePayload(whole)
     if (!typeUrl) throw new TypeError('the handler left no state: `value` is undefined')
-    const value = this.value instanceof Uint8Array ? payload : Buffer.concat([payload, this.#declared])
+    const value =
+      this.value instanceof Uint8Array ? payload : Buffer.concat([payload, this.#declared, this.#encodeNamed(whole)])
     return create(AnySchema, { typeUrl: versionedUrl(typeUrl, this.upcasters.length), value })
   }
 
+  #encodeNamed(value: unknown): Uint8Array {
+    return encodeNamed(keysIn(value, (key) => this.#isNamed(key) || this.#foreign.has(key)))
+  }
+
   commit(): void {
-    this.#isLoaded = !(this.#next && this.#restore) // `value` may lack fields that were put back
+    this.#isLoaded = !(this.#next && this.#unknown) // `value` may lack fields that were put back
     this.#kept = this.#next ?? this.#kept
     this.#next = undefined
     this.#text = JSON.stringify(this.value)
@@ -138,9 +166,9 @@ export interface OpaqueOptions {
    */
   upcast?: Upcaster | readonly Upcaster[]
   /**
-   * JSON Schema of the state, which declares the `properties` of the items of lists (`items`) and maps
-   * (`additionalProperties`). A rebuilt item keeps its stored fields that are not listed, and a missing field gets its
-   * `default` when the state is loaded. Other keywords are ignored, and the state is not validated.
+   * JSON Schema of the state, which declares the fields of the objects that the initial state does not show, such as
+   * the items of lists and maps. A rebuilt object keeps its stored fields that are not listed, and a missing field gets
+   * its `default` when the state is loaded. The state is not validated.
    */
   schema?: object
 }
@@ -154,10 +182,12 @@ export function opaque<T>(initial: () => T, { upcast = [], schema }: OpaqueOptio
   if (!upcasters.every((each) => typeof each === 'function')) {
     throw new TypeError('upcast: expected a function or a list of functions')
   }
-  if (schema !== undefined && !isObject(schema)) throw new TypeError('schema: expected a JSON Schema object')
+  if (schema !== undefined) checkSchema(schema)
+  const schemaNames = propertyNames(schema)
   return class extends Opaque<T> {
     protected override readonly upcasters = upcasters
     protected override readonly schema = schema
+    protected override readonly schemaNames = schemaNames
 
     protected initial(): T {
       return initial()

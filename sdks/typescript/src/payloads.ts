@@ -13,6 +13,9 @@ const FIELD = 0x0a
 /** The field of a stored state that lists the fields that its writers declare; see `releases.ts`. Others skip it. */
 const DECLARED_FIELD = 15
 
+/** The field of a stored state that lists the keys that its writers' code names; see `code-names.ts`. */
+const NAMED_FIELD = 12
+
 /** Type URL and bytes of a value; `undefined` is no payload. */
 export function encodePayload(value: unknown): [string, Uint8Array] {
   if (value === undefined) return ['', NOTHING]
@@ -31,8 +34,8 @@ export function encodePayload(value: unknown): [string, Uint8Array] {
  * Allocates a message for content of this size, and returns it with the content's offset. The generic protobuf writer
  * takes ten times as long.
  */
-function field(size: number): [Buffer, number] {
-  const head = [FIELD]
+function field(size: number, tag = FIELD): [Buffer, number] {
+  const head = [tag]
   let left = size
   for (; left > 0x7f; left = Math.floor(left / 0x80)) head.push((left & 0x7f) | 0x80)
   head.push(left)
@@ -77,6 +80,20 @@ export function encodeDeclared(fields: object): Uint8Array {
 export function decodeDeclared(payload: Uint8Array): unknown {
   const content = bytesField(payload, DECLARED_FIELD)
   return content.length ? JSON.parse(textOf(content)) : undefined
+}
+
+/** Returns the bytes that follow a state's JSON, to record the keys that its writers' code names. */
+export function encodeNamed(keys: Iterable<string>): Uint8Array {
+  const text = JSON.stringify([...keys])
+  const [data, start] = field(Buffer.byteLength(text), (NAMED_FIELD << 3) | WireType.LengthDelimited)
+  data.write(text, start)
+  return data
+}
+
+/** Returns what `encodeNamed` has recorded in a stored state. */
+export function decodeNamed(payload: Uint8Array): string[] {
+  const content = bytesField(payload, NAMED_FIELD)
+  return content.length ? JSON.parse(textOf(content)) : []
 }
 
 /** Returns the first integer of a payload that decoding rounds, or `undefined`. */

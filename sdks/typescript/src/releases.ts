@@ -50,31 +50,9 @@ export function addDefaults(stored: unknown, initial: unknown, declared: Fields 
   }
 }
 
-/**
- * Remembers the fields of a state that only other releases declare. Returns a function that puts them back into the
- * objects that a handler has replaced since, or `undefined` if there are none.
- */
-export function unknownFields(before: unknown, ours: Fields, all: Fields): ((after: unknown) => unknown) | undefined {
-  if (!isObject(before) || !Object.keys(ours).length) return undefined
-  const unknown = Object.keys(all).filter((name) => !Object.hasOwn(ours, name))
-  const nested = Object.entries(ours).flatMap(([name, fields]) => {
-    const restore = unknownFields(before[name], fields, own(all, name) ?? {})
-    return restore ? [{ name, restore }] : []
-  })
-  if (!unknown.length && !nested.length) return undefined
-  return (after) => {
-    if (!isObject(after)) return after
-    const lost = unknown.filter((name) => Object.hasOwn(before, name) && !Object.hasOwn(after, name))
-    const result = { ...after, ...Object.fromEntries(lost.map((name) => [name, before[name]])) }
-    for (const { name, restore } of nested) {
-      if (Object.hasOwn(after, name)) result[name] = restore(after[name])
-    }
-    return result
-  }
-}
-
 /** Returns the number of upcasters that a state with this type URL has passed. */
 export function stateVersion(typeUrl: string): number {
+  if (/\.state\.crdtmesh\/.*\//.test(typeUrl)) throw new Error('a Python release has migrated classes within the state')
   return Number(/^v(\d{1,9})\.state\.crdtmesh\//.exec(typeUrl)?.[1] ?? 0)
 }
 
@@ -99,18 +77,4 @@ export function migrated(stored: unknown, version: number, upcasters: readonly U
     if (value === undefined || value instanceof Promise) throw new Error('the upcaster did not return the new state')
   }
   return value
-}
-
-/** Throws if queued work has a field that its JSON Schema excludes with `additionalProperties: false`. */
-export function refuseUnknown(value: unknown, schema: unknown): void {
-  if (!isObject(schema)) return
-  if (Array.isArray(value)) for (const item of value) refuseUnknown(item, schema.items)
-  if (!isObject(value)) return
-  const properties = isObject(schema.properties) ? schema.properties : {}
-  for (const [name, item] of Object.entries(value)) {
-    const declared = own(properties, name) ?? schema.additionalProperties
-    if (declared === false && !schema.patternProperties)
-      throw new Error(`its schema has no field ${JSON.stringify(name)}`)
-    refuseUnknown(item, declared)
-  }
 }

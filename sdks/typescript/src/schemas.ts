@@ -5,7 +5,7 @@ import { type ActionSchema, ActionSchemaSchema } from './wire/crdtmesh/v1/actors
 
 /**
  * The argument and result of an action. Calls are not validated against these schemas, but queued work with a field
- * that `additionalProperties: false` excludes waits for another release.
+ * that `properties` lacks and no handler names waits for another release, unless `additionalProperties` allows it.
  */
 export interface ActionTypes {
   /** JSON Schema of the argument; `null` for none. By default, it is inferred from the handler's source. */

@@ -1,13 +1,15 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { opaque } from 'crdtmesh'
+import { codeNamesOf } from '../dist/code-names.js'
 import { decodePayload, encodePayload } from '../dist/payloads.js'
+import { refuseUnknown, Shape } from '../dist/shapes.js'
 
 /** Runs a turn on a new host, whose handler returns the new value. Returns what is stored afterwards. */
-function turn(State, stored, change) {
+function turn(State, stored, change, handlers = {}) {
   const state = new State()
   state.load(stored)
-  state.begin()
+  state.begin(codeNamesOf({ handlers }))
   state.value = change(state.value)
   return state.left() ?? stored
 }
@@ -117,4 +119,113 @@ test('a renamed item without an id is refused unless it was copied whole', () =>
   assert.throws(() => changed({ lines: [tea] }, () => ({ lines: [{ item: 'chai' }] })), /field note in lines\.0/)
   const cart = changed({ lines: [tea] }, ({ lines }) => ({ lines: [{ ...lines[0], item: 'chai' }] }))
   assert.deepEqual(cart.lines, [{ ...tea, item: 'chai' }])
+})
+
+test('an object that replaces another one does not inherit its unknown fields', () => {
+  const replace = () => ({ saved: { ann: { item: 'jam', count: 1 } } })
+  assert.throws(() => changed({ saved: { ann: tea } }, replace), /field note in saved\.ann/)
+  assert.equal(changed({ saved: { ann: { ...tea, note: '' } } }, replace).saved.ann.item, 'jam')
+
+  const stored = turn(New, {}, (card) => ({ ...card, address: { city: 'Ulm', floor: 3 } }))
+  assert.throws(() => turn(Old, stored, (card) => ({ ...card, address: { city: 'Rom' } })), /field floor in address/)
+  const edited = turn(Old, stored, (card) => ({ ...card, address: { ...card.address, city: 'Rom' } }))
+  assert.deepEqual(read(edited).address, { city: 'Rom', floor: 3 })
+})
+
+test('a deep copy of the state may be edited freely', () => {
+  const Orders = opaque(() => ({ orders: [] }), {
+    schema: {
+      properties: { orders: { items: { properties: { status: {}, line, box: { properties: { size: {} } } } } } },
+    },
+  })
+  const orders = [
+    { status: 'open', line: tea, box: { size: 1 } },
+    { status: 'held', line: { item: 'jam', count: 1 }, box: { size: 1 }, gift: true },
+  ]
+  const pay = (state) => ({ orders: structuredClone(state.orders).map((order) => ({ ...order, status: 'paid' })) })
+  assert.deepEqual(read(turn(Orders, plain({ orders }), pay)), pay({ orders }))
+})
+
+const Untyped = opaque(() => ({ lines: [], saved: {} }))
+const annotate = () => ({
+  lines: [{ item: 'tea', count: 1, note: 'green' }],
+  saved: { ann: { item: 'milk', count: 1, note: 'oat' } },
+  gift: true,
+})
+const rebuild = ({ lines, saved }) => ({
+  lines: lines.map(({ item, count }) => ({ item, count: count * 2 })),
+  saved: Object.fromEntries(Object.entries(saved).map(([name, { item }]) => [name, { item, count: 0 }])),
+})
+const annotated = turn(Untyped, {}, annotate, { annotate })
+
+test('without a schema, rebuilt objects keep the fields that only another release names', () => {
+  const stored = turn(Untyped, turn(Untyped, annotated, rebuild, { rebuild }), rebuild, { rebuild })
+  assert.deepEqual(read(stored), { lines: [{ ...tea, count: 4 }], saved: { ann: { ...milk, count: 0 } }, gift: true })
+})
+
+test('a release drops the fields that it names by leaving them out', () => {
+  assert.deepEqual(read(turn(Untyped, annotated, rebuild, { annotate, rebuild })), rebuild(annotate()))
+})
+
+test('a helper function can remove a field that no handler names', () => {
+  const helpers = [
+    ({ note, ...rest }) => rest,
+    (each) => ({ ...each, note: undefined }),
+    (each) => delete each.note && { ...each },
+  ]
+  for (const helper of helpers) {
+    const strip = (cart) => ({ ...cart, lines: cart.lines.map(helper) })
+    assert.deepEqual(read(turn(Untyped, annotated, strip, { strip, rebuild })).lines, [{ item: 'tea', count: 1 }])
+  }
+})
+
+test('a read in an earlier turn does not count as a removal', () => {
+  const state = new Untyped()
+  state.load(annotated)
+  const results = [(cart) => JSON.stringify(cart) && cart, rebuild].map((change) => {
+    state.begin(codeNamesOf({ handlers: { rebuild } }))
+    state.value = change(state.value)
+    return state.left()
+  })
+  assert.deepEqual(read(results[1]).lines, [{ ...tea, count: 2 }])
+})
+
+test('references, unions, intersections and tuples declare fields and defaults', () => {
+  const $ref = '#/$defs/a~1line'
+  const voucher = { properties: { item: { const: 'voucher' }, cents: { default: 500 } } }
+  for (const lines of [
+    { items: { $ref } },
+    { items: { $ref: 'Line' } },
+    { anyOf: [{ type: 'null' }, { type: 'array', items: { oneOf: [voucher, { $ref }] } }] },
+    { items: { allOf: [{ properties: { item: {} } }, { properties: { count: { default: 1 } } }] } },
+    { prefixItems: [{ $ref }] },
+    { items: [{ $ref }] },
+  ]) {
+    const schema = { properties: { lines }, $defs: { 'a/line': { $id: 'Line', ...line } } }
+    const State = opaque(() => ({ lines: [] }), { schema })
+    const stored = plain({ lines: [{ item: 'tea', note: 'green' }] })
+    const cart = read(turn(State, stored, (old) => ({ lines: old.lines.map(doubled) })))
+    assert.deepEqual(cart.lines, [{ ...tea, count: 2 }], JSON.stringify(lines))
+  }
+})
+
+test('a schema with a dangling reference is refused', () => {
+  assert.throws(() => opaque(() => ({}), { schema: { items: { $ref: '#/$defs/gone' } } }), /#\/\$defs\/gone/)
+})
+
+test('queued work is refused for a field that neither its schema nor the code knows', () => {
+  const tree = { properties: { item: {}, count: {}, parts: { items: { $ref: '#' } } } }
+  const work = { parts: [tea] }
+  const check = (schema, ...names) => refuseUnknown(work, Shape.of(work, schema), new Set(names))
+  assert.throws(() => check(tree), /no field "note"/)
+  assert.throws(() => check({ ...tree, additionalProperties: false }, 'note'), /no field "note"/)
+  assert.doesNotThrow(() => check(tree, 'note'))
+  assert.doesNotThrow(() => check({ ...tree, additionalProperties: true }))
+  assert.doesNotThrow(() => check({ ...tree, patternProperties: { '^no': {} } }))
+  assert.doesNotThrow(() => check({ type: 'object' }))
+})
+
+test('a state whose nested classes Python has migrated is refused', () => {
+  const state = { ...plain({}).state, typeUrl: 'v0.state.crdtmesh/Line:1:lines/spawn.JSONType' }
+  assert.throws(() => turn(Old, { state }, (card) => card), /Python release/)
 })
