@@ -12,8 +12,8 @@ import (
 //  2. It is in the same list, and has the same content or the same key: its id, or else its first string field.
 //  3. It is anywhere else, and has the same content or id.
 //
-// Records with different ids never match. An earlier record without a match was removed, unless a new record may be an
-// edited copy of it. The result is an earlier record whose unknown fields have no clear place, or nil.
+// A changed record must also pass mayInherit. An earlier record without a match was removed, unless a new record
+// resembles it. The result is an earlier record whose unknown fields have no clear place, or nil.
 func matchRecords(before, after *record) *record {
 	m := &matching{olds: before.descendants(), news: after.descendants()}
 	m.pair(before, after)
@@ -52,7 +52,7 @@ func (m *matching) pair(old, next *record) {
 		case len(olds) == 0:
 		case news[0].place.slot != news[0].place.path:
 			m.matchList(olds, news)
-		case slot.value == "" || idOf(olds[0]) == (trait{}) || idOf(olds[0]) == idOf(news[0]):
+		case slot.value == "" || mayInherit(olds[0], news[0]):
 			m.pair(olds[0], news[0])
 		}
 	}
@@ -64,10 +64,53 @@ func (m *matching) matchList(olds, news []*record) {
 	for key, group := range grouped(news, keyOf) {
 		old, next := unmatched(keyed[key]), unmatched(group)
 		isUnique := len(group) == 1 && len(keyed[key]) == 1
-		if len(old) == 1 && len(next) == 1 && (isUnique || old[0].place == next[0].place) {
+		if len(old) == 1 && len(next) == 1 && (isUnique || old[0].place == next[0].place) && mayInherit(old[0], next[0]) {
 			m.pair(old[0], next[0])
 		}
 	}
+}
+
+// mayInherit reports whether a record in the place of an earlier one, or with its key, is that record after an edit,
+// and not an unrelated replacement.
+func mayInherit(old, next *record) bool {
+	if id := idOf(old); id != (trait{}) {
+		return id == idOf(next)
+	}
+	// Empty fields say nothing about their record. A release that has added a field without using it leaves them.
+	hasValue := func(field member) bool { return !isZeroJSON(&jsonNode{text: []byte(field.value)}) }
+	if !slices.ContainsFunc(old.allUnknown(), hasValue) {
+		return true
+	}
+	key := firstString(old)
+	hasKey := key.text != nil && !isZeroJSON(key)
+	isInPlace := old.place == next.place
+	if old.pointee.IsValid() && next.pointee.IsValid() {
+		if old.pointee.Addr().Pointer() == next.pointee.Addr().Pointer() {
+			return true
+		}
+		if hasKey && keyOf(old) != keyOf(next) {
+			return false
+		}
+	} else if !hasKey && isInPlace {
+		return true // a struct of counters may well change in all its fields
+	}
+	kept, changed := compareScalars(old, next)
+	return changed <= 1 || kept > 0 && isInPlace
+}
+
+// compareScalars counts the strings, numbers and booleans of old that next has kept and changed, except for empty ones.
+func compareScalars(old, next *record) (kept, changed int) {
+	values := valuesOf(next)
+	for _, each := range valuesOf(old) {
+		switch {
+		case each.value[0] == '{' || each.value[0] == '[':
+		case slices.Contains(values, each):
+			kept++
+		default:
+			changed++
+		}
+	}
+	return kept, changed
 }
 
 func (m *matching) matchBy(evidence func(*record) trait, olds, news []*record) {

@@ -61,6 +61,39 @@ func TestUnknownFieldsFollowTheirStructOrTheTurnIsRefused(t *testing.T) {
 	}
 }
 
+func TestReplacementDoesNotInheritUnknownFields(t *testing.T) {
+	type till struct {
+		Value   cartLine
+		Pointer *cartLine
+	}
+	const tea = `{"item":"tea","count":1,"note":"green"}`
+	const stored = `{"Value":` + tea + `,"Pointer":` + tea + `}`
+	for name, each := range map[string]struct {
+		change    func(*till)
+		isRefused bool
+	}{
+		"edit a value":      {func(s *till) { s.Value.Item = "chai" }, false},
+		"replace a value":   {func(s *till) { s.Value = cartLine{"jam", 5} }, true},
+		"edit a pointee":    {func(s *till) { s.Pointer.Item, s.Pointer.Count = "chai", 5 }, false},
+		"replace a pointer": {func(s *till) { s.Pointer = &cartLine{"jam", 1} }, true},
+	} {
+		found, err := runTurn(jsonType, stored, each.change)
+		if each.isRefused != errors.As(err, &unreadable{}) || !each.isRefused && strings.Count(found, "green") != 2 {
+			t.Errorf("%s: got %s, %v", name, found, err)
+		}
+		if _, err := runTurn(jsonType, strings.ReplaceAll(stored, "green", ""), each.change); err != nil {
+			t.Errorf("%s with empty unknown fields: %v", name, err)
+		}
+	}
+}
+
+func TestStateWithNestedVersionsIsRefused(t *testing.T) {
+	_, err := runTurn("v0.state.crdtmesh/Line:1:lines/spawn.JSONType", `{}`, func(*oldCart) {})
+	if !strings.Contains(fmt.Sprint(err), "a Python release") {
+		t.Errorf("expected a refusal, got %v", err)
+	}
+}
+
 func TestStateIsUpcastOnceAndRefusedByTheEarlierRelease(t *testing.T) {
 	rename := func(stored map[string]any) error {
 		stored["item"] = stored["article"].(string)

@@ -16,7 +16,8 @@ var unmarshalerType = reflect.TypeFor[json.Unmarshaler]()
 // record is one struct within a value, or the placeholder that contains the whole value.
 type record struct {
 	kind     reflect.Type
-	written  *jsonNode // its JSON, as this release writes it
+	written  *jsonNode     // its JSON, as this release writes it
+	pointee  reflect.Value // the struct, if its parent holds a pointer to it
 	place    place
 	parent   *record
 	children []*record
@@ -58,6 +59,7 @@ func recordsIn(value any, written []byte, stored *jsonNode) *record {
 }
 
 func (r *record) visit(at place, value reflect.Value, written, stored *jsonNode) {
+	isPointer := value.Kind() == reflect.Pointer
 	value = concrete(value)
 	if written == nil && stored.isObject() && value.Kind() == reflect.Struct {
 		written = &jsonNode{text: []byte("{}")} // left out by omitzero, but it may have unknown fields
@@ -68,6 +70,9 @@ func (r *record) visit(at place, value reflect.Value, written, stored *jsonNode)
 	parent, source := r, stored.child
 	if value.Kind() == reflect.Struct && written.isObject() {
 		parent = &record{kind: value.Type(), written: written, place: at, parent: r}
+		if isPointer && value.CanAddr() {
+			parent.pointee = value
+		}
 		parent.findUnknown(stored)
 		r.children = append(r.children, parent)
 		at, source = place{}, stored.field

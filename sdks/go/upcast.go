@@ -3,7 +3,9 @@ package crdtmesh
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"strings"
 )
 
 // versionedJSONType is the type URL of a state that has passed a number of upcasters.
@@ -51,6 +53,9 @@ func stateTypeURL(version int) string {
 
 // migrated returns a stored state after the upcasters that it has not passed yet.
 func migrated(typeURL string, text []byte, upcasters []Upcaster) ([]byte, error) {
+	if _, path, _ := strings.Cut(typeURL, ".state.crdtmesh/"); strings.Contains(path, "/") {
+		return nil, errors.New("a Python release has migrated classes within the state")
+	}
 	var version uint
 	if _, err := fmt.Sscanf(typeURL, versionedJSONType, &version); err != nil {
 		version = 0

@@ -7,11 +7,11 @@ A state is converted when its actor is activated, and is stored in the new form 
 from __future__ import annotations
 
 import copy
+import weakref
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
-from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.errors import DefinitionError
 
 C = TypeVar("C", bound=type)
@@ -19,6 +19,7 @@ C = TypeVar("C", bound=type)
 Upcaster: TypeAlias = Callable[[str, Any], Any]
 
 _MARK: Final = "__crdtmesh_evolves__"
+_event_classes: Final[weakref.WeakSet[type]] = weakref.WeakSet()
 
 
 class _Evolution(NamedTuple):
@@ -55,7 +56,8 @@ def evolves(*, was: str | Iterable[str] = (), upcast: Upcaster | Sequence[Upcast
 
     A state is converted when its actor is activated, and is stored in the new form with its next change. Hosts of the
     earlier release then refuse it. For a further migration, append a function: `upcast=[first, second]`. A stored state
-    records how many of them it has passed, so never remove one.
+    records how many of them it has passed, so never remove one. The upcasters of a class within a state run for each
+    of its objects, after those of the enclosing class.
 
     Args:
         was: earlier names of the class; full names for protobuf messages.
@@ -87,21 +89,18 @@ def upcasters_of(kind: type) -> tuple[Upcaster, ...]:
     return evolution.upcasters
 
 
-def migrated(name: str, stored: Any, upcasters: Sequence[Upcaster]) -> Any:
-    """Passes a decoded state through upcasters, and returns it as JSON data or a protobuf message.
+def version_names(kind: type) -> list[str]:
+    """Returns the names under which a state may record the version of a nested class. The first is the one to write.
 
-    Raises:
-        UpcastFailed: an upcaster raised, or returned nothing or a value that has no JSON form.
+    That is the earliest name of the class that declares the upcasters, so that a rename can be rolled back.
     """
-    for upcast in upcasters:
-        try:
-            result = upcast(name, stored)
-            stored = result if hasattr(result, "DESCRIPTOR") else json_value(result)
-        except Exception as error:
-            raise UpcastFailed(f"the upcaster of {name} raised {error!r:.200}") from error
-        if stored is None:
-            raise UpcastFailed(f"the upcaster of {name} returned None instead of the new state")
-    return stored
+    declaring = [each for each in kind.__mro__ if _MARK in vars(each)]
+    return [name for each in declaring for name in (*vars(each)[_MARK].was, each.__name__)]
+
+
+def is_event_class(kind: type) -> bool:
+    """Whether an `@applies` or `@follows` method takes this class."""
+    return kind in _event_classes
 
 
 class EventReader:
@@ -118,6 +117,7 @@ class EventReader:
         evolution: _Evolution = vars(kind).get(_MARK, _Evolution())  # a subclass does not inherit earlier names
         if len(evolution.upcasters) > 1:
             raise DefinitionError(f"evolves: the event {kind.__name__} takes one upcast function; a list is for states")
+        _event_classes.add(kind)
         self._kind: Any = kind
         self._check = check_for(kind, Purpose.EVENT)
         self._check_upcast = check_for(kind, Purpose.WRITTEN)

@@ -6,18 +6,18 @@ copy of a state is in `host.opaque_copy`.
 
 from __future__ import annotations
 
+import copy
 import dataclasses
 import typing
-import warnings
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.common.state_versions import state_version, versioned_url
 from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for, is_record
-from crdtmesh.sdk.actors.evolution import UpcastFailed, migrated, upcasters_of
+from crdtmesh.sdk.actors.evolution import UpcastFailed
+from crdtmesh.sdk.actors.migrations import Migrations
 from crdtmesh.sdk.actors.record_matching import Unplaceable
 from crdtmesh.sdk.actors.records import records_in
 from crdtmesh.sdk.actors.round_trip import check_round_trip
-from crdtmesh.sdk.actors.type_hints import classes_within, is_typed_dict
+from crdtmesh.sdk.actors.type_hints import is_typed_dict
 from crdtmesh.sdk.actors.unknown_fields import (
     UnknownFields,
     UnknownJsonFields,
@@ -80,8 +80,8 @@ class OpaqueType:
         "_is_event",
         "_is_message",
         "_kind",
+        "_migrations",
         "_type_url",
-        "_upcasters",
         "annotation",
         "is_typed_dict",
         "name",
@@ -107,14 +107,10 @@ class OpaqueType:
         self._check_stored: Check = check_for(annotation, Purpose.STATE)
         self.annotation = annotation
         self._is_event = is_event
-        self._upcasters = () if is_event else upcasters_of(kind)
-        if not is_event:
-            for inner in filter(upcasters_of, classes_within(annotation)):
-                advice = f"convert it in an @evolves(upcast=...) on {kind.__name__}"
-                warnings.warn(f"state: the upcaster of the nested {inner.__name__} is not run; {advice}", stacklevel=5)
         self.name: str = kind.DESCRIPTOR.full_name if is_message else kind.__name__
         type_url = f"type.googleapis.com/{self.name}" if is_message else payloads.JSON_TYPE_URL
-        self._type_url = versioned_url(type_url, len(self._upcasters))
+        self._migrations = Migrations(Any if is_event else annotation, self.name)
+        self._type_url = self._migrations.current_url(type_url)
 
     def initial(self, value: Any = _UNSET) -> tuple[str, bytes]:
         """Returns the encoded initial state: the given value, or else an object created without arguments.
@@ -161,21 +157,24 @@ class OpaqueType:
         Raises:
             StateUnreadable: the state does not fit this type, a later release has migrated it, or an upcaster failed.
         """
-        version = state_version(type_url)
-        if version > len(self._upcasters):
-            raise StateUnreadable(
-                f"a later release has migrated the state to version {version}, "
-                f"and this {self.name} has version {len(self._upcasters)}"
-            )
         try:
-            stored = migrated(self.name, payloads.decode(type_url, data), self._upcasters[version:])
-            return self._loaded(stored, data)
+            if type_url == self._type_url:
+                return self._loaded(payloads.decode(type_url, data), data)
+            return self._migrated(type_url, data)
         except UpcastFailed as error:
             raise StateUnreadable(str(error)) from error.__cause__
         except (Mismatch, payloads.PayloadError) as error:
-            is_upcast = version < len(self._upcasters)
+            is_upcast = self._migrations.are_pending(type_url)
             source = "it is the upcaster's result" if is_upcast else "it was written by another version of the code"
             raise StateUnreadable(f"the state doesn't fit {self.name}: {error}; {source}") from None
+
+    def _migrated(self, type_url: str, data: bytes) -> LoadedState:
+        self._migrations.check_readable(type_url)
+        loaded = self._loaded(self._migrations.apply(type_url, payloads.decode(type_url, data)), data)
+        if preserved := self._migrations.preserved(type_url):
+            loaded = loaded._replace(unknown=copy.copy(loaded.unknown))
+            loaded.unknown.type_url = self._migrations.current_url(self._type_url, preserved)
+        return loaded
 
     def _loaded(self, stored: Any, data: bytes) -> LoadedState:
         value = self._check_stored(stored)
@@ -197,7 +196,7 @@ class OpaqueType:
         """
         type_url, data = encoded
         try:
-            return type_url, unknown.restore(value, data)
+            return unknown.type_url or type_url, unknown.restore(value, data)
         except Unplaceable as path:
             raise StateUnreadable(
                 f"another release has stored {path}, which {self.name} does not declare, and it is unclear where it "

@@ -7,8 +7,9 @@ The evidence is used in this order:
 3. It is in the same list, and has the same content or the same *key*: its `id`, or else its first string field.
 4. It is anywhere else, and has the same content or `id`.
 
-Records with different ids never match. An earlier record without a match was removed, unless a new record may be an
-edited copy of it. The turn is then refused. The Go SDK follows the same rules, except for the first.
+Records with different ids never match. Without an id, a changed record must also look like an edited copy, because it
+may be an unrelated replacement. An earlier record without a match was removed, unless a new record resembles it. The
+turn is then refused. The Go and TypeScript SDKs use similar evidence.
 """
 
 from __future__ import annotations
@@ -31,6 +32,19 @@ def origins(before: Record, after: Record) -> dict[Record, Record]:
         Unplaceable: an unknown field might be lost, or be given to the wrong record.
     """
     return _Matching(before, after).run()
+
+
+def is_edited_copy(old: dict[str, Any], new: dict[str, Any], *, has_moved: bool) -> bool:
+    """Whether the fields of a new object show that it is an edited copy of an earlier one, and not a replacement.
+
+    It must keep the first string. Of the other scalars that were not empty, it may change one. It may change more if
+    it keeps its place and some value.
+    """
+    key = next((name for name, item in old.items() if type(item) is str), None)
+    if key is not None and old[key] and old[key] != new.get(key):
+        return False
+    is_kept = [item == new.get(name) for name, item in old.items() if item and isinstance(item, str | int | float)]
+    return is_kept.count(False) <= 1 or (any(is_kept) and not has_moved)
 
 
 class _Matching:
@@ -68,7 +82,7 @@ class _Matching:
                 continue
             if any(isinstance(step, int) for step in news[0].path):
                 self._match_list(olds, news)
-            elif not news[0].full_path or not _have_other_ids(olds[0], news[0]):
+            elif not news[0].full_path or self._may_inherit(olds[0], news[0]):
                 self._pair(olds[0], news[0])
 
     def _match_list(self, olds: list[Record], news: list[Record]) -> None:
@@ -79,7 +93,17 @@ class _Matching:
         for key, group in _grouped(news, _key).items():
             match self._free(keyed[key]), self._free(group):
                 case [old], [new] if old.path == new.path or len(group) == len(keyed[key]) == 1:
-                    self._pair(old, new)
+                    if self._may_inherit(old, new):
+                        self._pair(old, new)
+
+    def _may_inherit(self, old: Record, new: Record) -> bool:
+        """Whether another object in the place of `old`, or with its key, may get its unknown fields."""
+        if _id(old) is not None:
+            return _id(old) == _id(new)
+        # Empty fields say nothing about their record. A release that has added a field without using it leaves them.
+        if not any(any(each.unknown.values()) for each in self._free([old, *old.descendants()])):
+            return True
+        return is_edited_copy(old.fields, new.fields, has_moved=old.path != new.path)
 
     def _match_equal(self, olds: list[Record], news: list[Record]) -> None:
         """Matches records that this release cannot tell apart."""
@@ -161,10 +185,6 @@ def _content(record: Record) -> Hashable:
 def _id(record: Record) -> Hashable:
     found = record.fields.get("id")
     return (record.kind, found) if found and isinstance(found, str | int) else None
-
-
-def _have_other_ids(old: Record, new: Record) -> bool:
-    return _id(old) is not None and _id(old) != _id(new)
 
 
 def _key(record: Record) -> Hashable:

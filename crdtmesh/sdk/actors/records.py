@@ -14,7 +14,7 @@ import typing
 from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from crdtmesh.sdk.actors.mismatch import Mismatch
 from crdtmesh.sdk.actors.type_hints import field_types, is_typed_dict, known_keys, members_of, position_types
@@ -22,6 +22,9 @@ from crdtmesh.wire.model_notes import SCALARS, is_model, sent_fields
 
 Path: TypeAlias = tuple[str | int, ...]
 """Field names, map keys and list indexes."""
+
+WHOLE: Final = ""
+"""The field of the placeholder record that holds the JSON of the whole value."""
 
 
 class _Embedded(NamedTuple):
@@ -100,8 +103,8 @@ def records_in(annotation: Any, value: Any, written: Any, stored: Any = None) ->
     Raises:
         Mismatch: a validator has changed a list so much that its stored items cannot be recognised.
     """
-    top = Record(None, None, {})
-    _visit(top, (), members_of([annotation]), value, written, stored=stored)
+    top = Record(None, None, {WHOLE: written})
+    _visit(top, (), members_of([annotation]), value, _written_part(top, value, top.fields, WHOLE), stored=stored)
     return top
 
 
@@ -136,7 +139,7 @@ def _visit(parent: Record, path: Path, types: Sequence[Any], value: Any, written
     if type(written) in SCALARS:
         return
     kind: Any = type(value)
-    stored = _parsed(stored)
+    stored = parsed_json(stored)
     if not isinstance(stored, type(written)):
         stored = type(written)()
     if getattr(kind, "__pydantic_root_model__", False):
@@ -158,7 +161,7 @@ def _visit_items(parent: Record, path: Path, types: Sequence[Any], value: Any, w
     if isinstance(written, dict):
         sources = _map_sources(written, stored)
     else:
-        sources = _list_sources(parts, stored if parts == written else list(map(_parsed, stored)))
+        sources = _list_sources(parts, stored if parts == written else list(map(parsed_json, stored)))
     for index, item in enumerate(items):
         declared = members_of(each[index] for each in tuples) + item_types if tuples else item_types
         _visit(parent, (*path, steps[index]), declared, item, parts[index], stored=sources[index])
@@ -166,13 +169,15 @@ def _visit_items(parent: Record, path: Path, types: Sequence[Any], value: Any, w
 
 def _written_part(parent: Record, value: Any, container: Any, key: Any) -> Any:
     """Returns `container[key]`, the JSON of `value`. If that is embedded in a string, parses and records it."""
-    part = container[key] if isinstance(value, str | bytes | enum.Enum) else _parsed(container[key])
+    while getattr(value, "__pydantic_root_model__", False):
+        value = value.root
+    part = container[key] if isinstance(value, str | bytes | enum.Enum) else parsed_json(container[key])
     if part is not container[key]:
         parent.embedded.append(_Embedded(container, key, part))
     return part
 
 
-def _parsed(part: Any) -> Any:
+def parsed_json(part: Any) -> Any:
     """Returns the JSON object or array that a string contains, and anything else unchanged."""
     if isinstance(part, str) and part.lstrip().startswith(("{", "[")):
         with contextlib.suppress(ValueError):  # a serializer's own format may only start like JSON
@@ -187,11 +192,11 @@ def _visit_record(record: Record, stored: dict[str, Any]) -> None:
         if name not in written and name not in known and not is_read_by_validator(record, stored, name):
             record.unknown[name] = item
     for name in field_types(kind):
-        key = _key_in(written, kind, name)
+        key = key_in(written, kind, name)
         if isinstance(written.get(key), dict | list | str):
             child = value.get(name) if isinstance(value, dict) else getattr(value, name, None)
             part = _written_part(record, child, written, key)
-            source = stored.get(_key_in(stored, kind, name))
+            source = stored.get(key_in(stored, kind, name))
             _visit(record, (name,), _types_of(kind, name), child, part, stored=source)
 
 
@@ -215,7 +220,7 @@ def _types_of(kind: Any, name: str) -> Sequence[Any]:
     return members_of([field_types(kind)[name]])
 
 
-def _key_in(fields: dict[str, Any], kind: Any, name: str) -> str:
+def key_in(fields: dict[str, Any], kind: Any, name: str) -> str:
     """Returns the key that an attribute has in a JSON object: its name, or its alias."""
     if name in fields or not is_model(kind):
         return name

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import types
 import typing
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from crdtmesh.wire.model_notes import is_model, sent_fields
@@ -17,6 +17,11 @@ _QUALIFIERS: Final = ("Required", "NotRequired", "ReadOnly")
 def is_typed_dict(kind: Any) -> bool:
     """Whether a class is a TypedDict. `typing.is_typeddict` misses those of `typing_extensions`."""
     return isinstance(kind, type) and issubclass(kind, dict) and hasattr(kind, "__required_keys__")
+
+
+def has_fields(kind: Any) -> bool:
+    """Whether an annotation is a dataclass, TypedDict or Pydantic model."""
+    return isinstance(kind, type) and (is_typed_dict(kind) or sent_fields(kind) is not None)
 
 
 def is_union(annotation: Any) -> bool:
@@ -100,20 +105,27 @@ def _parts_of(annotation: Any) -> list[Any]:
     """Returns the type arguments of an annotation, and the annotations of its fields."""
     parts = list(typing.get_args(annotation))
     kind: Any = typing.get_origin(annotation) or annotation
-    is_class = isinstance(kind, type)
-    if is_class and (is_typed_dict(kind) or sent_fields(kind)):
+    if has_fields(kind):
         parts += field_types(kind).values()
     return [*parts, *position_types(annotation)]
 
 
+def classes_named(annotation: Any) -> list[type]:
+    """Returns the classes in an annotation and in its containers, but not those in the fields of these classes."""
+    return _classes_from([annotation], lambda member: [*typing.get_args(member), *position_types(member)])
+
+
 def classes_within(annotation: Any) -> list[type]:
     """Returns the classes nested in an annotation at any depth. They include its own class only if it is recursive."""
+    return _classes_from(_parts_of(annotation), _parts_of)
+
+
+def _classes_from(pending: list[Any], parts_of: Callable[[Any], list[Any]]) -> list[type]:
     found: list[Any] = []
-    pending = _parts_of(annotation)
     while pending:
         for member in members_of([pending.pop()]):
             if member not in found:
                 found.append(member)
-                pending += _parts_of(member)
+                pending += parts_of(member)
     kinds = [typing.get_origin(member) or member for member in found]
     return [kind for kind in kinds if isinstance(kind, type)]

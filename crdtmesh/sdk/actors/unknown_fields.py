@@ -8,8 +8,8 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from crdtmesh.sdk.actors.record_matching import Unplaceable, origins
-from crdtmesh.sdk.actors.records import Record, is_read_by_validator, path_text, records_in
+from crdtmesh.sdk.actors.record_matching import Unplaceable, is_edited_copy, origins
+from crdtmesh.sdk.actors.records import WHOLE, Record, is_read_by_validator, path_text, records_in
 from crdtmesh.wire import payloads
 
 
@@ -18,9 +18,11 @@ class UnknownFields:
 
     Attributes:
         paths: where they are, such as `lines[0].note`.
+        type_url: the type URL to store, if they contain classes whose versions must be preserved too.
     """
 
     paths: tuple[str, ...] = ()
+    type_url = ""
 
     def restore(self, value: Any, data: bytes) -> bytes:
         """Returns `data`, the encoding of the new state `value`, with the unknown fields put back.
@@ -49,7 +51,7 @@ class UnknownJsonFields(UnknownFields):
                 if not is_read_by_validator(new, new.fields | {name: item}, name):
                     new.fields.setdefault(name, item)
         after.update_embedded()
-        return payloads.encode_object(written)[1]
+        return payloads.encode_object(after.fields[WHOLE])[1]
 
 
 class UnknownMessageFields(UnknownFields):
@@ -81,6 +83,17 @@ def _own_unknown(message: Any) -> bytes:
     return bytes(rest.SerializePartialToString())
 
 
+def _carry_into_part(name: str, before: Any, after: Any) -> None:
+    """Like `_carry_over`, for a nested message, which the handler may have replaced with an unrelated one."""
+    old, new = ({field.name: item for field, item in each.ListFields()} for each in (before, after))
+    if old.get("id"):
+        if old["id"] != new.get("id"):
+            return
+    elif _own_unknown(before) and not _own_unknown(after) and not is_edited_copy(old, new, has_moved=False):
+        raise Unplaceable(name)
+    _carry_over(before, after)
+
+
 def _carry_over(before: Any, after: Any) -> None:
     if not _own_unknown(after):
         after.MergeFromString(_own_unknown(before))
@@ -90,11 +103,11 @@ def _carry_over(before: Any, after: Any) -> None:
             continue
         new = present[field]
         if hasattr(old, "DESCRIPTOR"):
-            _carry_over(old, new)
+            _carry_into_part(field.name, old, new)
         elif field.message_type.GetOptions().map_entry:
             for key in old:
                 if key in new and hasattr(old[key], "DESCRIPTOR"):
-                    _carry_over(old[key], new[key])
+                    _carry_into_part(field.name, old[key], new[key])
         else:
             had, has = sum(map(has_unknown_fields, old)), sum(map(has_unknown_fields, new))
             if has < had and len(new) - has > len(old) - had:  # a new item may be a rebuilt one

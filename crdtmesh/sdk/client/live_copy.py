@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
 from uuid import UUID
 
 from crdtmesh.common.entry_keys import key_text
-from crdtmesh.common.state_versions import state_version
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
 from crdtmesh.sdk.actors.conversions import json_value
-from crdtmesh.sdk.actors.evolution import UpcastFailed, migrated, upcasters_of
+from crdtmesh.sdk.actors.evolution import UpcastFailed
+from crdtmesh.sdk.actors.migrations import Migrations
 from crdtmesh.sdk.entries.read_values import JsonState
 from crdtmesh.sdk.errors import NotConnected
 from crdtmesh.sdk.modes import AnyMode, OfBoth, R, Runner, method, stream
@@ -240,13 +240,14 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
 def _converter(kind: type[R]) -> Callable[[Any], R]:
     """Returns a function that converts a value to `kind`, after the `@evolves` migrations that it has not passed."""
     check = check_for(kind, Purpose.STATE)
-    upcasters = upcasters_of(kind)
+    migrations = Migrations(kind, getattr(kind, "__name__", ""))
 
     def convert(value: Any) -> Any:
         if isinstance(value, JsonState):
-            pending = upcasters and upcasters[state_version(value.type_url) :]
-            value = migrated(kind.__name__, copy.deepcopy(dict(value)), pending) if pending else dict(value)
-            return check(value)
+            type_url, value = value.type_url, dict(value)
+            if migrations.are_pending(type_url):
+                value = migrations.apply(type_url, copy.deepcopy(value))
+        return check(value)
         return check(_with_lists(value))
 
     return convert

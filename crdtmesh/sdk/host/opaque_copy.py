@@ -104,7 +104,7 @@ class OpaqueCopy:
         # Decode the new bytes for the next turn. An unreadable state then fails this turn, and the handler cannot
         # change the state later through an object that it kept.
         later = self._type.copy(*self._sent, value)
-        if before.unknown.paths:
+        if before.unknown.paths or before.unknown.type_url:
             return _Change(self._type.to_store(value, self._sent, before.unknown), None, tags)
         # Decoding may convert values, such as an int in a float field. The next turn would take that for a change,
         # and a history would record it. Without a history it costs one needless write, which is cheaper than encoding

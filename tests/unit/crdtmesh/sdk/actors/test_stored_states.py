@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import pydantic
 import pytest
+from google.protobuf.api_pb2 import Api
 from google.protobuf.wrappers_pb2 import StringValue
 from typing_extensions import TypedDict
 
@@ -116,18 +117,46 @@ def test_failing_upcaster_makes_the_state_unreadable():
         after_turns(Second, encode({}), deposit)
 
 
-def test_upcaster_of_a_nested_class_causes_a_warning():
-    with pytest.warns(UserWarning, match="nested Second is not run"):
-        OpaqueType(dict[str, list[Second]])
+def test_record_that_replaces_another_does_not_inherit_its_unknown_fields():
+    with pytest.raises(StateUnreadable, match=r"ann\.note"):
+        after_turns(dict[str, Line], encode({"ann": TEA}), lambda _: {"ann": Line("jam")})
 
 
-def test_nested_upcaster_causes_a_warning_although_the_outer_class_has_one():
-    class Outer(Second):
-        inner: Third | None = None
+@pytest.mark.parametrize(
+    ("before", "lines", "after"),
+    [
+        ({"ann": TEA}, {"ann": Line("tea", 2)}, {"ann": TEA | {"count": 2}}),
+        ({"ann": TEA, "bo": MILK}, {"ann": Line("milk"), "bo": Line("tea")}, {"ann": MILK, "bo": TEA}),
+        ({"ann": TEA | {"note": ""}}, {"ann": Line("milk")}, {"ann": MILK | {"note": ""}}),
+    ],
+)
+def test_new_object_is_accepted_if_it_is_a_copy_or_the_unknown_fields_are_empty(before, lines, after):
+    assert after == decode(*after_turns(dict[str, Line], encode(before), lambda _: lines))
 
-    with pytest.warns(UserWarning, match="nested Third is not run") as caught:
-        OpaqueType(Outer)
-    assert 1 == len(caught)
+
+def test_new_entry_of_a_bounded_log_does_not_inherit_from_the_dropped_entry():
+    class Entry(TypedDict):
+        user: str
+        text: str
+        at: int
+
+    stored = encode({"log": [Entry(user="ann", text="a", at=1) | {"likes": 3}, Entry(user="bo", text="b", at=2)]})
+    added = Entry(user="ann", text="c", at=3)
+    with pytest.raises(StateUnreadable, match="likes"):
+        after_turns(dict[str, list[Entry]], stored, lambda state: {"log": [state["log"][1], added]})
+
+
+def test_nested_message_that_replaces_another_does_not_inherit_its_unknown_fields():
+    api = Api(source_context={"file_name": "a"})
+    api.source_context.MergeFromString(b"\x10\x07")
+    with pytest.raises(StateUnreadable, match="source_context"):
+        after_turns(Api, encode(api), lambda _: Api(source_context={"file_name": "b"}))
+
+
+def test_unknown_fields_are_preserved_in_a_state_that_is_embedded_json():
+    stored = encode(json.dumps({"lines": [TEA, MILK], "gift": True}))
+    stored = after_turns(pydantic.RootModel[pydantic.Json[Cart]], stored, lambda cart: cart.root.lines.reverse())
+    assert {"lines": [MILK, TEA], "gift": True} == json.loads(decode(*stored))
 
 
 def test_unknown_fields_are_preserved_in_embedded_json():
