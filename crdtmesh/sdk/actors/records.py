@@ -17,7 +17,16 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from crdtmesh.sdk.actors.mismatch import Mismatch
-from crdtmesh.sdk.actors.type_hints import field_types, is_typed_dict, known_keys, members_of, position_types
+from crdtmesh.sdk.actors.type_hints import (
+    bound_field_types,
+    class_of,
+    field_types,
+    has_fields,
+    known_keys,
+    members_of,
+    position_types,
+    pydantic_fields,
+)
 from crdtmesh.wire.model_notes import SCALARS, is_model, sent_fields
 
 Path: TypeAlias = tuple[str | int, ...]
@@ -147,7 +156,7 @@ def _visit(parent: Record, path: Path, types: Sequence[Any], value: Any, written
     elif isinstance(written, dict) and (record_class := _record_class(types, value)) is not None:
         record = Record(record_class, value, written, path, (*parent.full_path, *path))
         parent.children.append(record)
-        _visit_record(record, stored)
+        _visit_record(record, next((each for each in types if class_of(each) is record_class), record_class), stored)
     elif isinstance(value, dict | list | tuple | set | frozenset | deque) and len(value) == len(written):
         _visit_items(parent, path, types, value, written, stored=stored)
 
@@ -185,19 +194,20 @@ def parsed_json(part: Any) -> Any:
     return part
 
 
-def _visit_record(record: Record, stored: dict[str, Any]) -> None:
+def _visit_record(record: Record, annotation: Any, stored: dict[str, Any]) -> None:
     kind, value, written = record.kind, record.value, record.fields
     known = known_keys(kind)
     for name, item in stored.items():
         if name not in written and name not in known and not is_read_by_validator(record, stored, name):
             record.unknown[name] = item
-    for name in field_types(kind):
+    for name, hint in bound_field_types(annotation).items():
         key = key_in(written, kind, name)
         if isinstance(written.get(key), dict | list | str):
             child = value.get(name) if isinstance(value, dict) else getattr(value, name, None)
             part = _written_part(record, child, written, key)
             source = stored.get(key_in(stored, kind, name))
-            _visit(record, (name,), _types_of(kind, name), child, part, stored=source)
+            types = _types_of(kind, name) if annotation is kind else members_of([hint])
+            _visit(record, (name,), types, child, part, stored=source)
 
 
 def _record_class(types: Sequence[Any], value: Any) -> Any:
@@ -206,10 +216,10 @@ def _record_class(types: Sequence[Any], value: Any) -> Any:
     if not isinstance(value, dict):
         if sent_fields(kind) is None:
             return None
-        if kind in types:
+        if kind in map(class_of, types):
             return kind
     # A handler may also put a dict, or an object of another class, where a dataclass or model is declared.
-    classes = [each for each in types if isinstance(each, type) and (is_typed_dict(each) or sent_fields(each))]
+    classes = list(filter(has_fields, map(class_of, types)))
     if isinstance(value, dict):
         return next((each for each in classes if value.keys() <= known_keys(each)), None)
     return next((each for each in classes if known_keys(kind) <= known_keys(each)), kind)
@@ -222,9 +232,8 @@ def _types_of(kind: Any, name: str) -> Sequence[Any]:
 
 def key_in(fields: dict[str, Any], kind: Any, name: str) -> str:
     """Returns the key that an attribute has in a JSON object: its name, or its alias."""
-    if name in fields or not is_model(kind):
+    if name in fields or (info := pydantic_fields(kind).get(name)) is None:
         return name
-    info = kind.model_fields[name]
     aliases = [info.serialization_alias, *getattr(info.validation_alias, "choices", [info.validation_alias])]
     return next((alias for alias in aliases if isinstance(alias, str) and alias in fields), name)
 

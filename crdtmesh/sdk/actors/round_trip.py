@@ -6,8 +6,8 @@ import typing
 from typing import Any
 
 from crdtmesh.sdk.actors.mismatch import Mismatch
-from crdtmesh.sdk.actors.type_hints import field_types, known_keys, members_of
-from crdtmesh.wire.model_notes import SCALARS, children_of, sent_fields
+from crdtmesh.sdk.actors.type_hints import field_types, is_typed_dict, known_keys, members_of
+from crdtmesh.wire.model_notes import SCALARS, children_of, is_model, sent_fields
 
 
 def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
@@ -17,7 +17,7 @@ def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
     class's own validators do. `annotation` is that of the state or field that contains the value.
 
     Raises:
-        Mismatch: an object came back as another class, or two keys of a dict became one.
+        Mismatch: an object came back as another class, or a dict has lost a key.
     """
     if type(value) in SCALARS or _compares_equal(value, read):
         return
@@ -31,6 +31,8 @@ def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
     if isinstance(value, dict) and len(children) < len(value):
         key = next(key for key in value if not isinstance(key, str) and str(key) in children)
         raise Mismatch(f"two keys of a dict are the same in JSON; use strings instead of keys such as {key!r:.64}")
+    if isinstance(value, dict):
+        _check_declared(value, read, annotation)
     if isinstance(value, list | tuple | set | frozenset) and isinstance(read, list | tuple | set | frozenset):
         if len(value) != len(read):
             return
@@ -41,6 +43,23 @@ def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
     declared: Any = type(read)
     for step in children.keys() & read_children.keys():
         check_round_trip(children[step], read_children[step], field_types(declared)[step] if is_record else annotation)
+
+
+def _check_declared(value: dict[Any, Any], read: Any, annotation: Any) -> None:
+    """Refuses a dict in the place of a model or TypedDict if Pydantic has dropped a key that the class lacks."""
+    kind: Any = type(read)
+    if is_model(kind):
+        validators = kind.__pydantic_decorators__
+        may_read_any_key = kind.__pydantic_root_model__ or validators.model_validators or validators.root_validators
+        if may_read_any_key or "extra" in kind.model_config:
+            return
+    elif isinstance(read, dict) and read and read.keys() < value.keys():
+        typed_dicts = filter(is_typed_dict, _types_named(annotation))
+        kind = next((each for each in typed_dicts if read.keys() <= known_keys(each)), None)
+    else:
+        return
+    if kind is not None and (dropped := [key for key in value if key not in known_keys(kind)]):
+        raise Mismatch(f"{kind.__name__} has no field {dropped[0]!r:.64}")
 
 
 def _stands_in(value: Any, declared: Any, annotation: Any) -> bool:

@@ -73,13 +73,39 @@ def field_types(kind: Any) -> Mapping[str, Any]:
     return {name: hints.get(name, Any) for name in names}
 
 
+def class_of(annotation: Any) -> Any:
+    """Returns an annotation without its type arguments."""
+    return typing.get_origin(annotation) or annotation
+
+
+def bound_field_types(annotation: Any) -> Mapping[str, Any]:
+    """Like `field_types`, but for `Page[Line]` the type variables of `Page` are replaced by its arguments."""
+    kind = class_of(annotation)
+    if kind is annotation:
+        return field_types(kind)
+    arguments = dict(zip(getattr(kind, "__parameters__", ()), typing.get_args(annotation), strict=False))
+
+    def bound(hint: Any) -> Any:
+        if isinstance(hint, typing.TypeVar):
+            return arguments.get(hint, hint)
+        variables = getattr(hint, "__parameters__", ()) if typing.get_args(hint) else ()
+        return hint[tuple(map(bound, variables))] if variables else hint
+
+    return {name: bound(hint) for name, hint in field_types(kind).items()}
+
+
+def pydantic_fields(kind: Any) -> Mapping[str, Any]:
+    """Returns the `FieldInfo` of each field of a Pydantic model or Pydantic dataclass; nothing for another class."""
+    fields: Mapping[str, Any] = kind.model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})
+    return fields
+
+
 @functools.lru_cache(1_024)
 def known_keys(kind: Any) -> frozenset[str]:
     """Returns the JSON keys that a dataclass, TypedDict or Pydantic model declares, including aliases."""
     computed = getattr(kind, "model_computed_fields", {})
     keys = {*field_types(kind), *computed, *(field.alias for field in computed.values())}
-    fields = kind.model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})
-    for name, field in fields.items():
+    for name, field in pydantic_fields(kind).items():
         keys |= {name, field.serialization_alias}
         for alias in getattr(field.validation_alias, "choices", [field.validation_alias]):
             keys.add(getattr(alias, "path", [alias])[0])

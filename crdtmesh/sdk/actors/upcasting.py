@@ -14,6 +14,8 @@ from crdtmesh.sdk.actors.evolution import Upcaster, UpcastFailed, is_event_class
 from crdtmesh.sdk.actors.records import key_in, parsed_json
 from crdtmesh.sdk.actors.type_hints import (
     bare,
+    bound_field_types,
+    class_of,
     field_types,
     has_fields,
     is_typed_dict,
@@ -68,12 +70,12 @@ class NestedUpcast:
         Raises:
             UpcastFailed: an upcaster failed, or it is unclear which member of a union an object is.
         """
-        kind, arguments = _class_of(annotation), typing.get_args(annotation)
+        kind, arguments = class_of(annotation), typing.get_args(annotation)
         if _is_root_model(kind):
             return self._part(field_types(kind)["root"], stored)
         if isinstance(stored, dict):
             if has_fields(kind):
-                types = {key_in(stored, kind, name): hint for name, hint in field_types(kind).items()}
+                types = {key_in(stored, kind, name): hint for name, hint in bound_field_types(annotation).items()}
             else:
                 types = dict.fromkeys(stored, arguments[-1] if arguments else Any)
             return {key: self._part(types.get(key, Any), item) for key, item in stored.items()}
@@ -92,7 +94,7 @@ class NestedUpcast:
             result = self._part(annotation, embedded)
             return stored if result == parsed_json(stored) else json.dumps(result)
         member = self._member_for(members, stored)
-        kind = _class_of(member)
+        kind = class_of(member)
         if kind in self._pending and not _is_current(kind, stored):
             stored = upcast(kind.__name__, stored, self._pending[kind])
         return self.within(member, stored)
@@ -102,9 +104,10 @@ class NestedUpcast:
         members = [each for each in members if each is not type(None)]
         if len(members) > 1:
             members = [each for each in members if _has_form(each, stored)]
-        records = [each for each in members if has_fields(each) and not _is_root_model(each)]
+        records = {class_of(each): each for each in members if has_fields(class_of(each)) and not _is_root_model(each)}
         if len(members) > 1 and records:
-            members = self._closest(records, stored) or [each for each in members if each not in records] or records
+            closest = [records[kind] for kind in self._closest(list(records), stored)]
+            members = closest or [each for each in members if class_of(each) not in records] or members
         if stored and len(members) > 1 and any(self._is_pending(each) for each in members):
             names = " or a ".join(each.__name__ if has_fields(each) else str(each) for each in members)
             raise UpcastFailed(
@@ -114,7 +117,7 @@ class NestedUpcast:
         return members[0] if members else Any
 
     def _is_pending(self, annotation: Any) -> bool:
-        return _class_of(annotation) in self._pending or any(map(self._is_pending, typing.get_args(annotation)))
+        return class_of(annotation) in self._pending or any(map(self._is_pending, typing.get_args(annotation)))
 
     def _closest(self, records: list[Any], stored: dict[str, Any]) -> list[Any]:
         """Returns the classes that share the most fields with an object. Only an upcaster explains a renamed field."""
@@ -128,17 +131,13 @@ class NestedUpcast:
         return [each for each, count in shared.items() if count == max(shared.values())]
 
 
-def _class_of(annotation: Any) -> Any:
-    return typing.get_origin(annotation) or annotation
-
-
 def _is_root_model(kind: Any) -> bool:
     return getattr(kind, "__pydantic_root_model__", False)
 
 
 def _has_form(annotation: Any, stored: Any) -> bool:
     """Whether a JSON object or array may be of a type, judged by its `Literal` fields and its kind of container."""
-    kind = _class_of(annotation)
+    kind = class_of(annotation)
     if _is_root_model(kind):
         return any(_has_form(each, stored) for each in members_of([field_types(kind)["root"]]))
     if has_fields(kind):

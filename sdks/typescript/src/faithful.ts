@@ -32,9 +32,16 @@ function lossyKind(value: unknown, isState: boolean): string {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return ''
   const prototype = Object.getPrototypeOf(value)
   if (prototype === null || Object.getPrototypeOf(prototype) === null) return ''
-  const hasHiddenContent = [Map, Set, RegExp, Promise, ArrayBuffer].some((kind) => value instanceof kind)
-  const isLossy = isState ? hasMethods(prototype) : !hasToJSON(value) && (hasHiddenContent || ArrayBuffer.isView(value))
-  return isLossy ? value.constructor?.name || 'object' : ''
+  const isLossy = isState ? hasMethods(prototype) : !hasToJSON(value) && hasHiddenContent(value)
+  if (!isLossy) return ''
+  return 'next' in value && Symbol.iterator in value ? 'iterator' : value.constructor?.name || 'object'
+}
+
+function hasHiddenContent(value: object): boolean {
+  if (ArrayBuffer.isView(value)) return true
+  if ([Map, Set, RegExp, Promise, ArrayBuffer, Blob].some((kind) => value instanceof kind)) return true
+  // Such as `map.values()` or `Headers`, which would become `{}`.
+  return (Symbol.iterator in value || Symbol.asyncIterator in value) && !Object.keys(value).length
 }
 
 function hasMethods(prototype: object): boolean {

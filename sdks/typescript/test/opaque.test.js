@@ -59,6 +59,11 @@ test('an argument may have a date, but not a set', () => {
   assert.throws(() => encodePayload({ tags: new Set(['a']) }), /value\.tags: JSON cannot carry this Set/)
 })
 
+test('a collection that JSON would leave empty is refused', () => {
+  assert.throws(() => encodePayload(new Map([[1, 2]]).values()), /JSON cannot carry this iterator/)
+  assert.throws(() => encodePayload(new URLSearchParams('a=1')), /JSON cannot carry this URLSearchParams/)
+})
+
 test('an initial state that JSON cannot carry can be read, and is refused once it changes', () => {
   const Bids = opaque(() => ({ lowest: Number.POSITIVE_INFINITY, names: new Set() }))
   assert.equal(turn(Bids, {}, (bids) => bids).state, undefined)

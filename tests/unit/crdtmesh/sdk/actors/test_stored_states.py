@@ -2,7 +2,7 @@
 
 import json
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import Generic, NamedTuple, TypeVar
 
 import pydantic
 import pytest
@@ -12,7 +12,7 @@ from typing_extensions import TypedDict
 
 from crdtmesh.sdk import evolves
 from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
-from crdtmesh.wire.payloads import decode, encode
+from crdtmesh.wire.payloads import PayloadError, decode, encode
 from tests.unit.crdtmesh.sdk.state_turns import after_turns
 
 
@@ -25,6 +25,11 @@ class Line:
 @dataclass
 class Cart:
     lines: list[Line] = field(default_factory=list)
+
+
+class Row(TypedDict):
+    item: str
+    count: int
 
 
 MILK, TEA = {"item": "milk", "count": 1, "note": "oat"}, {"item": "tea", "count": 1, "note": "green"}
@@ -171,10 +176,6 @@ def test_unknown_fields_are_preserved_in_embedded_json():
 
 
 def test_unknown_fields_are_preserved_in_a_typed_dict_within_a_named_tuple():
-    class Row(TypedDict):
-        item: str
-        count: int
-
     class Slot(NamedTuple):
         number: int
         row: Row
@@ -184,3 +185,36 @@ def test_unknown_fields_are_preserved_in_a_typed_dict_within_a_named_tuple():
 
     stored = after_turns(Shelf, encode({"slot": [7, TEA]}), lambda shelf: shelf.slot.row.update(count=2))
     assert {"slot": [7, TEA | {"count": 2}]} == decode(*stored)
+
+
+T = TypeVar("T")
+
+
+class PageDict(TypedDict, Generic[T]):
+    rows: list[T]
+
+
+@dataclass
+class Page(Generic[T]):
+    rows: list[T]
+
+
+@pydantic.dataclasses.dataclass
+class AliasedPage:
+    items: list[Row] = pydantic.Field(alias="rows")
+
+
+@pytest.mark.parametrize("kind", [PageDict[Row], Page[Row], AliasedPage])
+def test_unknown_fields_are_preserved_in_generic_classes_and_under_aliases(kind):
+    book = pydantic.create_model("Book", pages=(list[kind], ...))
+    pages = [{"rows": [TEA], "title": "drinks"}, {"rows": [MILK]}]
+    stored = after_turns(book, encode({"pages": pages}), lambda state: state.pages.reverse())
+    assert {"pages": pages[::-1]} == decode(*stored)
+
+
+@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
+@pytest.mark.parametrize("kind", [Row, pydantic.create_model("Row", item=(str, ...), count=(int, ...))])
+def test_dict_is_refused_if_pydantic_would_drop_one_of_its_keys(kind):
+    shelf = pydantic.create_model("Shelf", rows=(list[kind], ...))
+    with pytest.raises(PayloadError, match="Row has no field 'note'"):
+        after_turns(shelf, encode({"rows": []}), lambda state: state.rows.append(TEA))
