@@ -174,6 +174,7 @@ async def test_equal_calls_of_two_shops_with_equal_settings_both_run(company: Co
 
     async def report(shop: Nodes) -> None:
         shop.cluster = "crdtmesh"
+        shop.folder.mkdir()
         try:
             node = await shop.start("till", "--actors", "tests.e2e.site_actors:shop", *arguments)
             async with Client(local(node), timeout=30) as client:
