@@ -3,6 +3,7 @@ package crdtmesh
 import (
 	"context"
 	"errors"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +17,12 @@ const (
 	silenceTick = 200 * time.Millisecond
 	quietTicks  = 2
 	probeTicks  = 6
+
+	// A probe may be stuck behind a large message, so after this many of its ticks it is repeated on a new connection.
+	redialTicks = 2
+
+	// A client that only watches probes less often, because a node may have thousands of such clients.
+	watchingTicks = 15
 
 	otherProbeTimeout = time.Second
 )
@@ -31,7 +38,8 @@ type silenceDetector struct {
 	mesh      *Mesh
 	node      *connection
 	responses atomic.Uint64
-	inFlight  atomic.Int64    // unary calls
+	inFlight  atomic.Int64 // unary calls
+	watches   atomic.Int64
 	abandoned context.Context // ends when the client has left the node as silent
 	abandon   context.CancelFunc
 }
@@ -45,19 +53,21 @@ func newSilenceDetector(mesh *Mesh, node *connection) *silenceDetector {
 // waitForReplacement waits until the node is silent, and returns a node that responds. It returns nil if the context
 // ends first, or if there is no other node.
 func (d *silenceDetector) waitForReplacement(ctx context.Context) *connection {
-	for ticks := 0; ctx.Err() == nil && len(d.mesh.nodes) > 1; {
+	for ticks, watching := 0, 0; ctx.Err() == nil && len(d.mesh.nodes) > 1; {
 		before := d.responses.Load()
 		pause(ctx, silenceTick)
 		if d.responses.Load() != before {
-			ticks = 0
+			ticks, watching = 0, 0
 		} else if d.inFlight.Load() > 0 || d.mesh.calls.awaitsNode() {
 			ticks++
+		} else if d.watches.Load() > 0 {
+			watching++
 		}
-		if ticks == quietTicks {
+		if ticks == quietTicks || watching == watchingTicks {
 			if other := d.probe(ctx); other != nil {
 				return other
 			}
-			ticks = 0
+			ticks, watching = 0, 0
 		}
 	}
 	return nil
@@ -71,6 +81,12 @@ func (d *silenceDetector) probe(ctx context.Context) *connection {
 	go func() {
 		defer end()
 		responds(unanswered, d.node)
+	}()
+	go func() {
+		pause(unanswered, redialTicks*silenceTick)
+		if unanswered.Err() == nil && respondsOnNewConnection(unanswered, d.node) {
+			end()
+		}
 	}()
 	for range probeTicks {
 		pause(unanswered, silenceTick)
@@ -91,6 +107,32 @@ func (d *silenceDetector) probe(ctx context.Context) *connection {
 func responds(ctx context.Context, node *connection) bool {
 	_, err := unary[wire.MembersRequest, wire.MembersResponse](ctx, node, "crdtmesh.v1.Cluster/Members", &wire.MembersRequest{})
 	return err == nil
+}
+
+func respondsOnNewConnection(ctx context.Context, node *connection) bool {
+	client := node.open()
+	client.Transport.(*http.Transport).DisableKeepAlives = true // the connection ends with its only request
+	fresh := &connection{address: node.address, url: node.url, token: node.token}
+	fresh.http.Store(client)
+	return responds(ctx, fresh)
+}
+
+// followWatched is like followAt, but fails with a transient error if the client leaves the node as silent.
+func followWatched[Q, A any](ctx context.Context, node *connection, method string, request *Q, take func(*A) bool) error {
+	detector := node.silence.Load()
+	// A subscription alone is no reason to leave a node that may only be paused, because it would miss messages.
+	if method == "crdtmesh.v1.State/Watch" {
+		detector.watches.Add(1)
+		defer detector.watches.Add(-1)
+	}
+	watched, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(detector.abandoned, cancel)()
+	err := followAt(watched, node, method, request, take)
+	if err != nil && watched.Err() != nil && ctx.Err() == nil {
+		return notApplied("connection_lost", "%v", errSilent)
+	}
+	return err
 }
 
 // askWatched makes a unary call at the connected node. If the client leaves that node as silent, the call fails with an

@@ -107,7 +107,8 @@ func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method s
 			call = askWatched[Q, A]
 		}
 		answer, err := call(ctx, node, method, request)
-		if errors.Is(err, errSilent) && method == "crdtmesh.v1.State/Get" {
+		isRead := method == "crdtmesh.v1.State/Get" || method == "crdtmesh.v1.State/List"
+		if isRead && errors.Is(err, errSilent) {
 			continue
 		}
 		if isNamed || !mesh.calls.hasOther || CodeOf(err) != "draining" || MayHaveHappened(err) {

@@ -168,7 +168,7 @@ func consume[T any](ctx context.Context, mesh *Mesh, first *wire.ConsumeBatch) i
 // after transient errors.
 func follow[Q, A any](ctx context.Context, mesh *Mesh, method string, request *Q, take func(*A) bool) error {
 	return again(ctx, mesh, func(ctx context.Context, node *connection, reached func()) error {
-		return followAt(ctx, node, method, request, func(message *A) bool {
+		return followWatched(ctx, node, method, request, func(message *A) bool {
 			reached()
 			return take(message)
 		})

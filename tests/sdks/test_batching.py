@@ -14,6 +14,7 @@ import pytest
 from crdtmesh.trial.local_node import LocalNode
 from tests.nursery.node import NurseryNode
 from tests.sdks.programs import build_source
+from tests.sdks.relay import Relay
 
 # Each program runs the step that a line of its input names, and prints the result as JSON.
 IN_GO = """package main
@@ -163,26 +164,6 @@ SEPARATE_CALL_BYTES = 61
 @pytest.fixture(scope="module", params=["go", "typescript"])
 def command(request):
     return build_source(request, "batching", go=IN_GO, typescript=IN_TYPESCRIPT)
-
-
-class Relay:
-    """Forwards TCP connections to a node, and counts the bytes that clients send."""
-
-    def __init__(self, node):
-        self.node = node
-        self.sent_bytes = 0
-
-    async def serve(self, reader, writer):
-        host, port = self.node.grpc.rsplit(":", 1)
-        with contextlib.suppress(OSError, asyncio.CancelledError), contextlib.closing(writer):
-            from_node, to_node = await asyncio.open_connection(host, port)
-            await asyncio.gather(self._copy(reader, to_node, is_counted=True), self._copy(from_node, writer))
-
-    async def _copy(self, reader, writer, *, is_counted=False):
-        with contextlib.suppress(OSError), contextlib.closing(writer):
-            while data := await reader.read(1 << 16):
-                self.sent_bytes += is_counted * len(data)
-                writer.write(data)
 
 
 @contextlib.asynccontextmanager

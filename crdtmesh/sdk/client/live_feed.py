@@ -29,7 +29,7 @@ from crdtmesh.sdk.errors import (
 from crdtmesh.sdk.transport.node_stream import NodeStream
 from crdtmesh.sdk.transport.resuming import Dialer, Resumed
 from crdtmesh.wire import values
-from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, state_pb2, state_pb2_grpc
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, state_pb2
 
 REFUSED_PAUSE_S: Final = 15.0
 """Pause before a refused watch is opened again. It is long because an attempt may cost the node a whole snapshot."""
@@ -171,7 +171,7 @@ class LiveFeed:
         if self.is_connected:
             self.is_connected = False
             self._notify()
-        return state_pb2_grpc.StateStub(await self._dialer.channel(failure)).Watch(self._request)
+        return await self._dialer.watch_state(self._request, failure)
 
     def _apply(self, response: state_pb2.WatchStateResponse) -> None:
         if response.snapshot_begins:

@@ -57,7 +57,7 @@ from crdtmesh.sdk.transport.times import deadline_in, seconds
 from crdtmesh.sdk.transport.unary import Metadata, at, delete, send, spawn, stop
 from crdtmesh.sdk.transport.versions import is_older
 from crdtmesh.wire import payloads
-from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, cluster_pb2, state_pb2_grpc
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, cluster_pb2
 
 A = TypeVar("A")
 Mode = TypeVar("Mode")
@@ -461,12 +461,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         request = watch_request(
             system, key, prefix=prefix, type_name=type_name, interval_ms=interval_ms, token=token, latest=latest
         )
-        nodes = self._dialer(patience)
-
-        async def open_call(request: Any, failure: CallError | None) -> Any:
-            return state_pb2_grpc.StateStub(await nodes.channel(failure)).Watch(request)
-
-        return watch_events(open_call, request)
+        return watch_events(self._dialer(patience).watch_state, request)
 
     def live(
         self, system: str, prefix: str = "", *, parent: str = "", type_name: str = "", of: type[AnswerT] = ANY_CLASS

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Coroutine, Iterator, Mapping, Sequence
 from functools import partial
 from threading import get_ident
 from typing import Any, Final
+from weakref import WeakSet
 
 import grpc.aio
 
@@ -64,12 +65,14 @@ class NodeStream:
         channel: the channel to that node, or None while disconnected.
         loop: the event loop of this stream. It is cached because calls need it several times, and `get_running_loop`
             makes a system call up to Python 3.11.
+        watches: the gRPC calls that watch state. They make an otherwise idle client probe its node.
     """
 
     def __init__(self, addresses: Sequence[str], *, in_flight_max: int, hint: str = "") -> None:
         self.address: str | None = None
         self.channel: Any = None
         self.loop: asyncio.AbstractEventLoop | None = None
+        self.watches: WeakSet[Any] = WeakSet()
         self._thread = 0
         self._addresses = addresses
         self._failures = ConnectFailures(addresses, hint)
@@ -403,7 +406,13 @@ class NodeStream:
     async def _replace_if_silent(self, channel: Any, address: str) -> None:
         position = self._addresses.index(address)
         if others := [*self._addresses[position + 1 :], *self._addresses[:position]]:
-            detector = SilenceDetector(channel, heard_at=lambda: self._heard_at, has_calls=self._has_calls)
+            detector = SilenceDetector(
+                channel,
+                address,
+                heard_at=lambda: self._heard_at,
+                has_calls=self._has_calls,
+                has_watches=lambda: any(not call.done() for call in self.watches),
+            )
             self._replacement = await detector.wait_for_replacement(others)
             self._silent_channel, self._reason = channel, "the node stopped answering"
             self._is_connected.clear()

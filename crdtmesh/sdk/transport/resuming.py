@@ -29,6 +29,7 @@ from crdtmesh.sdk.transport.connection import Backoff
 from crdtmesh.sdk.transport.node_stream import NodeStream
 from crdtmesh.sdk.transport.times import deadline_in
 from crdtmesh.sdk.transport.unary import call_error
+from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2_grpc
 
 _HOSTLESS: Final = (HostLost, NoHost, PeerLost, UnknownActor)
 """Errors that a restarted node returns until its actor hosts have reconnected."""
@@ -73,6 +74,12 @@ class Dialer:
             await self._nodes.connected(deadline)
         self._channel = self._nodes.channel
         return self._channel
+
+    async def watch_state(self, request: Any, failure: CallError | None) -> Any:
+        """Waits for a connection like `channel`, and opens a `State.Watch` on it."""
+        call = state_pb2_grpc.StateStub(await self.channel(failure)).Watch(request)
+        self._nodes.watches.add(call)
+        return call
 
 
 class Resumed:

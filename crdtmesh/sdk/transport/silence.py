@@ -28,6 +28,12 @@ TICK_S: Final = 0.2
 _QUIET_TICKS: Final = 2
 _PROBE_TICKS: Final = 6
 
+# A probe may be stuck behind a large message, so after this many of its ticks it is repeated on a new connection.
+_REDIAL_TICKS: Final = 2
+
+# A client that only watches probes less often, because a node may have thousands of such clients.
+_WATCHING_TICKS: Final = 15
+
 _OTHER_TIMEOUT_S: Final = 1.0
 
 
@@ -36,20 +42,32 @@ class SilenceDetector:
 
     Args:
         channel: the connected channel.
+        address: the address of its node.
         heard_at: returns the time of the node's last response.
-        has_calls: returns whether any call is in flight. An idle client sends no probes.
+        has_calls: returns whether any call is in flight.
+        has_watches: returns whether any state is watched. A client with neither sends no probes.
     """
 
-    def __init__(self, channel: Any, *, heard_at: Callable[[], float], has_calls: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        channel: Any,
+        address: str,
+        *,
+        heard_at: Callable[[], float],
+        has_calls: Callable[[], bool],
+        has_watches: Callable[[], bool],
+    ) -> None:
         self._channel = channel
+        self._address = address
         self._heard_at = heard_at
         self._has_calls = has_calls
+        self._has_watches = has_watches
 
     async def wait_for_replacement(self, others: Sequence[str]) -> str:
         """Waits until the node is silent and one of the other addresses responds. Returns that address."""
         while True:
             await self._wait_until_quiet()
-            probe = asyncio.create_task(_responds(self._channel))
+            probe = asyncio.create_task(self._probe())
             try:
                 if (address := await self._replacement(probe, others)) is not None:
                     return address
@@ -57,16 +75,31 @@ class SilenceDetector:
                 probe.cancel()
 
     async def _wait_until_quiet(self) -> None:
-        ticks = 0
-        while ticks < _QUIET_TICKS:
+        ticks = watching_ticks = 0
+        while ticks < _QUIET_TICKS and watching_ticks < _WATCHING_TICKS:
             heard_at = self._heard_at()
             await asyncio.sleep(TICK_S)
             if self._heard_at() != heard_at:
-                ticks = 0
+                ticks = watching_ticks = 0
             elif self._has_calls():
                 ticks += 1
+            elif self._has_watches():
+                watching_ticks += 1
 
-    async def _replacement(self, probe: asyncio.Task[bool], others: Sequence[str]) -> str | None:
+    async def _probe(self) -> None:
+        """Returns when the node has responded on either connection, or when its channel has failed."""
+        async with asyncio.TaskGroup() as tasks:
+            first = tasks.create_task(_responds(self._channel))
+            second = tasks.create_task(self._probe_on_new_connection(first))
+            await asyncio.wait({first})
+            second.cancel()
+
+    async def _probe_on_new_connection(self, first: asyncio.Task[bool]) -> None:
+        await asyncio.sleep(_REDIAL_TICKS * TICK_S)
+        if await _responds_at(self._address):
+            first.cancel()
+
+    async def _replacement(self, probe: asyncio.Task[None], others: Sequence[str]) -> str | None:
         """Returns an address that responds, or None if the node responds in time or no other node does."""
         heard_at = self._heard_at()
 

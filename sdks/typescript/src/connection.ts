@@ -84,6 +84,11 @@ export class Connection {
     this.#batching.renew()
   }
 
+  /** Returns a separate connection to the same address, which the caller must close. */
+  duplicate(): Connection {
+    return new Connection(this.address, this.credentials)
+  }
+
   close(): void {
     this.#batching.close()
     for (const close of this.onClose) close()

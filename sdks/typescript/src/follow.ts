@@ -5,6 +5,7 @@ import { Backoff } from './backoff.js'
 import type { Connection } from './connection.js'
 import { notApplied, statusError } from './errors.js'
 import type { Transport } from './transport.js'
+import { State } from './wire/crdtmesh/v1/state_pb.js'
 
 /**
  * Yields the messages of a streaming call, and reopens the call after transient errors. To resume at another position,
@@ -19,8 +20,22 @@ export function follow<I extends DescMessage, O extends DescMessage>(
   async function* one() {
     yield request
   }
-  return reopened(mesh, signal, async (node, ended) => {
-    return (await node.transport.stream(method, ended, undefined, node.headers, one() as never)).message
+  // A subscription alone is no reason to leave a node that may only be paused, because it would miss messages.
+  const isWatch = Object.is(method, State.method.watch)
+  return reopened(mesh, signal, async function* ({ transport, headers, activity }, ended) {
+    const call = new AbortController()
+    ended.addEventListener('abort', () => call.abort())
+    activity.streams.add(call)
+    if (isWatch) activity.watches++
+    try {
+      ended.throwIfAborted()
+      yield* (await transport.stream(method, call.signal, undefined, headers, one() as never)).message
+    } catch (reason) {
+      throw call.signal.aborted ? call.signal.reason : reason
+    } finally {
+      activity.streams.delete(call)
+      if (isWatch) activity.watches--
+    }
   })
 }
 

@@ -408,7 +408,8 @@ export class Mesh implements Transport {
       try {
         return await node.unary(method, request, until - performance.now(), options.signal)
       } catch (reason) {
-        if (reason instanceof NodeSilent && Object.is(method, State.method.get)) continue
+        const isRead = Object.is(method, State.method.get) || Object.is(method, State.method.list)
+        if (isRead && reason instanceof NodeSilent) continue
         const isForNext = reason instanceof Failure && reason.code === 'draining' && reason.outcome === 'not_applied'
         if (!isForNext || !this.#calls.hasOther || performance.now() + LEAVING_MS >= until) throw reason
       }

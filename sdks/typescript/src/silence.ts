@@ -17,18 +17,27 @@ const TICK_MS = 200
 const QUIET_TICKS = 2
 const PROBE_TICKS = 6
 
+// A probe may be stuck behind a large message, so after this many of its ticks it is repeated on a new connection.
+const REDIAL_TICKS = 2
+
+// A client that only watches probes less often, because a node may have thousands of such clients.
+const WATCHING_TICKS = 15
+
 const OTHER_TIMEOUT_MS = 1_000
 
-/** The error of the unary calls that were in flight when the client left their node. */
+/** The error of the calls that were in flight when the client left their node. */
 export class NodeSilent extends MeshError {
   constructor() {
     super('connection_lost', 'unknown', 'the node stopped answering')
   }
 }
 
-/** The responses and the unary calls in flight of one connection. */
+/** The responses and the calls in flight of one connection. */
 export class Activity {
   responses = 0
+  watches = 0
+  /** The watches and subscriptions, which `abandon` aborts. */
+  readonly streams = new Set<AbortController>()
   readonly #rejecters = new Set<(reason: unknown) => void>()
 
   get hasCalls(): boolean {
@@ -57,6 +66,7 @@ export class Activity {
   abandon(): void {
     for (const reject of this.#rejecters) reject(new NodeSilent())
     this.#rejecters.clear()
+    for (const stream of this.streams) stream.abort(new NodeSilent())
   }
 }
 
@@ -70,16 +80,18 @@ export async function waitForReplacement(
   const position = nodes.indexOf(node)
   const others = [...nodes.slice(position + 1), ...nodes.slice(0, position)]
   let ticks = 0
+  let watchingTicks = 0
   while (others.length && !stop.aborted) {
-    if (ticks === QUIET_TICKS) {
+    if (ticks === QUIET_TICKS || watchingTicks === WATCHING_TICKS) {
       const other = await probe(node, others, stop)
       if (other) return other
-      ticks = 0
+      ticks = watchingTicks = 0
     }
     const before = node.activity.responses
     await tick()
-    if (node.activity.responses !== before) ticks = 0
+    if (node.activity.responses !== before) ticks = watchingTicks = 0
     else if (node.activity.hasCalls || hasActorCalls()) ticks++
+    else if (node.activity.watches) watchingTicks++
   }
   return undefined
 }
@@ -91,7 +103,10 @@ async function probe(node: Connection, others: Connection[], stop: AbortSignal):
   const response = responds(node, ended.signal).then(() => ended.abort())
   const isSilent = () => !ended.signal.aborted && !stop.aborted && node.activity.responses === before
   try {
-    for (let ticks = 0; ticks < PROBE_TICKS && isSilent(); ticks++) await Promise.race([response, tick()])
+    for (let ticks = 0; ticks < PROBE_TICKS && isSilent(); ticks++) {
+      if (ticks === REDIAL_TICKS) void probeOnNewConnection(node, ended)
+      await Promise.race([response, tick()])
+    }
     for (const other of others) {
       if (!isSilent()) break
       const late = sleep(OTHER_TIMEOUT_MS, false, { ref: false })
@@ -101,6 +116,12 @@ async function probe(node: Connection, others: Connection[], stop: AbortSignal):
   } finally {
     ended.abort()
   }
+}
+
+async function probeOnNewConnection(node: Connection, ended: AbortController): Promise<void> {
+  const fresh = node.duplicate()
+  ended.signal.addEventListener('abort', () => fresh.close())
+  if (await responds(fresh, ended.signal)) ended.abort()
 }
 
 /** Makes a request that every client may make. An HTTP/2 ping would be answered even by a node that hangs. */

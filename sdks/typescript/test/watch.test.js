@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { Activity } from '../dist/silence.js'
 import { watch } from '../dist/watch.js'
 
 /** An entry whose node sends these counts, one per message, and then stays silent until the call ends. */
@@ -18,7 +19,7 @@ function counted(counts) {
       throw new Error('aborted')
     })(),
   })
-  const node = { transport: { stream }, headers: {} }
+  const node = { transport: { stream }, headers: {}, activity: new Activity() }
   return { entry: { mesh: { node: async () => node }, system: 'home', key: 'visits' }, ended }
 }
 

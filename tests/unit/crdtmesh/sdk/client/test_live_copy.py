@@ -24,6 +24,7 @@ class OldNode:
 
     def __init__(self):
         self.channel = self
+        self.watches = set()
         self.responses = asyncio.Queue()
         self.actors = []
 
