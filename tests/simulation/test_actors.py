@@ -19,6 +19,13 @@ SECONDS = 20.0
 def test_actor_guarantees_hold(seed: int) -> None:
     result = simulate(seed, RunOptions(seconds=SECONDS, actors=True))
     assert [] == result.failures
+
+
+@pytest.mark.parametrize("seed", [7, 16, 34])
+def test_timers_of_instances_keep_firing_under_faults(seed: int) -> None:
+    """Only a successful call creates an instance, so these seeds have plans in which many calls succeed."""
+    result = simulate(seed, RunOptions(actors=True, size="small"))
+    assert [] == result.failures
     assert result.reports["actor.beats"] > 0
 
 
