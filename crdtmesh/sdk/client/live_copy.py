@@ -247,7 +247,7 @@ def _converter(kind: type[R]) -> Callable[[Any], R]:
             type_url, value = value.type_url, dict(value)
             if migrations.are_pending(type_url):
                 value = migrations.apply(type_url, copy.deepcopy(value))
-        return check(value)
+            return check(value)
         return check(_with_lists(value))
 
     return convert
