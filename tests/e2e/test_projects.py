@@ -6,6 +6,7 @@ import contextlib
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -73,6 +74,11 @@ def answer_of(request: urllib.request.Request | str) -> str:
         return str(response.read().decode())
 
 
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 def test_four_workers_share_a_node_and_survive_its_death(project: Path) -> None:
     (port,) = free_ports(1)
     address = f"http://127.0.0.1:{port}/items"
@@ -86,6 +92,8 @@ def test_four_workers_share_a_node_and_survive_its_death(project: Path) -> None:
                 assert line, "uvicorn has ended"
                 workers += re.findall(r"Started server process \[(\d+)\]", line)
                 ready += "startup complete" in line
+            while server.poll() is None and not is_listening(port):  # uvicorn logs that line before it listens
+                time.sleep(0.01)
             assert '["bread"]' == post(f"{address}/bread")
             with urllib.request.urlopen(address) as screen:
                 assert b'data: ["bread"]\n' == screen.readline()
