@@ -15,7 +15,8 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 T = TypeVar("T")
-Address = TypeVar("Address", bound="tuple[str, str, str]")
+# With a bound of fixed length, compiled code would copy a named tuple into a plain one.
+Address = TypeVar("Address", bound="tuple[str, ...]")
 
 # Handles are the numbers that replace names on a stream. More would lengthen the varints, which costs more than sending
 # names again. 65,535 addresses of 300 bytes take 20 MB per stream.

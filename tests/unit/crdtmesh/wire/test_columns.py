@@ -28,6 +28,14 @@ def test_what_one_end_binds_the_other_end_reads() -> None:
     assert (MILK, "add", "x/y") == (names.actors[actor], names.actions[action], names.type_urls[url])
 
 
+def test_bound_address_keeps_its_class_in_compiled_code() -> None:
+    names = BoundNames(ActorAddress)
+
+    names.bind([Binding(handle=1, actor=ActorId(system="shops", name="milk"))])
+
+    assert isinstance(names.actors[1], ActorAddress)
+
+
 def test_a_name_is_bound_once() -> None:
     binder = NameBinder()
     first = binder.actors.of(MILK)
