@@ -165,11 +165,13 @@ def warnings_of(
     for name, trouble in manager.troubles().items():
         if not membership.is_suspect(name):  # if it fails gossip too, its link port is not the cause
             yield Condition.NO_LINK.says(name=name, trouble=trouble)
-    gate = engine.runtime.gate
-    older = Condition.OLDER_AFTER_UPGRADE if gate.is_open else Condition.OLDER_VERSION
     unsupported = membership.unsupported()
     yield from (Condition.UNSUPPORTED_VERSION.says(name=name) for name in unsupported)
-    yield from (older.says(name=name) for name in gate.older if name not in unsupported)
+    named = set(unsupported)
+    for gate in (engine.runtime.gate, engine.runtime.gate_0_4):
+        older = Condition.OLDER_AFTER_UPGRADE if gate.is_open else Condition.OLDER_VERSION
+        yield from (older.says(name=name, version=gate.version) for name in gate.older if name not in named)
+        named.update(gate.older)
     yield from (Condition.VOTER_WITHOUT_DATA.says(name=name) for name in voters.without_disk())
     yield from (Condition.PEER_AWAITED.says(name=name) for name in bootstrapper.awaited)
     if bootstrapper.lacks_state:

@@ -29,6 +29,8 @@ class Ability(enum.Enum):
     """
     RELEASE_0_3 = "0.3"
     """The node supports the features that version 0.3.0 added. See `FeatureGate`."""
+    RELEASE_0_4 = "0.4"
+    """The node supports the features that version 0.4.0 added."""
 
 
 ABILITIES: Final = frozenset(Ability)
@@ -36,19 +38,26 @@ ABILITIES: Final = frozenset(Ability)
 
 
 class FeatureGate:
-    """Holds back the features that version 0.2.0 lacks until all members, present or absent, support them.
+    """Holds back the features that one release added until all members, present or absent, support them.
 
     A feature is refused where its request enters, with the message of `refusal`. Code that reads stored data or a
     peer's message does not consult the gate, because the writer's gate may have opened first.
 
     Attributes:
+        release: the ability that stands for the release.
         older: the sorted names of the members that are not known to support the features.
         is_latched: the whole mesh has supported the features, so the gate stays open whatever `older` says.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, release: Ability) -> None:
+        self.release: Final = release
         self.older: Sequence[str] = ()
         self.is_latched = False
+
+    @property
+    def version(self) -> str:
+        """The release's version, such as `0.3.0`."""
+        return f"{self.release.value}.0"
 
     @property
     def is_open(self) -> bool:
@@ -60,4 +69,4 @@ class FeatureGate:
         if self.is_open:
             return None
         names = ", ".join(repr(name) for name in self.older)
-        return f"{feature} needs version 0.3.0 on all nodes: upgrade {names}, or use crdtmesh members remove"
+        return f"{feature} needs version {self.version} on all nodes: upgrade {names}, or use crdtmesh members remove"

@@ -25,6 +25,8 @@ from crdtmesh.runtime.messages import ActorOffer, Offers
 from crdtmesh.runtime.messaging.subscribers import Topic
 
 ANNOUNCEMENT_TYPE: Final = "LWWRegister"
+# The field that latches each release's gate. Version 0.3.0 expects exactly its own name in `latched`.
+_LATCH_FIELDS: Final = {Ability.RELEASE_0_3: "latched", Ability.RELEASE_0_4: "latched_0.4"}
 
 
 def entry_key(node: str) -> EntryKey:
@@ -45,12 +47,12 @@ def announcement(
     offers: Offers,
     topics: Sequence[Topic] = (),
     *,
-    is_latched: bool = False,
+    latched: Sequence[Ability] = (),
     remote: Mapping[str, bool] | None = None,
 ) -> Operation:
     """Returns the operation that announces a node's actors and the topics that its clients subscribe to.
 
-    `is_latched` records that the node's `FeatureGate` is open permanently. `remote` has the systems of other meshes to
+    `latched` has the releases whose `FeatureGate` is open permanently. `remote` has the systems of other meshes to
     which the node is a gateway, and whether it is connected to each.
     """
     actors: list[PlainValue] = [
@@ -96,8 +98,8 @@ def announcement(
         entry["topics"] = [list(topic) for topic in topics]
     if remote:
         entry["remote"] = [[system, is_connected] for system, is_connected in remote.items()]
-    if is_latched:
-        entry["latched"] = Ability.RELEASE_0_3.value
+    for release in latched:
+        entry[_LATCH_FIELDS[release]] = release.value
     return Operation("set", (entry,))
 
 
@@ -108,7 +110,7 @@ class _Entry(NamedTuple):
     offers: Offers
     topics: tuple[Topic, ...]
     abilities: frozenset[Ability]
-    is_latched: bool
+    latched: frozenset[Ability]
     remote: dict[str, bool]
 
 
@@ -150,10 +152,9 @@ class Announcements:
         entry = self._entries.get(node)
         return entry is not None and entry.abilities == ABILITIES
 
-    @property
-    def is_latched(self) -> bool:
-        """Whether any node has announced that its `FeatureGate` is open permanently."""
-        return any(entry.is_latched for entry in self._entries.values())
+    def is_latched(self, release: Ability) -> bool:
+        """Whether any node has announced that the `FeatureGate` of a release is open permanently."""
+        return any(release in entry.latched for entry in self._entries.values())
 
     def without(self, ability: Ability, voters: Collection[str], abstaining: Collection[str]) -> list[str]:
         """Returns the sorted names of the other nodes that lack a feature, because their version is too old.
@@ -283,6 +284,5 @@ def _read(value: Any) -> _Entry | None:
     if not isinstance(start, str):
         return None
     abilities = frozenset(ability for ability in Ability if value.get(ability.value) is True)
-    return _Entry(
-        start, offers, topics, abilities, is_latched=value.get("latched") == Ability.RELEASE_0_3.value, remote=remote
-    )
+    latched = frozenset(release for release, field in _LATCH_FIELDS.items() if value.get(field) == release.value)
+    return _Entry(start, offers, topics, abilities, latched, remote)

@@ -81,6 +81,7 @@ class Runtime:
         renames: translates between stored names and the names that hosts declare.
         remote_systems, remote_calls: the actor systems of other meshes, and the calls for them.
         gate: says whether all members support the features that version 0.2.0 lacks.
+        gate_0_4: says whether all members support the features that version 0.3.0 lacks.
     """
 
     def __init__(
@@ -95,6 +96,7 @@ class Runtime:
         self._kernel = Kernel(options, placement=placement, replica=replica, now_ns=now_ns)
         parts = Parts(self._kernel, encode_state)
         self.gate = self._kernel.gate
+        self.gate_0_4 = self._kernel.gate_0_4
         self.remote_systems = self._kernel.remote_systems
         self.remote_calls = parts.router.remote_calls
         self.instances = parts.instances

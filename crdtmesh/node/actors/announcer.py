@@ -50,13 +50,14 @@ class Announcer:
         self._node = node
         self._start_id = start_id
         self._engine = engine
+        self._gates = (engine.runtime.gate, engine.runtime.gate_0_4)
         self._wall_ms = wall_ms
         self._refused = refused
         self._has_announced = False
         self._contradictions = 0
         for key in sorted(filter(is_entry_key, engine.replica.keys(MESH_SYSTEM))):
             self._read(key)
-        self._update_gate()
+        self._update_gates()
 
     def members_changed(
         self,
@@ -67,7 +68,7 @@ class Announcer:
     ) -> None:
         """Handles a change of the live members; see `Announcements.set_live`."""
         self.announcements.set_live(starts, abilities, read_only, lost)
-        self._update_gate()
+        self._update_gates()
         self._refresh()
         has_announced = self._has_announced or self.announcements.lists_all_abilities(self._node)
         if not has_announced and (len(starts) > 1 or self.announcements.start_of(self._node) is not None):
@@ -76,10 +77,10 @@ class Announcer:
     def entry_changed(self, key: EntryKey) -> None:
         """Handles a changed entry of the replica. Only announcements and voter lists are relevant."""
         if key == NON_VOTERS_KEY or (key.system == MESH_SYSTEM and key.key.startswith(VOTERS_PREFIX)):
-            self._update_gate()
+            self._update_gates()
         if is_entry_key(key):
             self._read(key)
-            self._update_gate()
+            self._update_gates()
             self._refresh()
             if key.key == self._node:
                 self._contradict()
@@ -92,7 +93,7 @@ class Announcer:
             self._start_id,
             runtime.offers(),
             runtime.topics(),
-            is_latched=runtime.gate.is_latched,
+            latched=[gate.release for gate in self._gates if gate.is_latched],
             remote=runtime.remote_systems.announced(),
         )
         try:
@@ -118,20 +119,23 @@ class Announcer:
         view = replica.read(NON_VOTERS_KEY)
         return voters, [] if view is None else [str(name) for name in view.value()]  # type: ignore[union-attr]
 
-    def _update_gate(self) -> None:
-        """Tells the `FeatureGate` which members are older, and latches it once the whole mesh is upgraded."""
+    def _update_gates(self) -> None:
+        """Tells each `FeatureGate` which members are older, and latches it once the whole mesh is upgraded."""
         voters, non_voters = self._members()
-        replica, gate = self._engine.replica, self._engine.runtime.gate
-        gate.older = self.announcements.without(Ability.RELEASE_0_3, voters, non_voters)
+        for gate in self._gates:
+            gate.older = self.announcements.without(gate.release, voters, non_voters)
+        replica = self._engine.replica
         replica.succession.removed = frozenset(name for name in non_voters if replica.read(entry_key(name)) is None)
-        replica.compact_ended_runs(is_supported=not gate.older)
+        replica.compact_ended_runs(is_supported=not self._engine.runtime.gate.older)
         # A node that is alone, or not listed yet, may be about to join a mesh of older nodes.
         members = {*voters, *non_voters}
         has_joined = bool(voters) and self._node in members and len(members) > 1
-        if not gate.is_latched and (self.announcements.is_latched or (has_joined and not gate.older)):
-            gate.is_latched = True
-            if self._has_announced:
-                self.announce()
+        has_latched = False
+        for gate in self._gates:
+            if not gate.is_latched and (self.announcements.is_latched(gate.release) or (has_joined and not gate.older)):
+                gate.is_latched = has_latched = True
+        if has_latched and self._has_announced:
+            self.announce()
 
     def _contradict(self) -> None:
         """Announces this node's actors again if its announcement was cleared or overwritten.

@@ -312,9 +312,9 @@ class Condition(Enum):
     )
     OLDER_VERSION = _Row(
         "{name!r} runs an older version: until it is upgraded, or removed by crdtmesh members remove, the features "
-        "that version 0.3.0 added wait, or are refused",
+        "that version {version} added wait, or are refused",
     )
     OLDER_AFTER_UPGRADE = _Row(
         "{name!r} runs an older version, or has not announced its version, but this mesh already uses the features "
-        "of 0.3.0: upgrade it, or remove it by crdtmesh members remove",
+        "of {version}: upgrade it, or remove it by crdtmesh members remove",
     )

@@ -12,7 +12,7 @@ from typing import Any, Final
 from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.abilities import FeatureGate
+from crdtmesh.runtime.abilities import Ability, FeatureGate
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.events import Event
 from crdtmesh.runtime.options import RuntimeOptions
@@ -80,6 +80,7 @@ class Kernel:
         name_of: returns the display name of a turn's caller.
         lease: says whether this node has a majority, and so which stored calls and jobs it may start.
         gate: says whether all members support the features that version 0.2.0 lacks.
+        gate_0_4: says whether all members support the features that version 0.3.0 lacks.
         remote_systems: the actor systems that run in other meshes.
         unreadable: the queued work that local hosts could not read.
         crashes: decides which task is blamed for a host's crash.
@@ -98,7 +99,8 @@ class Kernel:
         self.callbacks: Final[dict[Need, tuple[Callable[[Any, int], None], ...]]] = {}
         self.awaited_rights: frozenset[EntryKey] = frozenset()
         self.view_tables: dict[ActorAddress, ViewTable] = {}
-        self.gate: Final = FeatureGate()
+        self.gate: Final = FeatureGate(Ability.RELEASE_0_3)
+        self.gate_0_4: Final = FeatureGate(Ability.RELEASE_0_4)
         self.remote_systems: Final = RemoteSystems(options.remote_systems, self.gate)
         self.unreadable: Final = UnreadableWork()
         self.crashes: Final = CrashBlame()

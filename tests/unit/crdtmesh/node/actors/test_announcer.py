@@ -70,7 +70,7 @@ async def test_what_the_node_offers_is_written_with_its_start(bench: Bench) -> N
     _announcer(bench).announce()
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True, "0.3": True}
+    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True, "0.3": True, "0.4": True}
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
@@ -100,7 +100,7 @@ async def test_node_overrides_an_earlier_run_whose_clock_was_ahead(bench: Bench)
     announcer.entry_changed(entry_key("a"))
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True, "0.3": True}
+    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True, "0.3": True, "0.4": True}
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
@@ -146,7 +146,7 @@ async def test_node_without_hosts_replaces_what_its_earlier_version_has_announce
     _announcer(bench).members_changed({"a": "00" * 16})
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True, "0.3": True}
+    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True, "0.3": True, "0.4": True}
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
@@ -168,6 +168,22 @@ async def test_gate_waits_for_live_and_absent_older_members(bench: Bench) -> Non
 
     announcer.members_changed(dict.fromkeys(["a", "b", "laptop", "silent"], "02"))
     assert gate.refusal("renaming") is None
+
+
+async def test_member_of_0_3_holds_back_only_the_features_of_0_4(bench: Bench) -> None:
+    runtime = bench.engine.runtime
+    announcer = _announcer(bench)
+    announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.RELEASE_0_4}})
+    _voters(bench, announcer, "a", "b")
+    assert runtime.gate.is_latched
+    assert "needs version 0.4.0 on all nodes: upgrade 'b'" in str(runtime.gate_0_4.refusal("migrating"))
+
+    announcer.members_changed({"a": "00", "b": "02"})
+    assert runtime.gate_0_4.is_latched
+
+    runtime.gate_0_4.is_latched = False
+    _announcer(bench)  # after a restart, while b is away
+    assert runtime.gate_0_4.is_open
 
 
 async def test_gate_stays_open_when_a_voter_without_an_announcement_fails_and_after_a_restart(bench: Bench) -> None:
