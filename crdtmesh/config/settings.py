@@ -96,6 +96,8 @@ class NodeConfig:
         store: `sqlite` (the default: a file in `data_dir`), or a database: `postgresql://USER@HOST/NAME` or
             `mariadb://USER@HOST/NAME`. A store that `data_dir` already holds stays in use.
         store_password_file: a file with the database's password. Default: the variable `CRDTMESH_STORE_PASSWORD`.
+        disk_never_copied: the operator's promise that the node's store is never copied or set back, so that the node
+            can sell its share of a bounded counter after a restart without a majority.
         store_claim: for pods with random names: take over a store that no running node holds, with its node's name.
         store_pool: nodes claim only stores of the same pool. Default: `system`.
         storage_key_file: keys that encrypt the store, one per line in base64; the first key encrypts. Default: the
@@ -169,6 +171,7 @@ class NodeConfig:
     data_dir: Path | None = None
     store: str | None = field(default=None, repr=False)
     store_password_file: Path | None = None
+    disk_never_copied: bool = False
     store_claim: bool = False
     store_pool: str | None = None
     storage_key_file: Path | None = None

@@ -307,7 +307,10 @@ _WORDS: Final[Mapping[str, bool]] = {
     **dict.fromkeys(("true", "1", "yes", "on"), True),
     **dict.fromkeys(("false", "0", "no", "off"), False),
 }
-_BOOLEANS: Final = ("insecure", "reload", "votes", "document_gc", "store_claim", "certificate_renewal")
+_BOOLEANS: Final = (
+    *("insecure", "reload", "votes", "document_gc", "store_claim", "certificate_renewal"),
+    "disk_never_copied",
+)
 
 _CONVERTERS: Final[Mapping[str, Any]] = {
     **dict.fromkeys(

@@ -123,6 +123,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Cluster/Changes": _READERS,
     "crdtmesh.v1.Cluster/RemoveMember": _OPERATORS,
     "crdtmesh.v1.Cluster/Revoke": _OPERATORS,
+    "crdtmesh.v1.Cluster/Reclaim": _OPERATORS,
     "crdtmesh.v1.Cluster/Leave": _OPERATORS,
     # The method itself checks which rights the caller may put into a ticket.
     "crdtmesh.v1.Tickets/Issue": _READERS,

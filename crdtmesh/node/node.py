@@ -48,8 +48,9 @@ from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
 from crdtmesh.node.phases import Phase
 from crdtmesh.node.remote.gateway import Gateway
 from crdtmesh.node.rights import counter_rights
-from crdtmesh.node.rights.own_rights import OwnRights, begin_run, forget_run, predecessors
+from crdtmesh.node.rights.own_rights import NeverCopied, OwnRights, begin_run, forget_run, predecessors
 from crdtmesh.node.rights.rights_requests import RightsRequests
+from crdtmesh.node.rights.stranded_rights import StrandedRights
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.security.trust import Trust
 from crdtmesh.node.shutdown import GracePeriod
@@ -73,6 +74,8 @@ from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.version import __version__, is_compiled
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import (
     Member,
+    ReclaimRequest,
+    ReclaimResponse,
     RemoteStatus,
     RevokeRequest,
     RevokeResponse,
@@ -166,7 +169,7 @@ class Node:
         non-voter transfers its state to a peer at every stop, because nothing guarantees that it is ever started again.
         """
         async with self._leaving:
-            await self.drain()
+            await self.drain(will_return=self.config.votes and not self._storage.goes_with_node)
         if self._phase is Phase.DRAINING and not self.failure:
             peers, lacking = self._membership.peers(), self._membership.lacking
             if not self.config.votes:
@@ -178,10 +181,11 @@ class Node:
         await self._closing.aclose()
         logs.event(_LOG, logging.INFO, "node.stopped", node=self.config.name)
 
-    async def drain(self) -> None:
+    async def drain(self, *, will_return: bool = False) -> None:
         """Lets running jobs finish, then refuses new calls and waits for those in flight; see `GracePeriod`.
 
-        Afterwards it transfers the rights of bounded counters to a peer, unless the node has failed.
+        Afterwards it transfers the rights of bounded counters to a peer, unless the node has failed. A voter that
+        `will_return` with its store may keep them.
         """
         await self._endpoints.grpc.set_serving(serving=False)
         if not self.failure:
@@ -194,7 +198,9 @@ class Node:
             self._endpoints.pending.give_up()
         if not self.failure:
             staying = heirs(self._voters, self._membership.peers())
-            await counter_rights.transfer_rights(self._engine, staying, wall_ms=wall_clock_ms())
+            await counter_rights.transfer_rights(
+                self._engine, staying, wall_ms=wall_clock_ms(), will_return=will_return
+            )
 
     # --- addresses, for the code that starts the node
 
@@ -278,6 +284,7 @@ class Node:
                 *self._storage.warnings(),
                 *views.expected_nodes_warnings(majority),
                 *self._pool.warnings(),
+                *self._stranded.warnings(),
                 *self._gateway.warnings(),
                 *(self._endpoints.contracts.warnings if self._endpoints.contracts else ()),
                 *work_warnings(work, engine.runtime.is_hosted, engine.runtime.remote_systems.names),
@@ -306,6 +313,10 @@ class Node:
     async def revoke(self, request: RevokeRequest) -> RevokeResponse:
         """Applies and spreads revocation records; see `ClusterView.revoke`."""
         return await self._lockout.revoke(request)
+
+    async def reclaim(self, request: ReclaimRequest) -> ReclaimResponse:
+        """Frees stranded rights of bounded counters; see `ClusterView.reclaim`."""
+        return await self._stranded.reclaim(request)
 
     async def explain(self, key: EntryKey, peer: str) -> tuple[Explanation, Explanation | None]:
         """Returns this node's explanation of an entry, and that of `peer` if given; see `ClusterView.explain`."""
@@ -365,9 +376,7 @@ class Node:
             config.name, self.start_id, self._engine, wall_ms=wall_clock_ms, refused=log_refusal
         )
         self._prepare_voting(replica)
-        own_rights = OwnRights(earlier_runs, self._engine)
-        self._closing.callback(own_rights.close)
-        self._rights = RightsRequests(self._engine, own_rights, wall_ms=wall_clock_ms)
+        own_rights = self._prepare_rights(earlier_runs)
         self._set_hooks()
         await finish_restore(storage, self._engine, self._voters)
         if self._announcer.may_have_unsupported_member():
@@ -386,6 +395,7 @@ class Node:
         self._whole.set_result(self)
         self._engine.wake()
         own_rights.started()
+        self._stranded.start()
         # Stop the actors before the endpoint that they reply through.
         self._closing.push_async_callback(self._actors.stop)
         self._actors.release(self._engine)
@@ -409,6 +419,26 @@ class Node:
         self._closing.callback(self._bootstrapper.close)
         self._removals = Removals(self._engine, self._voters, wall_ms=wall_clock_ms)
         self._closing.callback(self._removals.close)
+
+    def _prepare_rights(self, earlier: Sequence[str]) -> OwnRights:
+        engine, config = self._engine, self.config
+        self._stranded = StrandedRights(
+            engine,
+            config.name,
+            self.start_id,
+            earlier,
+            enrolled=self._voters.enrolled,
+            starts=lambda: self._membership.starts(),  # noqa: PLW0108 - the membership does not exist yet
+            wall_ms=wall_clock_ms,
+        )
+        self._closing.callback(self._stranded.close)
+        promise = None
+        if config.disk_never_copied:
+            promise = NeverCopied(config.name, predecessors(self._storage.files, earlier))
+        own_rights = OwnRights(earlier, engine, promise=promise, on_lost=self._stranded.disown)
+        self._closing.callback(own_rights.close)
+        self._rights = RightsRequests(engine, own_rights, wall_ms=wall_clock_ms)
+        return own_rights
 
     def _set_hooks(self) -> None:
         self._engine.hooks.changed = self._entry_changed
@@ -548,6 +578,7 @@ class Node:
         self._links.set_peers(self._membership.peers())
         members = self._membership
         self._announcer.members_changed(members.starts(), members.abilities(), members.read_only(), members.lost())
+        self._stranded.members_changed()
 
     def _relink(self) -> None:
         self._links.set_peers({})
@@ -558,6 +589,7 @@ class Node:
         if key.system == MESH_SYSTEM:
             self._announcer.entry_changed(key)
         self._rights.changed(key)
+        self._stranded.changed(key)
 
     def _offers_changed(self) -> None:
         self._announcer.announce()
@@ -633,5 +665,6 @@ class Node:
             room_bytes=self._storage.free_bytes(),
             nodes=self._membership.states(),
             remotes=self._gateway.rows(),
+            stranded_rights=self._stranded.amount,
             work=work_of(engine.runtime, wall_ms=wall_clock_ms()),
         )

@@ -70,6 +70,7 @@ class Gauges(NamedTuple):
         work: the durable work of the whole mesh.
         is_application_down: the actors of `--actors` were refused, or are not running.
         remotes: the systems of other meshes.
+        stranded_rights: the rights that former members hold in all bounded counters.
     """
 
     members: Mapping[str, int]
@@ -88,6 +89,7 @@ class Gauges(NamedTuple):
     work: Work = Work()
     is_application_down: bool = False
     remotes: Sequence[RemoteRow] = ()
+    stranded_rights: int = 0
 
 
 class Counts(NamedTuple):
@@ -292,6 +294,11 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
     )
     yield GaugeMetricFamily("crdtmesh_replication_lag_events", "Most events that another node lacks.", events)
     yield GaugeMetricFamily("crdtmesh_replication_lag_seconds", "Age of the oldest event that a peer lacks.", seconds)
+    yield GaugeMetricFamily(
+        "crdtmesh_stranded_rights",
+        "Stock in bounded counters that is held by members that were removed, replaced or restored.",
+        gauges.stranded_rights,
+    )
     yield from work_families(gauges.work)
     yield from remote_families(gauges.remotes)
     if gauges.room_bytes is not None:

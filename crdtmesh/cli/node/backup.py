@@ -23,6 +23,8 @@ _POOL_KEPT = (
     "backup, stop all nodes of the pool, and restore it with --store-claim --replace"
 )
 
+_STOCK = "once the node runs, free the stock that its earlier disk held in bounded counters: crdtmesh state reclaim"
+
 _FILE = click.argument("backup", metavar="FILE", type=click.Path(path_type=Path, dir_okay=False))
 
 
@@ -67,6 +69,8 @@ def restore_command(backup: Path, output: str, replace: bool, **options: object)
 
     With --store-claim and --replace, the backup replaces all stores of the pool if none of its nodes runs. To copy
     single entries into a running mesh, use crdtmesh state restore.
+
+    Stock that the node held in bounded counters may be stranded afterwards. crdtmesh state reclaim frees it.
     """
     from crdtmesh.node.data.backups import restore, restore_database
     from crdtmesh.node.data.store_access import sql_options, storage_keys
@@ -89,6 +93,8 @@ def restore_command(backup: Path, output: str, replace: bool, **options: object)
     _print(copied, where, output)
     if copied.kept and output != "json":
         click.echo(_POOL_KEPT, err=True)
+    if output != "json":
+        click.echo(_STOCK, err=True)
 
 
 def _done(work: Callable[[], T]) -> T:

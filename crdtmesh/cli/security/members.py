@@ -21,6 +21,7 @@ _FORCED: Final = (
     "forced removal: acknowledged updates that no remaining node has are lost; if the removed nodes "
     "are still running elsewhere, both sides continue as separate clusters"
 )
+_STOCK: Final = "if it held stock in a BoundedCounter, free that with crdtmesh state reclaim"
 
 
 @click.group(name="members", cls=DefaultGroup, default="list")
@@ -69,6 +70,8 @@ async def remove(client: Client, *, output: str, name: str, force: bool) -> None
     The node no longer counts toward a majority or appears in the member list. The removal is rejected if the node is
     alive: use crdtmesh leave there instead. It is also rejected if no majority of the voters responds, unless there are
     only two. If a removed node returns, it catches up and becomes a voter again. To prevent that, use revoke.
+
+    Its rights in bounded counters stay with it until you run crdtmesh state reclaim.
     """
     if force:
         click.echo(_FORCED, err=True)
@@ -79,3 +82,4 @@ async def remove(client: Client, *, output: str, name: str, force: bool) -> None
         echo(
             f"{name} was removed from the voters of: {', '.join(systems)}" if systems else f"{name} is on no voter list"
         )
+        click.echo(_STOCK, err=True)

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 _LIMITS: Final = (
     "the data on that machine stays readable there",
     "its tokens and other certificates stay valid: use crdtmesh tokens revoke on each node, and --role here",
+    "if it held stock in a BoundedCounter, free that with crdtmesh state reclaim",
     "if it had the CA's key (authority.key), replace the CA: see docs/operations/runbooks.md",
 )
 

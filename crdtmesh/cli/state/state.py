@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from crdtmesh.cli.state import explain, restore, swaps, watch
+from crdtmesh.cli.state import explain, reclaim, restore, swaps, watch
 from crdtmesh.cli.support.client import (
     JsonCommand,
     client_command,
@@ -63,6 +63,7 @@ command.add_command(explain.command)
 command.add_command(swaps.compare_and_set)
 command.add_command(swaps.swap)
 command.add_command(restore.command)
+command.add_command(reclaim.command)
 
 
 @command.command()

@@ -35,6 +35,10 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "data_dir": "Directory for the node's state. Default: ~/.local/share/crdtmesh/NAME.",
     "store": "A database in place of SQLite: postgresql://USER@HOST/NAME or mariadb://USER@HOST/NAME. Default: sqlite.",
     "store_password_file": "A file with the database's password. Default: the variable CRDTMESH_STORE_PASSWORD.",
+    "disk_never_copied": (
+        "Promise that this node's store is never copied or set back. The node then sells its share of a "
+        "BoundedCounter after a restart even without a majority."
+    ),
     "store_claim": "For pods with random names: take over a store that no running node holds, with its node's name.",
     "store_pool": "Claim only stores of this pool. Default: --system.",
     "storage_key_file": "Encrypt the store with the first key of this file; see crdtmesh keys generate --storage.",

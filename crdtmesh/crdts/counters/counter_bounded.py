@@ -15,8 +15,8 @@ a negative number.
 Rights belong to a replica id, and a node gets a new id at each start. A node that stops gracefully transfers its rights
 to a peer (`crdtmesh.node.rights.counter_rights`). If it crashes or has no peer, its rights are *stranded*: they are
 part of the value, but nobody can spend them. The node's next run reclaims them (`crdtmesh.node.rights.own_rights`), or
-a user who knows that the replica is permanently gone calls `reclaim` on another replica. Other nodes never reclaim
-automatically, because an unreachable node may still be spending. `value` lists the rights of each replica.
+a user who knows that the replica is permanently gone calls `reclaim` on another replica (`rights.stranded_rights`).
+Other nodes never reclaim automatically, because an unreachable node may still be spending.
 
 `reclaim` transfers the whole account, not an amount. All operations of the lost replica and all transfers to it,
 including those that arrive later, are attributed to its *heir*, and transitively to that replica's heir. Each account
@@ -93,17 +93,26 @@ class BoundedCounter(DotFunType[Sums]):
     relies on, the value reads 0 instead of a negative number.
 
     **Restarts.** Rights belong to a replica id, and a node gets a new id at each start. A node that stops gracefully
-    transfers its rights to a running peer. After a crash, or if it had no peer, the restarted node reclaims its earlier
-    rights once a majority of the voters responds. An update or actor call that needs those rights waits for them,
+    transfers its rights to a running peer. It keeps them if the voters that are off, itself included, could form a
+    majority, so that any majority can sell after all nodes were stopped. `crdtmesh leave`, non-voters and nodes whose
+    storage is lost with them always transfer. A node that kept its rights, or crashed, reclaims them after its restart,
+    once a majority of the voters responds. An update or actor call that needs those rights waits for them,
     within its deadline and for at most five seconds after the node has joined. If a data directory was copied, at most
     one copy gets the rights, and neither does if both try at the same moment (`rights.claimed_elsewhere` in the log). A
     node that is the only voter cannot check this, so two copies of its directory that run separately both get the
     rights.
 
+    **Restarts without a majority.** With the setting `disk_never_copied`, a node that finds no majority within three
+    seconds reclaims its rights alone. If you then start a copy or a snapshot of its disk, stock is sold twice. Rights
+    that came with a backup, and counters with a relaxed `durability`, still wait for a majority.
+
     Nodes [fetch and spread rights](../../guides/state.md#selling-offline-without-overselling) automatically.
 
     **A node that never comes back** leaves its rights stranded: they count in the value, and nobody can spend them
-    until you reclaim them. `InsufficientRights` names the command:
+    until you reclaim them. `crdtmesh state reclaim` does that in all counters, for members that were removed, replaced
+    or restored. If the mesh has no record of a replica's node, as after version 0.3.0, it frees that replica's rights
+    only while all members are running 0.4.0 or later. The operation `reclaim` frees one replica id in one counter, and
+    checks nothing:
 
     ```console
     $ crdtmesh state update shop/stock decrement 1
@@ -201,7 +210,7 @@ class BoundedCounter(DotFunType[Sums]):
         advice = (
             f"{richest.hex()} holds {rights[richest]}; have it transfer some to {own_id.hex()}. Nodes do so by "
             "themselves, and take back what their own earlier runs held once a majority answers: try again. If "
-            "that node is gone permanently: "
+            "that node is gone permanently, remove it and run crdtmesh state reclaim, or for this counter alone: "
             f"crdtmesh state update SYSTEM/KEY reclaim '\"{richest.hex()}\"'"
         )
         raise InsufficientRights(

@@ -22,7 +22,11 @@ class MemberAlive(RuntimeRefusal):
 
 
 class MajorityMissing(RuntimeRefusal):
-    """Too few voters are reachable to remove a voter. Nothing was changed."""
+    """Too few voters are reachable to remove a voter or to free stock. Nothing was changed."""
+
+
+class ReclaimBusy(RuntimeRefusal):
+    """Another member has claimed the stranded rights, so only that member can free them."""
 
 
 class TypeUnclear(RuntimeRefusal):
@@ -61,6 +65,15 @@ class ClusterView(Protocol):
 
         Raises:
             IdentityError: the request is malformed, or the node has no certificate. Nothing was changed.
+        """
+
+    async def reclaim(self, request: cluster_pb2.ReclaimRequest) -> cluster_pb2.ReclaimResponse:
+        """Frees the bounded-counter rights of members that were removed, replaced or restored.
+
+        Raises:
+            MajorityMissing, ReclaimBusy: no counter was changed.
+            Failed: the outcome is unknown, and the request can be repeated.
+            CommitLost: this node's disk failed.
         """
 
     async def explain(self, key: EntryKey, peer: str) -> tuple[Explanation, Explanation | None]:
@@ -123,6 +136,12 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
             return await (await self._node(context)).revoke(request)
         except IdentityError as error:
             raise Failed(ErrorCode.INVALID_REQUEST, str(error)) from None
+
+    async def Reclaim(  # noqa: N802
+        self, request: cluster_pb2.ReclaimRequest, context: Context
+    ) -> cluster_pb2.ReclaimResponse:
+        """Frees stranded rights of bounded counters."""
+        return await (await self._node(context)).reclaim(request)
 
     async def Explain(  # noqa: N802
         self, request: cluster_pb2.ExplainRequest, context: Context

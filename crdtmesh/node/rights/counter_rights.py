@@ -3,11 +3,15 @@
 Rights belong to a replica id, and a node has a new id after each start. Rights that a stopped node still holds are
 included in the counter's value, but can't be spent until they are reclaimed. For example, a node holds all rights to a
 stock of 10 and stops. Without the transfer, the other nodes read 10 but reject `decrement 1`.
+
+If every node did that, the last node to stop in the evening would hold all rights, and the others could sell nothing
+without it in the morning. A voter therefore keeps its rights if the voters that are off could form a majority. Every
+majority then has a node that kept its rights.
 """
 
 import asyncio
 import logging
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from crdtmesh.common.entry_keys import key_text
@@ -18,6 +22,7 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 
@@ -31,14 +36,18 @@ A transfer takes two round trips and a commit, unless there are tens of thousand
 
 _ASK_TIMEOUT_NS: Final = 1_000_000_000
 
-# Counters to handle before yielding to the event loop, which takes about 10 ms.
-_AT_ONCE: Final = 256
+AT_ONCE: Final = 256
+"""Counters to handle before yielding to the event loop, which takes about 10 ms."""
 
 
-async def transfer_rights(engine: Engine, peers: Iterable[str], *, wall_ms: int) -> int:
+async def transfer_rights(engine: Engine, peers: Collection[str], *, wall_ms: int, will_return: bool = False) -> int:
     """Transfers this node's bounded-counter rights to the first peer that responds. Returns the number of counters.
 
     Returns 0 if no peer confirms the transfer. Rights that were not transferred can be reclaimed after a restart.
+
+    Args:
+        engine: must be drained.
+        will_return: the node is a voter that can start again on this disk, so it may keep its rights.
     """
     own = engine.replica.replica_id.hex()
     rights = held(engine.replica, {own}).get(own)
@@ -46,6 +55,9 @@ async def transfer_rights(engine: Engine, peers: Iterable[str], *, wall_ms: int)
         return 0
     try:
         async with asyncio.timeout(TRANSFER_TIMEOUT_S):
+            if will_return and await _is_majority_off(engine, peers):
+                logs.event(_LOG, logging.INFO, "rights.kept", counters=len(rights))
+                return 0
             if peer := await _transfer_all(engine, peers, rights, wall_ms):
                 logs.event(_LOG, logging.INFO, "rights.handed_on", counters=len(rights), peer=peer)
                 return len(rights)
@@ -53,6 +65,24 @@ async def transfer_rights(engine: Engine, peers: Iterable[str], *, wall_ms: int)
         pass  # a disk failure is logged elsewhere
     logs.event(_LOG, logging.WARNING, "rights.stranded", counters=len(rights))
     return 0
+
+
+async def _is_majority_off(engine: Engine, peers: Collection[str]) -> bool:
+    """Returns whether the voters that are off or stopping, including this drained node, could form a majority.
+
+    The peers are asked, because gossip lags. Of two nodes that stop at once, at least one finds the other silent.
+    """
+    listed = engine.replica.voter_list()
+    running = await replica_ids_of(engine, [peer for peer in peers if peer in listed.voters])
+    return len(listed.voters) - len(running) >= listed.majority
+
+
+async def replica_ids_of(engine: Engine, peers: Sequence[str]) -> dict[str, str]:
+    """Returns the replica ids, in hex, of the peers that respond. A peer that is stopping does not respond."""
+    key = voters_key(MESH_SYSTEM)
+    requests = [engine.requests.explain_at(peer, key, timeout_ns=_ASK_TIMEOUT_NS) for peer in peers]
+    responses = zip(peers, await asyncio.gather(*requests), strict=True)
+    return {peer: response.own_replica_id.hex() for peer, response in responses if response is not None}
 
 
 async def _transfer_all(engine: Engine, peers: Iterable[str], rights: dict[EntryKey, int], wall_ms: int) -> str | None:
@@ -64,7 +94,7 @@ async def _transfer_all(engine: Engine, peers: Iterable[str], rights: dict[Entry
     peer, replica_id = heir
     for number, (counter, amount) in enumerate(rights.items(), 1):
         _transfer(engine, counter, replica_id, amount, wall_ms)
-        if number % _AT_ONCE == 0:
+        if number % AT_ONCE == 0:
             await asyncio.sleep(0)
     await engine.committed()
     # The rights were sent before this request, so a response proves that they arrived. A stopping peer stays silent.
@@ -95,7 +125,7 @@ async def first_answer(engine: Engine, peers: Iterable[str], key: EntryKey) -> t
 
 def held(replica: Replica, replica_ids: set[str]) -> dict[str, dict[EntryKey, int]]:
     """Returns the rights that each of these replica ids holds, by counter. Ids without rights are omitted."""
-    return held_in(replica, _counters(replica), replica_ids)
+    return held_in(replica, all_counters(replica), replica_ids)
 
 
 def reclaimable(replica: Replica, earlier: Sequence[str]) -> dict[str, dict[EntryKey, int]]:
@@ -106,7 +136,7 @@ def reclaimable(replica: Replica, earlier: Sequence[str]) -> dict[str, dict[Entr
     """
     found: dict[str, dict[EntryKey, int]] = {}
     runs = set(earlier)
-    for key in _counters(replica):
+    for key in all_counters(replica):
         for run, amounts in held_in(replica, [key], runs).items():
             found.setdefault(run, {}).update(amounts)
         view = replica.read(key)
@@ -117,7 +147,8 @@ def reclaimable(replica: Replica, earlier: Sequence[str]) -> dict[str, dict[Entr
     return found
 
 
-def _counters(replica: Replica) -> Iterator[EntryKey]:
+def all_counters(replica: Replica) -> Iterator[EntryKey]:
+    """Yields the bounded counters of all systems."""
     return (key for system in replica.systems() for key in replica.keys(system, type_name=BOUNDED_COUNTER.name))
 
 

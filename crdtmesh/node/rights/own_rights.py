@@ -7,6 +7,9 @@ register names no heir for that id (`runtime.state.linearizable_registers`).
 
 Claims are transitive: once run 3 has claimed run 2, it may also take the rights that run 2 had claimed from run 1.
 
+The claim needs a majority. With the setting `disk_never_copied` there is no rival, so a node that finds no majority
+reclaims without a claim.
+
 Clients may connect before the node has joined. The first update that lacks rights starts the recovery and waits for it
 (`runtime.routing.router`). Otherwise the recovery begins only after a successful start, because each run that reclaims
 rights adds a row to the counters, and a node may fail to start a thousand times. A transfer to an earlier run may
@@ -19,9 +22,9 @@ import asyncio
 import contextlib
 import json
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
@@ -29,13 +32,14 @@ from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.node.background import start_task
-from crdtmesh.node.rights.counter_rights import held, held_in, reclaimable
+from crdtmesh.node.rights.counter_rights import AT_ONCE, held, held_in, reclaimable
 from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS, NodeFiles
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state.key_rules import KeyRules
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
@@ -71,11 +75,19 @@ _FOLD_POLL_S: Final = 1.0
 # How long changed counters are collected before they are checked for late transfers, so that a busy one costs little.
 _LATE_PAUSE_S: Final = 0.2
 
-# Counters that are reclaimed in one batch, which occupies the event loop for about 10 ms.
-_AT_ONCE: Final = 256
+# How long a node that may reclaim without a majority first looks for one. An operator may have freed its rights while
+# it was off, which only its peers can tell it.
+_OFFLINE_AFTER_S: Final = 2.5
 
 # The rights of each run, by counter.
 _Rights = Mapping[str, Mapping[EntryKey, int]]
+
+
+class NeverCopied(NamedTuple):
+    """The operator's promise that no other disk knows these earlier runs of `node`."""
+
+    node: str
+    runs: Collection[bytes]
 
 
 class NotAgreed(Exception):
@@ -140,10 +152,22 @@ class OwnRights:
     Args:
         earlier: the result of `begin_run`.
         engine: the node's engine, before it serves any client.
+        promise: permits reclaiming without a majority.
+        on_lost: called with the earlier runs that another copy of this disk has claimed.
     """
 
-    def __init__(self, earlier: Sequence[str], engine: Engine) -> None:
+    def __init__(
+        self,
+        earlier: Sequence[str],
+        engine: Engine,
+        *,
+        promise: NeverCopied | None = None,
+        on_lost: Callable[[Collection[str]], None] | None = None,
+    ) -> None:
         self._earlier = earlier
+        self._promise = promise
+        self._on_lost = on_lost
+        self._offline_at_s = float("inf")
         self._engine = engine
         self._wanted = asyncio.Event()
         rights = reclaimable(engine.replica, earlier)
@@ -166,7 +190,9 @@ class OwnRights:
     def started(self) -> None:
         """Starts the recovery once the node is serving. Updates wait for it for at most `STARTUP_WAIT_S` from now."""
         self.want()
-        asyncio.get_running_loop().call_later(STARTUP_WAIT_S, self._nothing_awaited)
+        loop = asyncio.get_running_loop()
+        self._offline_at_s = loop.time() + _OFFLINE_AFTER_S
+        loop.call_later(STARTUP_WAIT_S, self._nothing_awaited)
 
     def close(self) -> None:
         """Ends the recovery."""
@@ -190,20 +216,45 @@ class OwnRights:
                 await asyncio.sleep(_LATE_PAUSE_S)
                 self._has_changes.clear()
                 changed, self._changed = list(self._changed), set()
-                for begin in range(0, len(changed), _AT_ONCE):
-                    batch = changed[begin : begin + _AT_ONCE]
+                for begin in range(0, len(changed), AT_ONCE):
+                    batch = changed[begin : begin + AT_ONCE]
                     await self._keep_taking_back(calls, partial(held_in, self._engine.replica, batch))
                     await asyncio.sleep(0)
 
     async def _keep_taking_back(self, calls: PendingCalls, rights_of: Callable[[Sequence[str]], _Rights]) -> None:
         """Reclaims the counter rights of earlier processes once this node has caught up and a majority responds."""
+        has_taken_offline = False
         while True:
-            if self._engine.replica.is_reconciled:
-                with contextlib.suppress(NotAgreed):
+            with contextlib.suppress(NotAgreed):
+                if self._promise is not None and not _reaches_majority(self._engine, self._promise.node):
+                    if not has_taken_offline and asyncio.get_running_loop().time() >= self._offline_at_s:
+                        if await self._take_offline(calls, self._promise, rights_of(self._earlier)):
+                            return
+                        has_taken_offline = True
+                elif self._engine.replica.is_reconciled:
                     _, lost = await _take(self._engine, calls, self._earlier, rights_of(self._earlier))
                     self._earlier = [run for run in self._earlier if run not in lost]
+                    if lost and self._on_lost is not None:
+                        self._on_lost(lost)
                     return
             await asyncio.sleep(_RETRY_S)
+
+    async def _take_offline(self, calls: PendingCalls, promise: NeverCopied, rights: _Rights) -> bool:
+        """Reclaims without a claim the rights of which this disk has the whole record. Returns False if some remain.
+
+        Under a relaxed durability rule the disk may lack acknowledged sales, so such counters wait for a majority.
+        """
+        replica = self._engine.replica
+        runs = {run.hex() for run in promise.runs}
+        durability = KeyRules(replica.options.durability_rules)
+        held_by = [(run, key) for run, counters in rights.items() for key, amount in counters.items() if amount]
+        certain = [key for run, key in held_by if run in runs and not durability.of(key)]
+        counters = dict.fromkeys(certain)
+        await reclaim_runs(calls, [(key, _accounts(replica, key, runs)) for key in counters])
+        if counters:
+            logs.event(_LOG, logging.INFO, "rights.taken_back", counters=len(counters))
+        self._nothing_awaited()
+        return len(certain) == len(held_by)
 
     async def _fold(self, calls: PendingCalls) -> None:
         """Folds the rows of the reclaimed runs. Otherwise each start would add a row to a counter that nobody uses."""
@@ -218,10 +269,15 @@ class OwnRights:
             if (view := replica.peek(key)) and BOUNDED_COUNTER.holder(view.store, bytes.fromhex(gone)) == own
         ]
         self._counters = {}
-        await _reclaim(calls, repeated)
+        await reclaim_runs(calls, repeated)
 
     def _nothing_awaited(self) -> None:
         self._engine.woken().await_rights(())
+
+
+def _reaches_majority(engine: Engine, node: str) -> bool:
+    listed = engine.replica.voter_list()
+    return sum(name == node or engine.runtime.reaches(name) for name in listed.voters) >= listed.majority
 
 
 async def take_back(engine: Engine, calls: PendingCalls, earlier: Sequence[str]) -> int:
@@ -248,16 +304,16 @@ async def _take(engine: Engine, calls: PendingCalls, earlier: Sequence[str], rig
     won = {own}
     first = min(earlier.index(gone) for gone in rights)
     for gone in reversed(earlier[first:]):
-        if await _heir_of(engine, calls, gone) not in won:
+        if await heir_of(engine, calls, gone) not in won:
             logs.event(_LOG, logging.WARNING, "rights.claimed_elsewhere", replica_id=gone)
             lost.update(earlier[: earlier.index(gone) + 1])
             break
         won.add(gone)
     counters = [key for gone in earlier if gone in won for key in rights.get(gone, ())]
-    await _reclaim(calls, [(key, _accounts(engine.replica, key, won - {own})) for key in dict.fromkeys(counters)])
+    await reclaim_runs(calls, [(key, _accounts(engine.replica, key, won - {own})) for key in dict.fromkeys(counters)])
     # An empty account needs a separate update, because the counter refuses the claim if no giver needs it any more.
     empty = [(key, [gone]) for gone in rights if gone in won for key, amount in rights[gone].items() if not amount]
-    await _reclaim(calls, empty)
+    await reclaim_runs(calls, empty)
     logs.event(_LOG, logging.INFO, "rights.taken_back", counters=len(counters))
     return len(counters), lost
 
@@ -272,12 +328,12 @@ def _accounts(replica: Replica, key: EntryKey, runs: set[str]) -> list[str]:
     return [run.hex() for run, amount in rights.items() if amount and run.hex() in runs]
 
 
-async def _reclaim(calls: PendingCalls, counters: Sequence[tuple[EntryKey, list[str]]]) -> None:
+async def reclaim_runs(calls: PendingCalls, counters: Sequence[tuple[EntryKey, list[str]]]) -> None:
     """Reclaims the listed runs in each counter. The updates go through the mailboxes of the counters' actors."""
-    for begin in range(0, len(counters), _AT_ONCE):
+    for begin in range(0, len(counters), AT_ONCE):
         updates = [
             Update(key, [Operation("reclaim", (gone,)) for gone in runs], timeout_ms=_TIMEOUT_MS, wants_value=False)
-            for key, runs in counters[begin : begin + _AT_ONCE]
+            for key, runs in counters[begin : begin + AT_ONCE]
             if runs
         ]
         for reply in await asyncio.gather(*map(calls.update, updates)):
@@ -286,7 +342,7 @@ async def _reclaim(calls: PendingCalls, counters: Sequence[tuple[EntryKey, list[
                 _require_done(reply)
 
 
-async def _heir_of(engine: Engine, calls: PendingCalls, gone: str) -> str:
+async def heir_of(engine: Engine, calls: PendingCalls, gone: str) -> str:
     """Returns the only process that may reclaim the rights of an earlier id. If there is none, it is this process.
 
     Version 0.2.0 knows only a separate register for each claim, so that register must be won first while a member is

@@ -75,6 +75,10 @@ class Condition(Enum):
         "the system {system!r:.64} has used {used} of {most} replica ids, one for each start of a node that wrote to "
         "it: look for a node that keeps restarting, and move the data to a new system before the limit",
     )
+    RIGHTS_STRANDED = _Row(
+        "stock of {amount} in {counters} bounded counters cannot be sold, because members that were removed, replaced "
+        "or restored hold it ({holders:.200}). To free it: crdtmesh state reclaim"
+    )
     FOLDING_DELAYED = _Row(
         "{name!r:.64} has been away for over a week, and counters grow with each restart until it returns. If it is "
         "gone permanently: crdtmesh members remove {name:.64}",

@@ -1253,6 +1253,201 @@ func (x *RemoveMemberResponse) GetSystems() []string {
 	return nil
 }
 
+type ReclaimRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only list the counters.
+	DryRun bool `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// How many counters to leave out, because earlier responses of a dry run have listed them.
+	Skip          uint32 `protobuf:"varint,2,opt,name=skip,proto3" json:"skip,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReclaimRequest) Reset() {
+	*x = ReclaimRequest{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReclaimRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReclaimRequest) ProtoMessage() {}
+
+func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
+func (*ReclaimRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ReclaimRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *ReclaimRequest) GetSkip() uint32 {
+	if x != nil {
+		return x.Skip
+	}
+	return 0
+}
+
+type ReclaimResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 2,048 counters, ordered by system and key.
+	Counters []*StrandedCounter `protobuf:"bytes,1,rep,name=counters,proto3" json:"counters,omitempty"`
+	// The counters that are left for further requests.
+	Remaining uint32 `protobuf:"varint,2,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	// Rights that were not freed because they may belong to one of the members in `awaited`, which are off or run a
+	// version before 0.4.0.
+	Undecided     uint64   `protobuf:"varint,3,opt,name=undecided,proto3" json:"undecided,omitempty"`
+	Awaited       []string `protobuf:"bytes,4,rep,name=awaited,proto3" json:"awaited,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReclaimResponse) Reset() {
+	*x = ReclaimResponse{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReclaimResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReclaimResponse) ProtoMessage() {}
+
+func (x *ReclaimResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReclaimResponse.ProtoReflect.Descriptor instead.
+func (*ReclaimResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ReclaimResponse) GetCounters() []*StrandedCounter {
+	if x != nil {
+		return x.Counters
+	}
+	return nil
+}
+
+func (x *ReclaimResponse) GetRemaining() uint32 {
+	if x != nil {
+		return x.Remaining
+	}
+	return 0
+}
+
+func (x *ReclaimResponse) GetUndecided() uint64 {
+	if x != nil {
+		return x.Undecided
+	}
+	return 0
+}
+
+func (x *ReclaimResponse) GetAwaited() []string {
+	if x != nil {
+		return x.Awaited
+	}
+	return nil
+}
+
+type StrandedCounter struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	Key    string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Amount uint64                 `protobuf:"varint,3,opt,name=amount,proto3" json:"amount,omitempty"`
+	// The former members that held the rights, as far as their names are known.
+	Nodes         []string `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StrandedCounter) Reset() {
+	*x = StrandedCounter{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StrandedCounter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StrandedCounter) ProtoMessage() {}
+
+func (x *StrandedCounter) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StrandedCounter.ProtoReflect.Descriptor instead.
+func (*StrandedCounter) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *StrandedCounter) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *StrandedCounter) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *StrandedCounter) GetAmount() uint64 {
+	if x != nil {
+		return x.Amount
+	}
+	return 0
+}
+
+func (x *StrandedCounter) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
 type RevokeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One record per line. Records without a valid signature are ignored.
@@ -1265,7 +1460,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1472,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1485,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RevokeRequest) GetRecords() string {
@@ -1325,7 +1520,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1337,7 +1532,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1350,7 +1545,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RevokeResponse) GetRecords() string {
@@ -1396,7 +1591,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1603,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1616,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 type LeaveResponse struct {
@@ -1432,7 +1627,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1639,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1652,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 type ExplainRequest struct {
@@ -1472,7 +1667,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1679,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1692,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ExplainRequest) GetKey() *StateKey {
@@ -1539,7 +1734,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1746,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1759,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ExplainResponse) GetKey() *StateKey {
@@ -1661,7 +1856,7 @@ type EntryWriter struct {
 
 func (x *EntryWriter) Reset() {
 	*x = EntryWriter{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1868,7 @@ func (x *EntryWriter) String() string {
 func (*EntryWriter) ProtoMessage() {}
 
 func (x *EntryWriter) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1881,7 @@ func (x *EntryWriter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryWriter.ProtoReflect.Descriptor instead.
 func (*EntryWriter) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EntryWriter) GetReplicaId() string {
@@ -1755,7 +1950,7 @@ type DotInterval struct {
 
 func (x *DotInterval) Reset() {
 	*x = DotInterval{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1962,7 @@ func (x *DotInterval) String() string {
 func (*DotInterval) ProtoMessage() {}
 
 func (x *DotInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1975,7 @@ func (x *DotInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DotInterval.ProtoReflect.Descriptor instead.
 func (*DotInterval) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DotInterval) GetFirst() uint64 {
@@ -1809,7 +2004,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1821,7 +2016,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1834,7 +2029,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChangesRequest) GetKey() *StateKey {
@@ -1864,7 +2059,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +2071,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +2084,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ChangesResponse) GetKey() *StateKey {
@@ -1935,7 +2130,7 @@ type EntryChange struct {
 
 func (x *EntryChange) Reset() {
 	*x = EntryChange{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1947,7 +2142,7 @@ func (x *EntryChange) String() string {
 func (*EntryChange) ProtoMessage() {}
 
 func (x *EntryChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1960,7 +2155,7 @@ func (x *EntryChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryChange.ProtoReflect.Descriptor instead.
 func (*EntryChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EntryChange) GetAtMs() int64 {
@@ -2022,7 +2217,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2034,7 +2229,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2047,7 +2242,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Revision) GetNumber() uint64 {
@@ -2088,7 +2283,7 @@ type WorkStatus struct {
 
 func (x *WorkStatus) Reset() {
 	*x = WorkStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2100,7 +2295,7 @@ func (x *WorkStatus) String() string {
 func (*WorkStatus) ProtoMessage() {}
 
 func (x *WorkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2113,7 +2308,7 @@ func (x *WorkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkStatus.ProtoReflect.Descriptor instead.
 func (*WorkStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WorkStatus) GetKind() string {
@@ -2198,7 +2393,7 @@ type SourceLag struct {
 
 func (x *SourceLag) Reset() {
 	*x = SourceLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2405,7 @@ func (x *SourceLag) String() string {
 func (*SourceLag) ProtoMessage() {}
 
 func (x *SourceLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2418,7 @@ func (x *SourceLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceLag.ProtoReflect.Descriptor instead.
 func (*SourceLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SourceLag) GetSystem() string {
@@ -2377,7 +2572,20 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"0\n" +
 	"\x14RemoveMemberResponse\x12\x18\n" +
-	"\asystems\x18\x01 \x03(\tR\asystems\"H\n" +
+	"\asystems\x18\x01 \x03(\tR\asystems\"=\n" +
+	"\x0eReclaimRequest\x12\x17\n" +
+	"\adry_run\x18\x01 \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04skip\x18\x02 \x01(\rR\x04skip\"\xa1\x01\n" +
+	"\x0fReclaimResponse\x128\n" +
+	"\bcounters\x18\x01 \x03(\v2\x1c.crdtmesh.v1.StrandedCounterR\bcounters\x12\x1c\n" +
+	"\tremaining\x18\x02 \x01(\rR\tremaining\x12\x1c\n" +
+	"\tundecided\x18\x03 \x01(\x04R\tundecided\x12\x18\n" +
+	"\aawaited\x18\x04 \x03(\tR\aawaited\"i\n" +
+	"\x0fStrandedCounter\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
+	"\x06amount\x18\x03 \x01(\x04R\x06amount\x12\x14\n" +
+	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"H\n" +
 	"\rRevokeRequest\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\tR\arecords\x12\x1d\n" +
 	"\n" +
@@ -2456,12 +2664,13 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x06source\x18\x03 \x01(\tR\x06source\x12\x18\n" +
 	"\apending\x18\x04 \x01(\x04R\apending\x12\x19\n" +
 	"\boldest_s\x18\x05 \x01(\x01R\aoldestS\x12\x18\n" +
-	"\aproblem\x18\x06 \x01(\tR\aproblem2\xf6\x03\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem2\xbc\x04\n" +
 	"\aCluster\x12D\n" +
 	"\aMembers\x12\x1b.crdtmesh.v1.MembersRequest\x1a\x1c.crdtmesh.v1.MembersResponse\x12A\n" +
 	"\x06Status\x12\x1a.crdtmesh.v1.StatusRequest\x1a\x1b.crdtmesh.v1.StatusResponse\x12S\n" +
 	"\fRemoveMember\x12 .crdtmesh.v1.RemoveMemberRequest\x1a!.crdtmesh.v1.RemoveMemberResponse\x12A\n" +
 	"\x06Revoke\x12\x1a.crdtmesh.v1.RevokeRequest\x1a\x1b.crdtmesh.v1.RevokeResponse\x12D\n" +
+	"\aReclaim\x12\x1b.crdtmesh.v1.ReclaimRequest\x1a\x1c.crdtmesh.v1.ReclaimResponse\x12D\n" +
 	"\aExplain\x12\x1b.crdtmesh.v1.ExplainRequest\x1a\x1c.crdtmesh.v1.ExplainResponse\x12D\n" +
 	"\aChanges\x12\x1b.crdtmesh.v1.ChangesRequest\x1a\x1c.crdtmesh.v1.ChangesResponse\x12>\n" +
 	"\x05Leave\x12\x19.crdtmesh.v1.LeaveRequest\x1a\x1a.crdtmesh.v1.LeaveResponseb\x06proto3"
@@ -2478,7 +2687,7 @@ func file_crdtmesh_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_cluster_proto_rawDescData
 }
 
-var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*MembersRequest)(nil),       // 0: crdtmesh.v1.MembersRequest
 	(*MembersResponse)(nil),      // 1: crdtmesh.v1.MembersResponse
@@ -2495,74 +2704,80 @@ var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*SystemStatus)(nil),         // 12: crdtmesh.v1.SystemStatus
 	(*RemoveMemberRequest)(nil),  // 13: crdtmesh.v1.RemoveMemberRequest
 	(*RemoveMemberResponse)(nil), // 14: crdtmesh.v1.RemoveMemberResponse
-	(*RevokeRequest)(nil),        // 15: crdtmesh.v1.RevokeRequest
-	(*RevokeResponse)(nil),       // 16: crdtmesh.v1.RevokeResponse
-	(*LeaveRequest)(nil),         // 17: crdtmesh.v1.LeaveRequest
-	(*LeaveResponse)(nil),        // 18: crdtmesh.v1.LeaveResponse
-	(*ExplainRequest)(nil),       // 19: crdtmesh.v1.ExplainRequest
-	(*ExplainResponse)(nil),      // 20: crdtmesh.v1.ExplainResponse
-	(*EntryWriter)(nil),          // 21: crdtmesh.v1.EntryWriter
-	(*DotInterval)(nil),          // 22: crdtmesh.v1.DotInterval
-	(*ChangesRequest)(nil),       // 23: crdtmesh.v1.ChangesRequest
-	(*ChangesResponse)(nil),      // 24: crdtmesh.v1.ChangesResponse
-	(*EntryChange)(nil),          // 25: crdtmesh.v1.EntryChange
-	(*Revision)(nil),             // 26: crdtmesh.v1.Revision
-	(*WorkStatus)(nil),           // 27: crdtmesh.v1.WorkStatus
-	(*SourceLag)(nil),            // 28: crdtmesh.v1.SourceLag
-	nil,                          // 29: crdtmesh.v1.Member.TagsEntry
-	nil,                          // 30: crdtmesh.v1.StatusResponse.CountersEntry
-	(*StateKey)(nil),             // 31: crdtmesh.v1.StateKey
-	(*Value)(nil),                // 32: crdtmesh.v1.Value
+	(*ReclaimRequest)(nil),       // 15: crdtmesh.v1.ReclaimRequest
+	(*ReclaimResponse)(nil),      // 16: crdtmesh.v1.ReclaimResponse
+	(*StrandedCounter)(nil),      // 17: crdtmesh.v1.StrandedCounter
+	(*RevokeRequest)(nil),        // 18: crdtmesh.v1.RevokeRequest
+	(*RevokeResponse)(nil),       // 19: crdtmesh.v1.RevokeResponse
+	(*LeaveRequest)(nil),         // 20: crdtmesh.v1.LeaveRequest
+	(*LeaveResponse)(nil),        // 21: crdtmesh.v1.LeaveResponse
+	(*ExplainRequest)(nil),       // 22: crdtmesh.v1.ExplainRequest
+	(*ExplainResponse)(nil),      // 23: crdtmesh.v1.ExplainResponse
+	(*EntryWriter)(nil),          // 24: crdtmesh.v1.EntryWriter
+	(*DotInterval)(nil),          // 25: crdtmesh.v1.DotInterval
+	(*ChangesRequest)(nil),       // 26: crdtmesh.v1.ChangesRequest
+	(*ChangesResponse)(nil),      // 27: crdtmesh.v1.ChangesResponse
+	(*EntryChange)(nil),          // 28: crdtmesh.v1.EntryChange
+	(*Revision)(nil),             // 29: crdtmesh.v1.Revision
+	(*WorkStatus)(nil),           // 30: crdtmesh.v1.WorkStatus
+	(*SourceLag)(nil),            // 31: crdtmesh.v1.SourceLag
+	nil,                          // 32: crdtmesh.v1.Member.TagsEntry
+	nil,                          // 33: crdtmesh.v1.StatusResponse.CountersEntry
+	(*StateKey)(nil),             // 34: crdtmesh.v1.StateKey
+	(*Value)(nil),                // 35: crdtmesh.v1.Value
 }
 var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.MembersResponse.members:type_name -> crdtmesh.v1.Member
-	29, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
+	32, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
 	11, // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
 	12, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
-	30, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
+	33, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
 	10, // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
 	8,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
 	9,  // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
 	6,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
-	27, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
-	28, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
-	28, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
+	30, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
+	31, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
+	31, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
 	5,  // 12: crdtmesh.v1.StatusResponse.remotes:type_name -> crdtmesh.v1.RemoteStatus
 	7,  // 13: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
-	31, // 14: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
-	31, // 15: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
-	32, // 16: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
-	21, // 17: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
-	20, // 18: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
-	22, // 19: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
-	22, // 20: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
-	22, // 21: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
-	31, // 22: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
-	31, // 23: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
-	25, // 24: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
-	26, // 25: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
-	32, // 26: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
-	32, // 27: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
-	32, // 28: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
-	0,  // 29: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
-	3,  // 30: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
-	13, // 31: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
-	15, // 32: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
-	19, // 33: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
-	23, // 34: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
-	17, // 35: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
-	1,  // 36: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
-	4,  // 37: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
-	14, // 38: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
-	16, // 39: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
-	20, // 40: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
-	24, // 41: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
-	18, // 42: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
-	36, // [36:43] is the sub-list for method output_type
-	29, // [29:36] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	17, // 14: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
+	34, // 15: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
+	34, // 16: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
+	35, // 17: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
+	24, // 18: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
+	23, // 19: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
+	25, // 20: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
+	25, // 21: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
+	25, // 22: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
+	34, // 23: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
+	34, // 24: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
+	28, // 25: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
+	29, // 26: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
+	35, // 27: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
+	35, // 28: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
+	35, // 29: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
+	0,  // 30: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
+	3,  // 31: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
+	13, // 32: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
+	18, // 33: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
+	15, // 34: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
+	22, // 35: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
+	26, // 36: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
+	20, // 37: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
+	1,  // 38: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
+	4,  // 39: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
+	14, // 40: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
+	19, // 41: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
+	16, // 42: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
+	23, // 43: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
+	27, // 44: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
+	21, // 45: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
+	38, // [38:46] is the sub-list for method output_type
+	30, // [30:38] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_cluster_proto_init() }
@@ -2578,7 +2793,7 @@ func file_crdtmesh_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_cluster_proto_rawDesc), len(file_crdtmesh_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -242,6 +242,38 @@ class RemoveMemberResponse(_message.Message):
     systems: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, systems: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class ReclaimRequest(_message.Message):
+    __slots__ = ("dry_run", "skip")
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    SKIP_FIELD_NUMBER: _ClassVar[int]
+    dry_run: bool
+    skip: int
+    def __init__(self, dry_run: _Optional[bool] = ..., skip: _Optional[int] = ...) -> None: ...
+
+class ReclaimResponse(_message.Message):
+    __slots__ = ("counters", "remaining", "undecided", "awaited")
+    COUNTERS_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_FIELD_NUMBER: _ClassVar[int]
+    UNDECIDED_FIELD_NUMBER: _ClassVar[int]
+    AWAITED_FIELD_NUMBER: _ClassVar[int]
+    counters: _containers.RepeatedCompositeFieldContainer[StrandedCounter]
+    remaining: int
+    undecided: int
+    awaited: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, counters: _Optional[_Iterable[_Union[StrandedCounter, _Mapping]]] = ..., remaining: _Optional[int] = ..., undecided: _Optional[int] = ..., awaited: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class StrandedCounter(_message.Message):
+    __slots__ = ("system", "key", "amount", "nodes")
+    SYSTEM_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    system: str
+    key: str
+    amount: int
+    nodes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, system: _Optional[str] = ..., key: _Optional[str] = ..., amount: _Optional[int] = ..., nodes: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class RevokeRequest(_message.Message):
     __slots__ = ("records", "gossip_key")
     RECORDS_FIELD_NUMBER: _ClassVar[int]

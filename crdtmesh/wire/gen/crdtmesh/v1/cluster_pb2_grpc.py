@@ -54,6 +54,11 @@ class ClusterStub:
                 request_serializer=crdtmesh_dot_v1_dot_cluster__pb2.RevokeRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.RevokeResponse.FromString,
                 _registered_method=True)
+        self.Reclaim = channel.unary_unary(
+                '/crdtmesh.v1.Cluster/Reclaim',
+                request_serializer=crdtmesh_dot_v1_dot_cluster__pb2.ReclaimRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.ReclaimResponse.FromString,
+                _registered_method=True)
         self.Explain = channel.unary_unary(
                 '/crdtmesh.v1.Cluster/Explain',
                 request_serializer=crdtmesh_dot_v1_dot_cluster__pb2.ExplainRequest.SerializeToString,
@@ -105,6 +110,14 @@ class ClusterServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Reclaim(self, request, context):
+        """Frees the rights that members held in bounded counters when they were removed, replaced or restored. This node
+        takes them over. It needs a majority of the voters, and can be repeated.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Explain(self, request, context):
         """Returns the CRDT metadata of one entry on this node: its store, dots, causal contexts and last writers. Everything
         that is returned is on disk.
@@ -150,6 +163,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.Revoke,
                     request_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.RevokeRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_cluster__pb2.RevokeResponse.SerializeToString,
+            ),
+            'Reclaim': grpc.unary_unary_rpc_method_handler(
+                    servicer.Reclaim,
+                    request_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.ReclaimRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_cluster__pb2.ReclaimResponse.SerializeToString,
             ),
             'Explain': grpc.unary_unary_rpc_method_handler(
                     servicer.Explain,
@@ -275,6 +293,33 @@ class Cluster:
             '/crdtmesh.v1.Cluster/Revoke',
             crdtmesh_dot_v1_dot_cluster__pb2.RevokeRequest.SerializeToString,
             crdtmesh_dot_v1_dot_cluster__pb2.RevokeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Reclaim(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Cluster/Reclaim',
+            crdtmesh_dot_v1_dot_cluster__pb2.ReclaimRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_cluster__pb2.ReclaimResponse.FromString,
             options,
             channel_credentials,
             insecure,

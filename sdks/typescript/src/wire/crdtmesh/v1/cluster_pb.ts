@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/cluster.proto.
  */
 export const file_crdtmesh_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLVAgoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQSDwoHdmVyc2lvbhgKIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYCyABKAQSEAoIdW5saW5rZWQYDCADKAkSEQoJcmVhZF9vbmx5GA0gASgIEhMKC2NhdGNoaW5nX3VwGA4gASgIGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIiAKDVN0YXR1c1JlcXVlc3QSDwoHZGlnZXN0cxgBIAEoCCKCBgoOU3RhdHVzUmVzcG9uc2USDAoEbmFtZRgBIAEoCRIPCgdjbHVzdGVyGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSEAoIc3RhcnRfaWQYBCABKAkSEAoIdXB0aW1lX3MYBSABKAESDQoFc3RhdGUYBiABKAkSEQoJbGlzdGVuZXJzGAcgAygJEiYKBXBlZXJzGAggAygLMhcuY3JkdG1lc2gudjEuUGVlclN0YXR1cxIqCgdzeXN0ZW1zGAkgAygLMhkuY3JkdG1lc2gudjEuU3lzdGVtU3RhdHVzEg0KBWhvc3RzGAogASgNEg0KBWNhbGxzGAsgASgEEhQKDGNhbGxzX2ZhaWxlZBgMIAEoBBIQCgh3YXJuaW5ncxgNIAMoCRI7Cghjb3VudGVycxgOIAMoCzIpLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSLQoIc2VjdXJpdHkYDyABKAsyGy5jcmR0bWVzaC52MS5TZWN1cml0eVN0YXR1cxIiCgRsYWdzGBAgAygLMhQuY3JkdG1lc2gudjEuUGVlckxhZxItCghtYWpvcml0eRgRIAEoCzIbLmNyZHRtZXNoLnYxLk1ham9yaXR5U3RhdHVzEhAKCGNvbXBpbGVkGBIgASgIEisKB3N0b3JhZ2UYGCABKAsyGi5jcmR0bWVzaC52MS5TdG9yYWdlU3RhdHVzEiUKBHdvcmsYHiADKAsyFy5jcmR0bWVzaC52MS5Xb3JrU3RhdHVzEi0KDWNvbnN1bWVyX2xhZ3MYHyADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcSLwoPcHJvamVjdGlvbl9sYWdzGCAgAygLMhYuY3JkdG1lc2gudjEuU291cmNlTGFnEioKB3JlbW90ZXMYKCADKAsyGS5jcmR0bWVzaC52MS5SZW1vdGVTdGF0dXMaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBInQKDFJlbW90ZVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSEQoJY29ubmVjdGVkGAIgASgIEg0KBXJvdXRlGAMgASgJEg8KB3Byb2JsZW0YBCABKAkSDwoHYmFja2xvZxgFIAEoBBIQCghvbGRlc3RfcxgGIAEoASKHAQoNU3RvcmFnZVN0YXR1cxINCgVzdG9yZRgBIAEoCRIMCgRrZXlzGAIgAygJEhcKD3Jvd3NfdG9fZW5jcnlwdBgDIAEoBBIWCg5yb3dzX2VuY3J5cHRlZBgEIAEoBBIoCgZ1bmhlbGQYBSADKAsyGC5jcmR0bWVzaC52MS5VbmhlbGRTdG9yZSJGCgtVbmhlbGRTdG9yZRIMCgRub2RlGAEgASgJEgwKBHBvb2wYAiABKAkSDAoEa2V5cxgDIAMoCRINCgV2b3RlchgEIAEoCCIzCgdQZWVyTGFnEgwKBG5hbWUYASABKAkSDgoGZXZlbnRzGAIgASgEEgoKAm1zGAMgASgEIowBCg5NYWpvcml0eVN0YXR1cxIMCgRsaXN0GAEgASgJEg4KBnZvdGVycxgCIAMoCRIPCgdtaXNzaW5nGAMgAygJEhMKC21heV9iZV9hd2F5GAQgASgNEg0KBXZvdGVzGAUgASgIEhYKDmV4cGVjdGVkX25vZGVzGAYgASgNEg8KB2lzX2xvc3QYByABKAgidAoOU2VjdXJpdHlTdGF0dXMSFwoPbGlua3NfZW5jcnlwdGVkGAEgASgIEhgKEGdvc3NpcF9lbmNyeXB0ZWQYAiABKAgSEwoLY2VydGlmaWNhdGUYAyABKAkSGgoSY2VydGlmaWNhdGVfZW5kc19zGAQgASgDIlcKClBlZXJTdGF0dXMSDAoEbmFtZRgBIAEoCRIOCgZsaW5rZWQYAiABKAgSFQoNYXdhaXRzX3JlcGFpchgDIAEoCBIUCgxxdWV1ZWRfYnl0ZXMYBCABKAQiXwoMU3lzdGVtU3RhdHVzEg4KBnN5c3RlbRgBIAEoCRIPCgdlbnRyaWVzGAIgASgEEg4KBmV2ZW50cxgDIAEoBBIOCgZkaWdlc3QYBCABKAkSDgoGdm90ZXJzGAUgAygJIjIKE1JlbW92ZU1lbWJlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRINCgVmb3JjZRgCIAEoCCInChRSZW1vdmVNZW1iZXJSZXNwb25zZRIPCgdzeXN0ZW1zGAEgAygJIjQKDVJldm9rZVJlcXVlc3QSDwoHcmVjb3JkcxgBIAEoCRISCgpnb3NzaXBfa2V5GAIgASgMImgKDlJldm9rZVJlc3BvbnNlEg8KB3JlY29yZHMYASABKAkSEQoJbGFja3Nfa2V5GAIgASgIEhMKC3VuY29uZmlybWVkGAMgAygJEg4KBnVuYWJsZRgEIAMoCRINCgVvbGRlchgFIAMoCSIOCgxMZWF2ZVJlcXVlc3QiDwoNTGVhdmVSZXNwb25zZSJCCg5FeHBsYWluUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIMCgRwZWVyGAIgASgJIpUCCg9FeHBsYWluUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFc2hhcmQYAiABKA0SDQoFZm91bmQYAyABKAgSDwoHdmVyc2lvbhgEIAEoBBIhCgV2YWx1ZRgFIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCnNpemVfYnl0ZXMYBiABKAQSEwoLZmluZ2VycHJpbnQYByABKAkSKQoHd3JpdGVycxgIIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5V3JpdGVyEgwKBG5vZGUYCSABKAkSKgoEcGVlchgKIAEoCzIcLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZSLaAQoLRW50cnlXcml0ZXISEgoKcmVwbGljYV9pZBgBIAEoCRIMCgRub2RlGAIgASgJEiYKBGxpdmUYAyADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBISCgpsaXZlX2NvdW50GAQgASgEEgwKBGxhc3QYBSABKAQSKQoHYXBwbGllZBgGIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEicKBWtub3duGAcgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSCwoDbG93GAggASgEIioKC0RvdEludGVydmFsEg0KBWZpcnN0GAEgASgEEgwKBGxhc3QYAiABKAQiQwoOQ2hhbmdlc1JlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFbGltaXQYAiABKA0iigEKD0NoYW5nZXNSZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgdjaGFuZ2VzGAIgAygLMhguY3JkdG1lc2gudjEuRW50cnlDaGFuZ2USKAoJcmV2aXNpb25zGAMgAygLMhUuY3JkdG1lc2gudjEuUmV2aXNpb24ipgEKC0VudHJ5Q2hhbmdlEg0KBWF0X21zGAEgASgDEg0KBW5vZGVzGAIgAygJEiIKBmJlZm9yZRgDIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEiEKBWFmdGVyGAQgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKaXNfdW5rbm93bhgFIAEoCBIOCgZhY3Rpb24YBiABKAkSDgoGY2FsbGVyGAcgASgJIj0KCFJldmlzaW9uEg4KBm51bWJlchgBIAEoBBIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlIpwBCgpXb3JrU3RhdHVzEgwKBGtpbmQYASABKAkSDgoGc3lzdGVtGAIgASgJEg0KBWFjdG9yGAMgASgJEg4KBmFjdGlvbhgEIAEoCRIPCgd3YWl0aW5nGAUgASgEEg8KB2RlbGF5ZWQYBiABKAQSDwoHcnVubmluZxgHIAEoBBIMCgRkZWFkGAggASgEEhAKCG9sZGVzdF9zGAkgASgBIm4KCVNvdXJjZUxhZxIOCgZzeXN0ZW0YASABKAkSDQoFYWN0b3IYAiABKAkSDgoGc291cmNlGAMgASgJEg8KB3BlbmRpbmcYBCABKAQSEAoIb2xkZXN0X3MYBSABKAESDwoHcHJvYmxlbRgGIAEoCTL2AwoHQ2x1c3RlchJECgdNZW1iZXJzEhsuY3JkdG1lc2gudjEuTWVtYmVyc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5NZW1iZXJzUmVzcG9uc2USQQoGU3RhdHVzEhouY3JkdG1lc2gudjEuU3RhdHVzUmVxdWVzdBobLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlElMKDFJlbW92ZU1lbWJlchIgLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlcXVlc3QaIS5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXNwb25zZRJBCgZSZXZva2USGi5jcmR0bWVzaC52MS5SZXZva2VSZXF1ZXN0GhsuY3JkdG1lc2gudjEuUmV2b2tlUmVzcG9uc2USRAoHRXhwbGFpbhIbLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXF1ZXN0GhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlEkQKB0NoYW5nZXMSGy5jcmR0bWVzaC52MS5DaGFuZ2VzUmVxdWVzdBocLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXNwb25zZRI+CgVMZWF2ZRIZLmNyZHRtZXNoLnYxLkxlYXZlUmVxdWVzdBoaLmNyZHRtZXNoLnYxLkxlYXZlUmVzcG9uc2ViBnByb3RvMw", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLVAgoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQSDwoHdmVyc2lvbhgKIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYCyABKAQSEAoIdW5saW5rZWQYDCADKAkSEQoJcmVhZF9vbmx5GA0gASgIEhMKC2NhdGNoaW5nX3VwGA4gASgIGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIiAKDVN0YXR1c1JlcXVlc3QSDwoHZGlnZXN0cxgBIAEoCCKCBgoOU3RhdHVzUmVzcG9uc2USDAoEbmFtZRgBIAEoCRIPCgdjbHVzdGVyGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSEAoIc3RhcnRfaWQYBCABKAkSEAoIdXB0aW1lX3MYBSABKAESDQoFc3RhdGUYBiABKAkSEQoJbGlzdGVuZXJzGAcgAygJEiYKBXBlZXJzGAggAygLMhcuY3JkdG1lc2gudjEuUGVlclN0YXR1cxIqCgdzeXN0ZW1zGAkgAygLMhkuY3JkdG1lc2gudjEuU3lzdGVtU3RhdHVzEg0KBWhvc3RzGAogASgNEg0KBWNhbGxzGAsgASgEEhQKDGNhbGxzX2ZhaWxlZBgMIAEoBBIQCgh3YXJuaW5ncxgNIAMoCRI7Cghjb3VudGVycxgOIAMoCzIpLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSLQoIc2VjdXJpdHkYDyABKAsyGy5jcmR0bWVzaC52MS5TZWN1cml0eVN0YXR1cxIiCgRsYWdzGBAgAygLMhQuY3JkdG1lc2gudjEuUGVlckxhZxItCghtYWpvcml0eRgRIAEoCzIbLmNyZHRtZXNoLnYxLk1ham9yaXR5U3RhdHVzEhAKCGNvbXBpbGVkGBIgASgIEisKB3N0b3JhZ2UYGCABKAsyGi5jcmR0bWVzaC52MS5TdG9yYWdlU3RhdHVzEiUKBHdvcmsYHiADKAsyFy5jcmR0bWVzaC52MS5Xb3JrU3RhdHVzEi0KDWNvbnN1bWVyX2xhZ3MYHyADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcSLwoPcHJvamVjdGlvbl9sYWdzGCAgAygLMhYuY3JkdG1lc2gudjEuU291cmNlTGFnEioKB3JlbW90ZXMYKCADKAsyGS5jcmR0bWVzaC52MS5SZW1vdGVTdGF0dXMaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBInQKDFJlbW90ZVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSEQoJY29ubmVjdGVkGAIgASgIEg0KBXJvdXRlGAMgASgJEg8KB3Byb2JsZW0YBCABKAkSDwoHYmFja2xvZxgFIAEoBBIQCghvbGRlc3RfcxgGIAEoASKHAQoNU3RvcmFnZVN0YXR1cxINCgVzdG9yZRgBIAEoCRIMCgRrZXlzGAIgAygJEhcKD3Jvd3NfdG9fZW5jcnlwdBgDIAEoBBIWCg5yb3dzX2VuY3J5cHRlZBgEIAEoBBIoCgZ1bmhlbGQYBSADKAsyGC5jcmR0bWVzaC52MS5VbmhlbGRTdG9yZSJGCgtVbmhlbGRTdG9yZRIMCgRub2RlGAEgASgJEgwKBHBvb2wYAiABKAkSDAoEa2V5cxgDIAMoCRINCgV2b3RlchgEIAEoCCIzCgdQZWVyTGFnEgwKBG5hbWUYASABKAkSDgoGZXZlbnRzGAIgASgEEgoKAm1zGAMgASgEIowBCg5NYWpvcml0eVN0YXR1cxIMCgRsaXN0GAEgASgJEg4KBnZvdGVycxgCIAMoCRIPCgdtaXNzaW5nGAMgAygJEhMKC21heV9iZV9hd2F5GAQgASgNEg0KBXZvdGVzGAUgASgIEhYKDmV4cGVjdGVkX25vZGVzGAYgASgNEg8KB2lzX2xvc3QYByABKAgidAoOU2VjdXJpdHlTdGF0dXMSFwoPbGlua3NfZW5jcnlwdGVkGAEgASgIEhgKEGdvc3NpcF9lbmNyeXB0ZWQYAiABKAgSEwoLY2VydGlmaWNhdGUYAyABKAkSGgoSY2VydGlmaWNhdGVfZW5kc19zGAQgASgDIlcKClBlZXJTdGF0dXMSDAoEbmFtZRgBIAEoCRIOCgZsaW5rZWQYAiABKAgSFQoNYXdhaXRzX3JlcGFpchgDIAEoCBIUCgxxdWV1ZWRfYnl0ZXMYBCABKAQiXwoMU3lzdGVtU3RhdHVzEg4KBnN5c3RlbRgBIAEoCRIPCgdlbnRyaWVzGAIgASgEEg4KBmV2ZW50cxgDIAEoBBIOCgZkaWdlc3QYBCABKAkSDgoGdm90ZXJzGAUgAygJIjIKE1JlbW92ZU1lbWJlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRINCgVmb3JjZRgCIAEoCCInChRSZW1vdmVNZW1iZXJSZXNwb25zZRIPCgdzeXN0ZW1zGAEgAygJIi8KDlJlY2xhaW1SZXF1ZXN0Eg8KB2RyeV9ydW4YASABKAgSDAoEc2tpcBgCIAEoDSJ4Cg9SZWNsYWltUmVzcG9uc2USLgoIY291bnRlcnMYASADKAsyHC5jcmR0bWVzaC52MS5TdHJhbmRlZENvdW50ZXISEQoJcmVtYWluaW5nGAIgASgNEhEKCXVuZGVjaWRlZBgDIAEoBBIPCgdhd2FpdGVkGAQgAygJIk0KD1N0cmFuZGVkQ291bnRlchIOCgZzeXN0ZW0YASABKAkSCwoDa2V5GAIgASgJEg4KBmFtb3VudBgDIAEoBBINCgVub2RlcxgEIAMoCSI0Cg1SZXZva2VSZXF1ZXN0Eg8KB3JlY29yZHMYASABKAkSEgoKZ29zc2lwX2tleRgCIAEoDCJoCg5SZXZva2VSZXNwb25zZRIPCgdyZWNvcmRzGAEgASgJEhEKCWxhY2tzX2tleRgCIAEoCBITCgt1bmNvbmZpcm1lZBgDIAMoCRIOCgZ1bmFibGUYBCADKAkSDQoFb2xkZXIYBSADKAkiDgoMTGVhdmVSZXF1ZXN0Ig8KDUxlYXZlUmVzcG9uc2UiQgoORXhwbGFpblJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDAoEcGVlchgCIAEoCSKVAgoPRXhwbGFpblJlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBXNoYXJkGAIgASgNEg0KBWZvdW5kGAMgASgIEg8KB3ZlcnNpb24YBCABKAQSIQoFdmFsdWUYBSABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgpzaXplX2J5dGVzGAYgASgEEhMKC2ZpbmdlcnByaW50GAcgASgJEikKB3dyaXRlcnMYCCADKAsyGC5jcmR0bWVzaC52MS5FbnRyeVdyaXRlchIMCgRub2RlGAkgASgJEioKBHBlZXIYCiABKAsyHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2Ui2gEKC0VudHJ5V3JpdGVyEhIKCnJlcGxpY2FfaWQYASABKAkSDAoEbm9kZRgCIAEoCRImCgRsaXZlGAMgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSEgoKbGl2ZV9jb3VudBgEIAEoBBIMCgRsYXN0GAUgASgEEikKB2FwcGxpZWQYBiADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBInCgVrbm93bhgHIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEgsKA2xvdxgIIAEoBCIqCgtEb3RJbnRlcnZhbBINCgVmaXJzdBgBIAEoBBIMCgRsYXN0GAIgASgEIkMKDkNoYW5nZXNSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBWxpbWl0GAIgASgNIooBCg9DaGFuZ2VzUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSKQoHY2hhbmdlcxgCIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5Q2hhbmdlEigKCXJldmlzaW9ucxgDIAMoCzIVLmNyZHRtZXNoLnYxLlJldmlzaW9uIqYBCgtFbnRyeUNoYW5nZRINCgVhdF9tcxgBIAEoAxINCgVub2RlcxgCIAMoCRIiCgZiZWZvcmUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIhCgVhZnRlchgEIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCmlzX3Vua25vd24YBSABKAgSDgoGYWN0aW9uGAYgASgJEg4KBmNhbGxlchgHIAEoCSI9CghSZXZpc2lvbhIOCgZudW1iZXIYASABKAQSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSKcAQoKV29ya1N0YXR1cxIMCgRraW5kGAEgASgJEg4KBnN5c3RlbRgCIAEoCRINCgVhY3RvchgDIAEoCRIOCgZhY3Rpb24YBCABKAkSDwoHd2FpdGluZxgFIAEoBBIPCgdkZWxheWVkGAYgASgEEg8KB3J1bm5pbmcYByABKAQSDAoEZGVhZBgIIAEoBBIQCghvbGRlc3RfcxgJIAEoASJuCglTb3VyY2VMYWcSDgoGc3lzdGVtGAEgASgJEg0KBWFjdG9yGAIgASgJEg4KBnNvdXJjZRgDIAEoCRIPCgdwZW5kaW5nGAQgASgEEhAKCG9sZGVzdF9zGAUgASgBEg8KB3Byb2JsZW0YBiABKAkyvAQKB0NsdXN0ZXISRAoHTWVtYmVycxIbLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXF1ZXN0GhwuY3JkdG1lc2gudjEuTWVtYmVyc1Jlc3BvbnNlEkEKBlN0YXR1cxIaLmNyZHRtZXNoLnYxLlN0YXR1c1JlcXVlc3QaGy5jcmR0bWVzaC52MS5TdGF0dXNSZXNwb25zZRJTCgxSZW1vdmVNZW1iZXISIC5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXF1ZXN0GiEuY3JkdG1lc2gudjEuUmVtb3ZlTWVtYmVyUmVzcG9uc2USQQoGUmV2b2tlEhouY3JkdG1lc2gudjEuUmV2b2tlUmVxdWVzdBobLmNyZHRtZXNoLnYxLlJldm9rZVJlc3BvbnNlEkQKB1JlY2xhaW0SGy5jcmR0bWVzaC52MS5SZWNsYWltUmVxdWVzdBocLmNyZHRtZXNoLnYxLlJlY2xhaW1SZXNwb25zZRJECgdFeHBsYWluEhsuY3JkdG1lc2gudjEuRXhwbGFpblJlcXVlc3QaHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2USRAoHQ2hhbmdlcxIbLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXF1ZXN0GhwuY3JkdG1lc2gudjEuQ2hhbmdlc1Jlc3BvbnNlEj4KBUxlYXZlEhkuY3JkdG1lc2gudjEuTGVhdmVSZXF1ZXN0GhouY3JkdG1lc2gudjEuTGVhdmVSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.MembersRequest
@@ -697,6 +697,105 @@ export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@_
   messageDesc(file_crdtmesh_v1_cluster, 14);
 
 /**
+ * @generated from message crdtmesh.v1.ReclaimRequest
+ */
+export type ReclaimRequest = Message<"crdtmesh.v1.ReclaimRequest"> & {
+  /**
+   * Only list the counters.
+   *
+   * @generated from field: bool dry_run = 1;
+   */
+  dryRun: boolean;
+
+  /**
+   * How many counters to leave out, because earlier responses of a dry run have listed them.
+   *
+   * @generated from field: uint32 skip = 2;
+   */
+  skip: number;
+};
+
+/**
+ * Describes the message crdtmesh.v1.ReclaimRequest.
+ * Use `create(ReclaimRequestSchema)` to create a new message.
+ */
+export const ReclaimRequestSchema: GenMessage<ReclaimRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 15);
+
+/**
+ * @generated from message crdtmesh.v1.ReclaimResponse
+ */
+export type ReclaimResponse = Message<"crdtmesh.v1.ReclaimResponse"> & {
+  /**
+   * At most 2,048 counters, ordered by system and key.
+   *
+   * @generated from field: repeated crdtmesh.v1.StrandedCounter counters = 1;
+   */
+  counters: StrandedCounter[];
+
+  /**
+   * The counters that are left for further requests.
+   *
+   * @generated from field: uint32 remaining = 2;
+   */
+  remaining: number;
+
+  /**
+   * Rights that were not freed because they may belong to one of the members in `awaited`, which are off or run a
+   * version before 0.4.0.
+   *
+   * @generated from field: uint64 undecided = 3;
+   */
+  undecided: bigint;
+
+  /**
+   * @generated from field: repeated string awaited = 4;
+   */
+  awaited: string[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.ReclaimResponse.
+ * Use `create(ReclaimResponseSchema)` to create a new message.
+ */
+export const ReclaimResponseSchema: GenMessage<ReclaimResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 16);
+
+/**
+ * @generated from message crdtmesh.v1.StrandedCounter
+ */
+export type StrandedCounter = Message<"crdtmesh.v1.StrandedCounter"> & {
+  /**
+   * @generated from field: string system = 1;
+   */
+  system: string;
+
+  /**
+   * @generated from field: string key = 2;
+   */
+  key: string;
+
+  /**
+   * @generated from field: uint64 amount = 3;
+   */
+  amount: bigint;
+
+  /**
+   * The former members that held the rights, as far as their names are known.
+   *
+   * @generated from field: repeated string nodes = 4;
+   */
+  nodes: string[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.StrandedCounter.
+ * Use `create(StrandedCounterSchema)` to create a new message.
+ */
+export const StrandedCounterSchema: GenMessage<StrandedCounter> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 17);
+
+/**
  * @generated from message crdtmesh.v1.RevokeRequest
  */
 export type RevokeRequest = Message<"crdtmesh.v1.RevokeRequest"> & {
@@ -720,7 +819,7 @@ export type RevokeRequest = Message<"crdtmesh.v1.RevokeRequest"> & {
  * Use `create(RevokeRequestSchema)` to create a new message.
  */
 export const RevokeRequestSchema: GenMessage<RevokeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 15);
+  messageDesc(file_crdtmesh_v1_cluster, 18);
 
 /**
  * @generated from message crdtmesh.v1.RevokeResponse
@@ -767,7 +866,7 @@ export type RevokeResponse = Message<"crdtmesh.v1.RevokeResponse"> & {
  * Use `create(RevokeResponseSchema)` to create a new message.
  */
 export const RevokeResponseSchema: GenMessage<RevokeResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 16);
+  messageDesc(file_crdtmesh_v1_cluster, 19);
 
 /**
  * @generated from message crdtmesh.v1.LeaveRequest
@@ -780,7 +879,7 @@ export type LeaveRequest = Message<"crdtmesh.v1.LeaveRequest"> & {
  * Use `create(LeaveRequestSchema)` to create a new message.
  */
 export const LeaveRequestSchema: GenMessage<LeaveRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 17);
+  messageDesc(file_crdtmesh_v1_cluster, 20);
 
 /**
  * @generated from message crdtmesh.v1.LeaveResponse
@@ -793,7 +892,7 @@ export type LeaveResponse = Message<"crdtmesh.v1.LeaveResponse"> & {
  * Use `create(LeaveResponseSchema)` to create a new message.
  */
 export const LeaveResponseSchema: GenMessage<LeaveResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 18);
+  messageDesc(file_crdtmesh_v1_cluster, 21);
 
 /**
  * @generated from message crdtmesh.v1.ExplainRequest
@@ -819,7 +918,7 @@ export type ExplainRequest = Message<"crdtmesh.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 19);
+  messageDesc(file_crdtmesh_v1_cluster, 22);
 
 /**
  * @generated from message crdtmesh.v1.ExplainResponse
@@ -895,7 +994,7 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 20);
+  messageDesc(file_crdtmesh_v1_cluster, 23);
 
 /**
  * What this node knows of the dots of one replica id, which is one run of one node.
@@ -963,7 +1062,7 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
  * Use `create(EntryWriterSchema)` to create a new message.
  */
 export const EntryWriterSchema: GenMessage<EntryWriter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 21);
+  messageDesc(file_crdtmesh_v1_cluster, 24);
 
 /**
  * @generated from message crdtmesh.v1.DotInterval
@@ -985,7 +1084,7 @@ export type DotInterval = Message<"crdtmesh.v1.DotInterval"> & {
  * Use `create(DotIntervalSchema)` to create a new message.
  */
 export const DotIntervalSchema: GenMessage<DotInterval> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 22);
+  messageDesc(file_crdtmesh_v1_cluster, 25);
 
 /**
  * @generated from message crdtmesh.v1.ChangesRequest
@@ -1011,7 +1110,7 @@ export type ChangesRequest = Message<"crdtmesh.v1.ChangesRequest"> & {
  * Use `create(ChangesRequestSchema)` to create a new message.
  */
 export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 23);
+  messageDesc(file_crdtmesh_v1_cluster, 26);
 
 /**
  * @generated from message crdtmesh.v1.ChangesResponse
@@ -1042,7 +1141,7 @@ export type ChangesResponse = Message<"crdtmesh.v1.ChangesResponse"> & {
  * Use `create(ChangesResponseSchema)` to create a new message.
  */
 export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 24);
+  messageDesc(file_crdtmesh_v1_cluster, 27);
 
 /**
  * One change. If `before` or `after` is absent, the entry did not exist at that point.
@@ -1102,7 +1201,7 @@ export type EntryChange = Message<"crdtmesh.v1.EntryChange"> & {
  * Use `create(EntryChangeSchema)` to create a new message.
  */
 export const EntryChangeSchema: GenMessage<EntryChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 25);
+  messageDesc(file_crdtmesh_v1_cluster, 28);
 
 /**
  * @generated from message crdtmesh.v1.Revision
@@ -1124,7 +1223,7 @@ export type Revision = Message<"crdtmesh.v1.Revision"> & {
  * Use `create(RevisionSchema)` to create a new message.
  */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 26);
+  messageDesc(file_crdtmesh_v1_cluster, 29);
 
 /**
  * The durable work of one kind for one action.
@@ -1195,7 +1294,7 @@ export type WorkStatus = Message<"crdtmesh.v1.WorkStatus"> & {
  * Use `create(WorkStatusSchema)` to create a new message.
  */
 export const WorkStatusSchema: GenMessage<WorkStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 27);
+  messageDesc(file_crdtmesh_v1_cluster, 30);
 
 /**
  * How far a consumer group or a projection is behind one source.
@@ -1247,7 +1346,7 @@ export type SourceLag = Message<"crdtmesh.v1.SourceLag"> & {
  * Use `create(SourceLagSchema)` to create a new message.
  */
 export const SourceLagSchema: GenMessage<SourceLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 28);
+  messageDesc(file_crdtmesh_v1_cluster, 31);
 
 /**
  * @generated from service crdtmesh.v1.Cluster
@@ -1295,6 +1394,17 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof RevokeRequestSchema;
     output: typeof RevokeResponseSchema;
+  },
+  /**
+   * Frees the rights that members held in bounded counters when they were removed, replaced or restored. This node
+   * takes them over. It needs a majority of the voters, and can be repeated.
+   *
+   * @generated from rpc crdtmesh.v1.Cluster.Reclaim
+   */
+  reclaim: {
+    methodKind: "unary";
+    input: typeof ReclaimRequestSchema;
+    output: typeof ReclaimResponseSchema;
   },
   /**
    * Returns the CRDT metadata of one entry on this node: its store, dots, causal contexts and last writers. Everything
