@@ -7,6 +7,7 @@ through these packages:
 - `routing` sends the call to a local host or to a peer.
 - `turns` dispatches it to the host, applies the result to the state, and holds the reply until the commit.
 - `messaging` makes the further calls that the turn requested, and publishes its message.
+- `liveness` says which other nodes have failed.
 - `durable` runs stored and timed work: durable calls and messages, jobs, schedules, timers and projections.
 - `state` defines the stored formats.
 

@@ -61,18 +61,12 @@ the call on to another actor.
 
 
 STOP: Final = "\x1fstop"
-MESSAGE: Final = "\x1fmessage"
-CONFLICT: Final = "\x1fconflict"
+"""The action name of a turn that stops an actor after the calls in its mailbox."""
+
 RESTORE: Final = "\x1frestore"
 """The action name of a request to restore an earlier revision of an actor's state.
 
 The request is routed like a call, and its payload is the revision number in decimal.
-"""
-
-CALLS: Final = "\x1fcalls"
-"""The internal command that asks a node for its in-memory status of durable calls, such as which are running.
-
-A payload selects another request about these calls; see `durable.call_commands`.
 """
 
 CONFIRM: Final = "\x1fconfirm"
@@ -82,24 +76,8 @@ It is sent to the node that runs the actor, because that node already holds a ba
 ballot, and would preempt the actor. The reply is the state's value.
 """
 
-SUBSCRIBED: Final = "\x1fsubscribed"
-"""The internal command that asks a node to reply once it has stored an actor's subscription on disk.
-
-The topic is sent in the call's type URL field. If the command is about spawned instances, that field is empty, and the
-payload lists each subscription as [system, name, parent, topic].
-"""
-
-RIGHTS: Final = "\x1frights"
-"""Requests rights of a bounded counter (`messaging.rights_exchange`)."""
-
-RECALL: Final = "\x1frecall"
-"""The internal command that takes back tasks that have not started. Its payload is their call ids, 8 bytes each."""
-
-HANDOFF: Final = "\x1fhandoff"
-"""The internal command that asks whether a node is running a task of a single-writer actor (`durable.handoffs`)."""
-
-COMMANDS: Final = frozenset({RECALL, HANDOFF, RIGHTS, SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
-"""Commands between nodes (`node_commands`). The names are not printable, so they cannot collide with actions."""
+COMMANDS: Final = frozenset({STOP, CONFIRM})
+"""The calls that `node_commands` executes. The names are not printable, so they cannot collide with actions."""
 
 
 class TaskGuard(NamedTuple):

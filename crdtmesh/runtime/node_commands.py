@@ -1,11 +1,10 @@
-"""Commands between nodes: stop an actor, restore or confirm its state, forward a message, report a conflict.
+"""Commands about an actor that involve other nodes: stop it, restore or confirm its state, report a conflict.
 
-Commands are sent as calls whose names no action can have. They therefore share the queues, deadlines and replies of
-calls, and a node that does not know a command rejects it as an unknown action. Only nodes may send commands: a client
-that calls such a name gets `unknown_action`.
+`RESTORE` and `CONFIRM` go to whichever node runs the actor, so they are routed as calls. `STOP` and `CONFLICT` name
+their node, so they are requests (`routing.peer_requests`). Only nodes may send commands: a client that calls such a
+name gets `unknown_action`.
 """
 
-from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
@@ -13,36 +12,16 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
-from crdtmesh.runtime.durable.call_commands import CallCommands
-from crdtmesh.runtime.durable.handoffs import Handoffs
-from crdtmesh.runtime.durable.recalls import Recalls
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, Outcome
-from crdtmesh.runtime.messages import (
-    CALLS,
-    CONFIRM,
-    CONFLICT,
-    HANDOFF,
-    MESSAGE,
-    RECALL,
-    RESTORE,
-    RIGHTS,
-    STATE_CHANGED,
-    STATE_UNCHANGED,
-    STOP,
-    SUBSCRIBED,
-    CallExtra,
-    CallFailure,
-)
-from crdtmesh.runtime.messaging.publishing import Publishing
-from crdtmesh.runtime.messaging.rights_exchange import RightsExchange
+from crdtmesh.runtime.messages import RESTORE, STATE_CHANGED, STATE_UNCHANGED, STOP, CallExtra, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.conflicts import Conflicts
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Caller, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
-from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.replies import Replies
 
@@ -54,46 +33,34 @@ CONFLICT_CHARS_MAX: Final = 1_000
 class Commands:
     """Sends and executes the internal commands between nodes, such as stopping an actor or restoring its state."""
 
-    def __init__(  # noqa: PLR0913 - the parts, by name
+    def __init__(
         self,
         *,
         workflows: WorkflowRunner,
-        routes: PeerCalls,
+        requests: PeerRequests,
         lifecycle: Lifecycle,
         replies: Replies,
         scheduler: Scheduler,
         instances: Instances,
         router: Router,
         conflicts: Conflicts,
-        calls: CallCommands,
-        publishing: Publishing,
-        recalls: Recalls,
-        handoffs: Handoffs,
-        rights: RightsExchange,
     ) -> None:
         self._workflows = workflows
-        self._routes = routes
+        self._requests = requests
         self._lifecycle = lifecycle
         self._replies = replies
         self._scheduler = scheduler
         self._instances = instances
         self._router = router
         self._conflicts = conflicts
-        self._take: Final[Mapping[str, Callable[[Turn, ActorAddress, int], None]]] = {
-            STOP: self._stop_here,
-            MESSAGE: workflows.message_received,
-            CONFLICT: self._conflict_received,
-            CALLS: calls.asked,
-            RECALL: recalls.asked,
-            HANDOFF: handoffs.asked,
-            SUBSCRIBED: publishing.confirm,
-            CONFIRM: self._confirm_here,
-            RIGHTS: rights.serve,
-        }
 
     def take(self, turn: Turn, now_ns: int) -> None:
-        """Executes an internal command, such as `STOP`, which arrives as a call from this node or a peer."""
-        self._take[turn.call[2]](turn, turn.call[1], now_ns)
+        """Executes one of the `COMMANDS`, which arrives as a call from this node or a peer."""
+        _, actor, action, *_ = turn.call
+        if action == STOP:
+            self.stop_here(turn, actor, now_ns)
+        else:
+            self._confirm_here(turn, actor, now_ns)
 
     # --- stopping
 
@@ -105,9 +72,8 @@ class Commands:
             return
         turn.phase = TurnPhase.HELD
         self._scheduler.stop(address)
-        offering = self._instances.remote_offers.nodes(address)
-        nodes = [name for name in offering if name in self._routes.reachable]
-        failures = [f"{name} is unreachable" for name in offering if name not in self._routes.reachable]
+        nodes = self._instances.remote_offers.nodes(address)
+        failures: list[str] = []
         awaited = len(nodes) + 1
         has_stopped = False
 
@@ -121,8 +87,11 @@ class Commands:
             if not awaited:
                 self._stopped(turn, failures, has_stopped=has_stopped)
 
+        def responded(node: str, response: Response) -> None:
+            finished(node, response.failure or response.type_url)
+
         for name in nodes:
-            self._workflows.ask(name, address, STOP, now_ns=now_ns, done=partial(finished, name))
+            self._requests.ask(name, Request(RequestKind.STOP, actor=address), partial(responded, name))
         here = partial(finished, "this node")
         self._workflows.call(address, STOP, "", b"", CallExtra({}, None), now_ns=now_ns, done=here)
 
@@ -135,7 +104,7 @@ class Commands:
             # The reply waits for the commit, so that the stop of the actor's timers is on disk.
             self._replies.hold(turn, STATE_CHANGED if has_stopped else STATE_UNCHANGED, b"")
 
-    def _stop_here(self, turn: Turn, address: ActorAddress, now_ns: int) -> None:
+    def stop_here(self, turn: Turn, address: ActorAddress, now_ns: int) -> None:
         """Stops an actor on this node, after the calls that are already in its mailbox."""
         if address not in self._lifecycle.activations:
             self._replies.reply(turn, STATE_UNCHANGED, b"")
@@ -171,14 +140,13 @@ class Commands:
 
     # --- definitions
 
-    def _conflict_received(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
+    def conflict_received(self, request: Received) -> Response:
         """Notifies local hosts that a host on another node has declared their actor differently."""
-        self._conflicts.report(actor, turn.call[4].decode(errors="replace")[:CONFLICT_CHARS_MAX])
-        self._replies.reply(turn, "", b"")
+        self._conflicts.report(request.actor, request.payload.decode(errors="replace")[:CONFLICT_CHARS_MAX])
+        return Response()
 
-    def report_conflict(self, conflict: DefinitionConflict, *, now_ns: int) -> None:
+    def report_conflict(self, conflict: DefinitionConflict) -> None:
         """Notifies the nodes that already host an actor that a host here tried to declare the actor differently."""
+        request = Request(RequestKind.CONFLICT, f"{conflict} (tried at another node)".encode(), conflict.actor)
         for node in conflict.nodes:
-            if node in self._routes.reachable:
-                message = f"{conflict} (tried at another node)".encode()
-                self._workflows.ask(node, conflict.actor, CONFLICT, payload=message, now_ns=now_ns)
+            self._requests.ask(node, request)

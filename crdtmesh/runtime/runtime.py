@@ -78,6 +78,7 @@ class Runtime:
         calls: the operator commands for durable calls.
         jobs: durable calls whose results are stored.
         instances: resolves addresses to actors and their templates.
+        liveness: says whether another node has failed.
         renames: translates between stored names and the names that hosts declare.
         remote_systems, remote_calls: the actor systems of other meshes, and the calls for them.
         gate: says whether all members support the features that version 0.2.0 lacks.
@@ -115,7 +116,8 @@ class Runtime:
         self._routes = parts.routes
         self._subscribers = parts.subscribers
         self._workflows = parts.workflows
-        self._links = parts.links
+        self._requests = parts.requests
+        self.liveness = parts.liveness
         self._stranded = parts.stranded
         self._shared_calls = parts.shared_calls
         self._relay = parts.relay
@@ -169,7 +171,7 @@ class Runtime:
             plan = self.check_registration(host, declared)
         except DefinitionConflict as conflict:
             self._conflicts.report(conflict.actor, str(conflict))
-            self._commands.report_conflict(conflict, now_ns=self._kernel.now_ns)
+            self._commands.report_conflict(conflict)
             raise
         self._hosts.declare(plan.names.definitions)
         self.renames.apply(host, plan)
@@ -473,7 +475,8 @@ class Runtime:
         Calls from the peer are cancelled, except one-way calls, because these have already been accepted.
         """
         caller, unsent = self._routes.down(peer)
-        self._links.check_soon()
+        self._requests.peer_down(peer)
+        self.liveness.links_changed()
         if caller is not None:
             self._router.cancellation.detach_one_way(caller)
             self._router.cancellation.cancel(caller, list(caller.calls))
@@ -481,8 +484,8 @@ class Runtime:
         self._router.place_again(unsent, now_ns=self._kernel.now_ns)
 
     def peer_silent(self, peer: str, silence: Silence | None) -> None:
-        """Records that a peer does not respond, or with None that this has ended; see `failure_detector`."""
-        self._links.detector.silence_changed(peer, silence)
+        """Records that a peer does not respond, or with None that this has ended; see `liveness`."""
+        self.liveness.silence_changed(peer, silence)
 
     def peer_message(self, peer: str, payload: bytes) -> None:
         """Handles a batch of calls or replies from a peer. A malformed message emits `PeerRejected`."""
@@ -494,13 +497,15 @@ class Runtime:
         record = self._routes.peer(peer)
         if isinstance(message, Calls):
             self._router.cancellation.cancel(record.caller, message.cancelled)
-            self._router.take(record.caller, message.calls, now_ns=self._kernel.now_ns)
+            self._router.take(record.caller, self._requests.serve(record, message.calls), now_ns=self._kernel.now_ns)
         else:
+            self._requests.answered(peer, message)
             self._router.place_again(self._routes.answered(record, message), now_ns=self._kernel.now_ns)
 
     def peer_refused(self, message: ToPeer) -> None:
         """Handles a message from `take_outgoing` that the link refused. Its calls were not applied."""
         self._routes.refused(message)
+        self._requests.refused(message)
 
     def remote_offers_changed(
         self,
@@ -514,7 +519,7 @@ class Runtime:
         self._remote_offers.read_only = read_only
         for actor, _, message in self._conflicts.find_new(offers):
             self._conflicts.report(actor, message)
-        self._links.check_soon()
+        self.liveness.links_changed()
         self._placement_changed()
 
     def remote_changed(self, system: str, problem: str) -> None:
@@ -719,8 +724,8 @@ class Runtime:
 
     @property
     def is_drained(self) -> bool:
-        """Whether the runtime is shutting down, and all replies have been collected for sending."""
-        return self._router.is_draining and not self._replies.are_awaited
+        """Whether the runtime is shutting down, has collected all replies for sending, and awaits no peer."""
+        return self._router.is_draining and not self._replies.are_awaited and self._requests.is_idle
 
     # --- steps of the engine's loop
 
@@ -757,8 +762,8 @@ class Runtime:
             self._lifecycle.abandon_overdue(now_ns=now_ns)
         if now_ns >= self._kernel.timers.due_ns:
             self._timed_tasks.run_due(now_ns)
-            if self._links.has_changed or self._links.detector.has_changed:
-                self._links.has_changed = self._links.detector.has_changed = False
+            if self.liveness.has_changed:
+                self.liveness.has_changed = False
                 self._placement_changed()
                 self._router.hurry(now_ns=now_ns)
         if wall_ms >= scheduler.due_ms:
@@ -776,7 +781,8 @@ class Runtime:
 
         Unlike `next_deadline_ns`, it leaves out periodic checks, so that the test kit can skip idle days.
         """
-        return min(self._scheduler.next_work_ns(), self.jobs.next_work_ns(), self._turns.deadlines.next_ns())
+        timeout_ns = min(self._turns.deadlines.next_ns(), self._requests.next_ns() or NEVER_NS)
+        return min(self._scheduler.next_work_ns(), self.jobs.next_work_ns(), timeout_ns)
 
     def take_outgoing(self) -> Outgoing:
         """Returns and clears the pending output for hosts, callers, peers and subscribers.
@@ -786,7 +792,7 @@ class Runtime:
         self._run_requested_work()
         hosts = self._turns.take()
         self.renames.translate(hosts)
-        peers = self._routes.take_calls(self._kernel.now_ns)
+        peers = self._routes.take_calls(self._kernel.now_ns) + self._requests.take_messages()
         callers = []
         for caller, columns in self._replies.take():
             if caller.id is not None:

@@ -10,14 +10,13 @@ from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
-from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.projection_views import ViewCalls
 from crdtmesh.runtime.durable.recalls import Recalls
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.durable.shared_calls import SharedCalls
 from crdtmesh.runtime.durable.stranded_outboxes import StrandedOutboxes
-from crdtmesh.runtime.durable.witnesses import Witnesses
+from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.messaging.publishing import Publishing
 from crdtmesh.runtime.messaging.rights_exchange import RightsExchange
@@ -34,6 +33,7 @@ from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 from crdtmesh.runtime.registry.renames import Renames
 from crdtmesh.runtime.registry.type_rules import TypeRules
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
+from crdtmesh.runtime.routing.peer_requests import PeerRequests, RequestKind
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.reproposals import Reproposals
 from crdtmesh.runtime.routing.router import Router
@@ -100,12 +100,14 @@ class Parts:
             instances=self.instances,
         )
         self.reproposals = Reproposals(kernel, self.router, self.turns)
+        self.requests = PeerRequests(kernel, self.replies, self.router, self.turns.numbers)
+        self.liveness = Liveness(kernel, self.instances, self.requests, self.routes)
         self.subscribers = Subscribers()
         self.workflows = WorkflowRunner(
             kernel,
             replies=self.replies,
             router=self.router,
-            routes=self.routes,
+            requests=self.requests,
             channels=self.channels,
             subscribers=self.subscribers,
             instances=self.instances,
@@ -121,11 +123,9 @@ class Parts:
             turns=self.turns,
             responses=self.responses,
             lifecycle=self.lifecycle,
-            workflows=self.workflows,
+            requests=self.requests,
         )
         self.relay = OutboxRelay(kernel, self.replies, self.outbox, self.lifecycle.by_key)
-        witnesses = Witnesses(kernel, self.workflows, self.routes)
-        self.links = PartialLinks(kernel, self.instances, self.workflows, self.routes, witnesses)
         self.stranded = StrandedOutboxes(kernel, self.routes)
         self.scheduler = Scheduler(
             kernel,
@@ -136,7 +136,7 @@ class Parts:
             outbox=self.outbox,
             schedules=schedules,
             index=index,
-            links=self.links,
+            liveness=self.liveness,
             shared=self.shared_calls,
             messages=self.messages,
             activations=self.lifecycle.by_key,
@@ -151,7 +151,7 @@ class Parts:
             instances=self.instances,
             lifecycle=self.lifecycle,
             router=self.router,
-            witnesses=witnesses,
+            liveness=self.liveness,
             turns=self.turns,
             replies=self.replies,
         )
@@ -160,8 +160,7 @@ class Parts:
             kernel,
             scheduler=self.scheduler,
             jobs=self.jobs,
-            workflows=self.workflows,
-            links=self.links,
+            requests=self.requests,
             publishing=self.publishing,
             router=self.router,
             replies=self.replies,
@@ -169,32 +168,49 @@ class Parts:
         self.type_rules = TypeRules(kernel.options.type_rules)
         self.renames = Renames(kernel, self.instances, lambda: [*self.calls.counts(), *self.jobs.counts()])
         self.conflicts = Conflicts(kernel, self.instances)
-        exchange = RightsExchange(kernel, self.replies, self.turns, self.workflows, self.routes.reachable)
+        exchange = RightsExchange(kernel, self.replies, self.turns, self.requests, self.routes.reachable)
         self.rights = RightsFetcher(kernel, self.replies, self.turns.results.rights, exchange, self.publishing.apply)
-        self.recalls = Recalls(kernel, self.replies, self.turns, self.workflows, self.messages)
+        self.recalls = Recalls(kernel, self.turns, self.requests, self.messages)
         self.handoffs = Handoffs(
             kernel,
             dispatcher=self.scheduler.dispatcher,
             offers=self.remote_offers,
             routes=self.routes,
-            workflows=self.workflows,
-            replies=self.replies,
+            requests=self.requests,
+            liveness=self.liveness,
             take_ballot=self.turns.state_access.ask,
         )
         self.commands = Commands(
-            recalls=self.recalls,
-            handoffs=self.handoffs,
             workflows=self.workflows,
-            routes=self.routes,
+            requests=self.requests,
             lifecycle=self.lifecycle,
             replies=self.replies,
             scheduler=self.scheduler,
             instances=self.instances,
             router=self.router,
             conflicts=self.conflicts,
-            calls=self.calls,
-            publishing=self.publishing,
-            rights=exchange,
+        )
+        self.requests.handlers.update(
+            {
+                RequestKind.LINK_POLL: self.liveness.link_polled,
+                RequestKind.SILENCE_POLL: self.liveness.silence_polled,
+                RequestKind.MAJORITY_POLL: self.liveness.majority_polled,
+                RequestKind.WITHHOLD_CALLS: self.calls.withhold_requested,
+                RequestKind.REMOVE_CALLS: self.calls.remove_requested,
+                RequestKind.SKIP_EVENT: self.calls.skip_requested,
+                RequestKind.LIST_CALLS: self.calls.list_requested,
+                RequestKind.RECALL: self.recalls.asked,
+                RequestKind.HANDOFF: self.handoffs.asked,
+                RequestKind.MESSAGE: self.workflows.message_received,
+                RequestKind.CONFLICT: self.commands.conflict_received,
+            }
+        )
+        self.requests.turn_handlers.update(
+            {
+                RequestKind.STOP: self.commands.stop_here,
+                RequestKind.SUBSCRIBED: self.publishing.confirm,
+                RequestKind.RIGHTS: exchange.serve,
+            }
         )
         kernel.callbacks.update(
             {
@@ -229,8 +245,9 @@ class Parts:
                 TimedTask.HANDOFF: (self.handoffs.tick, self.handoffs.next_ns),
                 TimedTask.REPEAT: (self.reproposals.tick, self.reproposals.next_ns),
                 TimedTask.RELAY: (self.stranded.tick, self.stranded.next_ns),
-                TimedTask.LINKS: (self.links.tick, self.links.next_ns),
-                TimedTask.DETECT: (self.links.detector.tick, self.links.detector.next_ns),
+                TimedTask.LINKS: (self.liveness.check_links, self.liveness.next_links_check_ns),
+                TimedTask.DETECT: (self.liveness.check_silences, self.liveness.next_silences_check_ns),
+                TimedTask.REQUESTS: (self.requests.tick, self.requests.next_ns),
                 TimedTask.SHARE: (self.shared_calls.tick, lambda: None),
             },
         )

@@ -5,8 +5,8 @@ from dataclasses import replace
 from typing import Any
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.runtime.durable.ownership import Ownership
 from crdtmesh.runtime.durable.timer_registry import TimerRegistry
+from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.registry.phases import LifecycleEvent, TurnPhase
 from crdtmesh.runtime.registry.placement import LOCAL, Placement
 from crdtmesh.runtime.registry.records import Activation, Turn
@@ -71,7 +71,7 @@ def hand_over_without_draining(patch: Patch) -> None:
 
 def leave_later_calls_to_their_owner(patch: Patch) -> None:
     """Violates: another node takes over the queue of an owner that has died."""
-    patch.setattr(Ownership, "_may_replace", lambda self, owner: False)
+    patch.setattr(Liveness, "may_replace", lambda self, owner: False)
 
 
 def keep_one_loser(patch: Patch) -> None:

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from crdtmesh.runtime.abilities import FeatureGate
-from crdtmesh.runtime.durable import failure_detector
-from crdtmesh.runtime.durable.failure_detector import EXPIRY_NS, FailureDetector
 from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.ownership import Ownership
+from crdtmesh.runtime.liveness import failure_detector
+from crdtmesh.runtime.liveness.failure_detector import EXPIRY_NS, FailureDetector
 from crdtmesh.runtime.routing.peers import PeerCalls
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -45,7 +45,7 @@ def start_the_tasks_of_a_moved_actor_at_once(patch: Patch) -> None:
 
 def mistake_a_stall_for_a_crash(patch: Patch) -> None:
     """Violates: a silent node keeps its jobs until gossip declares it dead."""
-    patch.setattr(FailureDetector, "_refuses", lambda self, node: True)
+    patch.setattr(FailureDetector, "is_refused_by", lambda self, node: True)
 
 
 def take_over_suspect_jobs_early(patch: Patch) -> None:

@@ -28,8 +28,8 @@ def stop_in_the_middle_of_a_turn(patch: Patch) -> None:
             self._lifecycle._deactivate(activation)
         original(self, turn, address, now_ns)
 
-    original = Commands._stop_here
-    patch.setattr(Commands, "_stop_here", stop_here)
+    original = Commands.stop_here
+    patch.setattr(Commands, "stop_here", stop_here)
 
 
 def forget_calls_behind_a_stop(patch: Patch) -> None:

@@ -10,12 +10,13 @@ from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.durable.call_list import ListedCall
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
-from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.retry import Retry
-from crdtmesh.runtime.durable.witnesses import Witnesses
+from crdtmesh.runtime.liveness.liveness import Liveness
+from crdtmesh.runtime.liveness.witnesses import Witnesses
 from crdtmesh.runtime.messages import CallFailure, TaskGuard
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.records import Activation
+from crdtmesh.runtime.routing.peer_requests import RequestKind
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.task_pins import Admission, TaskPins
 from simulations.planted.patching import Patch
@@ -51,7 +52,7 @@ def transfer_a_busy_queue(patch: Patch) -> None:
 
 def take_over_by_the_own_view(patch: Patch) -> None:
     """Violates: a node takes over a queue only if a majority has lost contact with its owner."""
-    patch.setattr(Ownership, "_may_replace", lambda self, owner: owner not in self._routes.reachable)
+    patch.setattr(Liveness, "may_replace", lambda self, owner: owner not in self._routes.reachable)
 
 
 def run_all_tasks_without_a_majority(patch: Patch) -> None:
@@ -76,7 +77,7 @@ def ignore_the_stand_in(patch: Patch) -> None:
 
 def stand_in_beside_a_majority(patch: Patch) -> None:
     """Violates: a node that reaches a majority through a peer leaves its tasks to that majority."""
-    patch.setattr(PartialLinks, "majority_nodes", lambda self: frozenset())
+    patch.setattr(Liveness, "majority_nodes", lambda self: frozenset())
 
 
 def wait_for_an_owner_without_a_majority(patch: Patch) -> None:
@@ -140,8 +141,10 @@ def cancel_without_asking_the_owner(patch: Patch) -> None:
 def withhold_only_the_calls_that_have_arrived(patch: Patch) -> None:
     """Violates: a node that is asked to withhold a call does not start it when it arrives later."""
 
-    def ask_all(self: CallCommands, request: str, done: Callable[[Sequence[ListedCall], int], None]) -> None:
-        original(self, request, lambda rows, peers: done(rows, 0))  # so no node seems to lack the call
+    def ask_all(
+        self: CallCommands, kind: RequestKind, payload: str, done: Callable[[Sequence[ListedCall], int], None]
+    ) -> None:
+        original(self, kind, payload, lambda rows, peers: done(rows, 0))  # so no node seems to lack the call
 
     original = CallCommands._ask_all
     patch.setattr(CallCommands, "_ask_all", ask_all)

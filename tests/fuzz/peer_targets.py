@@ -17,8 +17,8 @@ from crdtmesh.node.mesh_tag import MeshTag
 from crdtmesh.node.mesh_tag import decode as decode_tag
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.failure_detector import decode_silences, encode_silences
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.liveness.failure_detector import decode_silences, encode_silences
 from crdtmesh.runtime.messages import CallFailure, ReplyColumns
 from crdtmesh.runtime.messaging.rights_exchange import RightsRequest, parse_request
 from crdtmesh.runtime.routing.peer_codec import Malformed, encode_calls, encode_replies
@@ -199,7 +199,7 @@ TARGETS: Final = (
     ),
     Target(
         "silences",
-        ("crdtmesh.runtime.durable.failure_detector",),
+        ("crdtmesh.runtime.liveness.failure_detector",),
         lambda: [encode_silences({"n1": 2_250, "n2": 0})],
         _silences,
     ),

@@ -35,7 +35,7 @@ from crdtmesh.replication.task_kinds import NEVER_NS, FlushStep, Timer
 FRESH_NS: Final = 2_000_000_000
 """How long a voter's answer to a renewal supports the lease, measured from when the request was sent.
 
-Peers wait for longer than this before they take over this node's durable work (`runtime.durable.failure_detector`).
+Peers wait for longer than this before they take over this node's durable work (`runtime.liveness`).
 """
 
 RENEW_NS: Final = 500_000_000

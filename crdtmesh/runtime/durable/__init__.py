@@ -8,8 +8,7 @@ slot of a particular host (`docs/decisions/runtime/job-records.md`).
     task            `ScheduledCall`, `TaskList`, and the `Source` protocol
     scheduler       due times; routes changed entries to the other components
     call_queue      the source of calls; `messages` has the source of messages
-    ownership       which node runs a queue; `witnesses` confirms that an owner is missing
-    partial_links   nodes that are alive, but linked to too few voters; `failure_detector` finds lost ones early
+    ownership       which node runs a queue; the package `liveness` says whether its owner has failed
     own_work        what a node runs without a majority, with `shared_calls`
     outbox_relay    moves confirmed calls out of a state; `stranded_outboxes` finds those that a crash left there
     dispatcher      in-flight limits and the start of tasks; `parking` holds the task lists that must wait

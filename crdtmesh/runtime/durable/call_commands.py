@@ -4,7 +4,7 @@ Each command is answered like a call, after its changes are committed.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -14,7 +14,6 @@ from crdtmesh.crdts.core import values
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable import failure_detector, partial_links, witnesses
 from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.call_list import (
     EVERYTHING,
@@ -31,13 +30,13 @@ from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import CALLS, STATE_CHANGED, STATE_UNCHANGED, CallerId, CallFailure
+from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallerId, CallFailure
 from crdtmesh.runtime.messaging.publishing import Publishing
-from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.registry.remote_systems import only_local
+from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.turns.replies import Replies
@@ -51,12 +50,9 @@ PEER_TIMEOUT_MS: Final = 2_000
 # that also holds the progress of other schedules. A larger call might not fit into that value, and would never run.
 SCHEDULE_BYTES_MAX: Final = values.VALUE_SIZE_BYTES_MAX - (16 << 10)
 
-# Payload prefixes of the `CALLS` request to another node. They select the operation.
-_WITHHOLD: Final = "withhold\x1f"
-_REMOVE: Final = "remove\x1f"
-_SKIP: Final = "skip\x1f"
-
-_ALL: Final = ActorAddress("", CALLS)
+# The actor and action under which these commands appear among the calls in flight.
+_ACTION: Final = "\x1fcalls"
+_ALL: Final = ActorAddress("", _ACTION)
 
 
 class CallCommands:
@@ -68,8 +64,7 @@ class CallCommands:
         *,
         scheduler: Scheduler,
         jobs: Jobs,
-        workflows: WorkflowRunner,
-        links: partial_links.PartialLinks,
+        requests: PeerRequests,
         publishing: Publishing,
         router: Router,
         replies: Replies,
@@ -77,10 +72,8 @@ class CallCommands:
         self._kernel = kernel
         self._scheduler = scheduler
         self._list: CallList = scheduler.list
-        self._workflows = workflows
-        self._links = links
+        self._requests = requests
         self._publishing = publishing
-        self._routes = router.routes
         self._router = router
         self._replies = replies
         self._jobs = jobs
@@ -97,57 +90,37 @@ class CallCommands:
         if (turn := self._admit(caller, call_id)) is None:
             return
         found = self._list.local_report()
-        awaited = 1
 
-        def received(payload: bytes) -> None:
-            nonlocal awaited
-            awaited -= 1
-            theirs = read_report(payload)
-            found.rows.extend(theirs.rows)
-            found.attempts.update(theirs.attempts)
-            if not awaited:
-                rows, total = self._list.rows(count, found, selection)
-                self._replies.hold(turn, "", values.encode([total, rows]))
+        def received(responses: Mapping[str, Response]) -> None:
+            for theirs in _reports(responses):
+                found.rows.extend(theirs.rows)
+                found.attempts.update(theirs.attempts)
+            rows, total = self._list.rows(count, found, selection)
+            self._replies.hold(turn, "", values.encode([total, rows]))
 
-        for node in sorted(self._routes.reachable):
-            awaited += 1
-            self._workflows.query(node, CALLS, received, timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns)
-        received(LocalCallReport([], {}).encode())
+        self._requests.ask_all(Request(RequestKind.LIST_CALLS), received, PEER_TIMEOUT_MS)
 
-    def asked(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
-        """Handles a peer's request about durable calls (the `CALLS` command). The payload selects the operation.
+    def list_requested(self, request: Received) -> Response:
+        """Responds to a peer's `LIST_CALLS`, and retries the failing event that it names, if any."""
+        found = self._list.local_report()
+        self._scheduler.projections.retry(request.payload.decode(errors="replace"))
+        return Response(found.encode())
 
-        The peer may ask this node to list its calls, to hold back or remove calls that are being cancelled, to skip or
-        retry a projection's failing event, or to report whether it has a link to a third node, or a majority.
-        """
-        request = turn.call[4].decode(errors="replace")
-        if request.startswith(witnesses.REQUEST):
-            assert turn.caller is not None
-            node = request.removeprefix(witnesses.REQUEST)
-            self._replies.reply(turn, "", self._links.witnesses.respond(turn.caller.peer or "", node))
-            self._links.check_soon()
-            return
-        if request.startswith(failure_detector.REQUEST):
-            assert turn.caller is not None
-            self._replies.reply(turn, "", self._links.detector.respond(turn.caller.peer or "", turn.call[4]))
-            return
-        if request == partial_links.REQUEST:
-            self._replies.reply(turn, "", self._links.report())
-            return
-        if request.startswith(_WITHHOLD):
-            expected, rest = request.removeprefix(_WITHHOLD).partition("\x1f")[::2]
-            system, name = rest.partition("\x1f")[::2]
-            found = LocalCallReport([*self._withhold(system, name, expected.split())], {})
-        elif request.startswith(_REMOVE):
-            found = LocalCallReport([], {})
-            with suppress(ReplicationError):  # this node is read-only, so the other nodes remove the calls
-                self._remove(request.removeprefix(_REMOVE).split())
-        elif request.startswith(_SKIP):
-            found = LocalCallReport([*self._skip(request.removeprefix(_SKIP))], {})
-        else:
-            found = self._list.local_report()
-            self._scheduler.projections.retry(request)
-        self._replies.reply(turn, "", found.encode())
+    def withhold_requested(self, request: Received) -> Response:
+        """Responds to a peer's `WITHHOLD_CALLS`; see `_withhold_everywhere`."""
+        expected, _, rest = request.payload.decode(errors="replace").partition("\x1f")
+        system, _, name = rest.partition("\x1f")
+        return _response(self._withhold(system, name, expected.split()))
+
+    def remove_requested(self, request: Received) -> Response:
+        """Responds to a peer's `REMOVE_CALLS`."""
+        with suppress(ReplicationError):  # this node is read-only, so the other nodes remove the calls
+            self._remove(request.payload.decode(errors="replace").split())
+        return _response(())
+
+    def skip_requested(self, request: Received) -> Response:
+        """Responds to a peer's `SKIP_EVENT`."""
+        return _response(self._skip(request.payload.decode(errors="replace")))
 
     def retry(self, caller: CallerId, call_id: int, name: str) -> None:
         """Retries a dead letter, or an event on which a projection keeps failing.
@@ -169,23 +142,13 @@ class CallCommands:
             else:
                 self._change(turn, partial(dead_letters.retry, found))
             return
-        awaited = {"", *self._routes.reachable}
+        own = self._list.local_report().rows if self._scheduler.projections.retry(name) else []
 
-        def received(node: str, payload: bytes) -> None:
-            rows = read_report(payload).rows if node in awaited else []
-            if any(row.id == name and row.kind == CallKind.EVENT for row in rows):
-                awaited.clear()
-                self._replies.hold(turn, STATE_CHANGED, b"")
-            elif awaited == {node}:
-                self._replies.hold(turn, STATE_UNCHANGED, b"")
-            awaited.discard(node)
+        def reported(theirs: Sequence[ListedCall], peers: int) -> None:
+            is_found = any(row.id == name and row.kind == CallKind.EVENT for row in (*own, *theirs))
+            self._replies.hold(turn, STATE_CHANGED if is_found else STATE_UNCHANGED, b"")
 
-        for node in sorted(self._routes.reachable):
-            answer = partial(received, node)
-            self._workflows.query(
-                node, CALLS, answer, payload=name.encode(), timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns
-            )
-        received("", self._list.local_report().encode() if self._scheduler.projections.retry(name) else b"")
+        self._ask_all(RequestKind.LIST_CALLS, name, reported)
 
     def drop(self, caller: CallerId, call_id: int, name: str) -> None:
         """Drops the call, message, job, dead letter or cron schedule with this id.
@@ -221,7 +184,7 @@ class CallCommands:
             self._replies.hold(turn, STATE_CHANGED, b"")
         else:  # it may be a failing event, which only the node that runs its projection knows
             turn.phase = TurnPhase.HELD
-            self._ask_all(_SKIP + name, lambda rows, _: self._skipped(turn, name, rows))
+            self._ask_all(RequestKind.SKIP_EVENT, name, lambda rows, _: self._skipped(turn, name, rows))
 
     def _skip(self, name: str) -> Sequence[ListedCall]:
         """Skips the event with this id, on which a projection at this node keeps failing.
@@ -286,7 +249,7 @@ class CallCommands:
             else:
                 done(rows)
 
-        self._ask_all(f"{_WITHHOLD}{' '.join(expected)}\x1f{system}\x1f{name}", reported)
+        self._ask_all(RequestKind.WITHHOLD_CALLS, f"{' '.join(expected)}\x1f{system}\x1f{name}", reported)
 
     def _withhold(self, system: str, name: str, expected: Sequence[str]) -> Sequence[ListedCall]:
         return [
@@ -314,32 +277,22 @@ class CallCommands:
         if all(self._scheduler.index.keys(name) for name in waiting):
             self._change(turn, change)
         else:  # this node lacks a call, so the nodes that have it must remove it
-            self._ask_all(_REMOVE + " ".join(waiting), lambda rows, peers: self._change(turn, change))
+            self._ask_all(RequestKind.REMOVE_CALLS, " ".join(waiting), lambda rows, peers: self._change(turn, change))
 
     def _remove(self, names: Iterable[str]) -> None:
         self._scheduler.cancellation.remove([key for name in names for key in self._scheduler.index.keys(name)])
 
-    def _ask_all(self, request: str, done: Callable[[Sequence[ListedCall], int], None]) -> None:
+    def _ask_all(self, kind: RequestKind, payload: str, done: Callable[[Sequence[ListedCall], int], None]) -> None:
         """Sends a request to all linked nodes, and calls `done` after each has responded or timed out.
 
         `done` gets the rows of all responses, and the number of nodes that responded.
         """
-        rows = LocalCallReport([], {}).rows
-        awaited, answered = 1 + len(self._routes.reachable), 0
 
-        def received(payload: bytes) -> None:
-            nonlocal awaited, answered
-            awaited -= 1
-            answered += bool(payload)
-            rows.extend(read_report(payload).rows)
-            if not awaited:
-                done(rows, answered)
+        def received(responses: Mapping[str, Response]) -> None:
+            reports = _reports(responses)
+            done([row for report in reports for row in report.rows], len(reports))
 
-        for node in sorted(self._routes.reachable):
-            self._workflows.query(
-                node, CALLS, received, payload=request.encode(), timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns
-            )
-        received(b"")
+        self._requests.ask_all(Request(kind, payload.encode()), received, PEER_TIMEOUT_MS)
 
     def schedule(self, caller: CallerId, call_id: int, cron: CronSchedule) -> None:
         """Creates a cron schedule, or replaces the argument of the schedule with the same actor, action and times."""
@@ -394,7 +347,16 @@ class CallCommands:
         turn.has_written = True
         self._replies.hold(turn, STATE_CHANGED, b"")
 
-    def _admit(self, caller: CallerId, call_id: int, actor: ActorAddress = _ALL, action: str = CALLS) -> Turn | None:
+    def _admit(self, caller: CallerId, call_id: int, actor: ActorAddress = _ALL, action: str = _ACTION) -> Turn | None:
         return self._router.admit(
             self._replies.caller(caller), (call_id, actor, action, "", b"", 0, None), now_ns=self._kernel.now_ns
         )
+
+
+def _response(rows: Sequence[ListedCall]) -> Response:
+    return Response(LocalCallReport([*rows], {}).encode())
+
+
+def _reports(responses: Mapping[str, Response]) -> Sequence[LocalCallReport]:
+    """Returns the reports of the peers that have responded."""
+    return [read_report(response.payload) for response in responses.values() if response.failure is None]

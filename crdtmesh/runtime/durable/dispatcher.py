@@ -26,10 +26,10 @@ from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.completions import Completions
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
-from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of, waits_for_remote
 from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TaskGuard
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.instances import Instances
@@ -135,7 +135,7 @@ class Dispatcher:
         instances: Instances,
         workflows: WorkflowRunner,
         router: Router,
-        links: PartialLinks,
+        liveness: Liveness,
         completions: Completions,
     ) -> None:
         self._kernel = kernel
@@ -148,8 +148,10 @@ class Dispatcher:
         self._router = router
         self._completions = completions
         self._parking = Parking()
-        self._ownership = Ownership(kernel, instances, workflows, router.routes, links, wake=self._parking.wake_queue)
-        links.witnesses.listeners.append(self._parking.wake_all)
+        self._ownership = Ownership(
+            kernel, instances, workflows, router.routes, liveness, wake=self._parking.wake_queue
+        )
+        liveness.listeners.append(self._parking.wake_all)
         self.attempts = Attempts()
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         # Slow remote systems can hold at most half of the tasks in flight.

@@ -15,14 +15,13 @@ from typing import Final, NamedTuple
 
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.dispatcher import Dispatcher
-from crdtmesh.runtime.messages import HANDOFF, CallFailure
-from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TimedTask
-from crdtmesh.runtime.registry.records import Activation, Turn
+from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.routing.peers import PeerCalls
-from crdtmesh.runtime.turns.replies import Replies
 
 MOVING_NS: Final = 60_000_000_000
 """For how long after a host has connected its actors may still be running elsewhere. Later activations ask nobody."""
@@ -58,16 +57,16 @@ class Handoffs:
         dispatcher: Dispatcher,
         offers: RemoteOffers,
         routes: PeerCalls,
-        workflows: WorkflowRunner,
-        replies: Replies,
+        requests: PeerRequests,
+        liveness: Liveness,
         take_ballot: Callable[..., None],
     ) -> None:
         self._kernel = kernel
         self._dispatcher = dispatcher
         self._offers = offers
         self._routes = routes
-        self._workflows = workflows
-        self._replies = replies
+        self._requests = requests
+        self._liveness = liveness
         self._take_ballot = take_ballot
         self._moving_until_ns = 0
         self._linking_until_ns = 0
@@ -98,10 +97,11 @@ class Handoffs:
             return sorted(self._kernel.lease.voters.union(self._offers.nodes(actor)) - {self._kernel.placement.node})
         return list(self._offers.nodes(actor)) if self._dispatcher.has_due_tasks(actor) else []
 
-    def asked(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
+    def asked(self, request: Received) -> Response:
         """Answers a peer's `HANDOFF`. A node that cannot finish its tasks, or waits itself, must not hold others up."""
+        actor = request.actor
         is_busy = self._dispatcher.runs_tasks(actor) and actor not in self._waits and self._kernel.lease.is_current
-        self._replies.reply(turn, _BUSY if is_busy else "", b"")
+        return Response(type_url=_BUSY if is_busy else "")
 
     def tick(self, *, now_ns: int) -> None:
         """Polls the peers again that were busy or not linked."""
@@ -116,18 +116,18 @@ class Handoffs:
     def _poll(self, wait: _Wait, peer: str) -> None:
         activation, now_ns = wait.activation, self._kernel.now_ns
         is_overdue = now_ns >= wait.since_ns + CALLER_WAIT_NS and not all(turn.is_task for turn in activation.mailbox)
-        if is_overdue or activation.phase is not Phase.LOADING or peer in self._offers.verdicts.lost:
+        if is_overdue or activation.phase is not Phase.LOADING or self._liveness.is_lost(peer):
             self._cleared(wait, peer)
         elif peer in self._routes.reachable:
-            actor, done = activation.definition.address, partial(self._answered, wait, peer)
-            self._workflows.ask(peer, actor, HANDOFF, now_ns=now_ns, done=done, timeout_ms=_TIMEOUT_MS)
+            request = Request(RequestKind.HANDOFF, actor=activation.definition.address)
+            self._requests.ask(peer, request, partial(self._answered, wait, peer), _TIMEOUT_MS)
         elif now_ns < self._linking_until_ns:
             self._poll_later(wait, peer)
         else:
             self._cleared(wait, peer)
 
-    def _answered(self, wait: _Wait, peer: str, answer: CallFailure | str) -> None:
-        if answer == _BUSY:
+    def _answered(self, wait: _Wait, peer: str, response: Response) -> None:
+        if response.type_url == _BUSY:
             self._poll_later(wait, peer)
         else:
             self._cleared(wait, peer)

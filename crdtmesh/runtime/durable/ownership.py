@@ -7,8 +7,7 @@ members change. The register changes in three ways:
     acquire    the proposed node, or the node that the register names, writes its name by compare-and-set. It then
                catches up with a majority and with the previous owner, so that it repeats no completed task.
     transfer   the owner writes the name of the proposed node, once it has nothing in flight.
-    takeover   the proposed node replaces an owner that it considers dead, if a majority has no link to it
-               (`witnesses`), or an owner that has crashed (`failure_detector`).
+    takeover   the proposed node replaces an owner that has failed (`Liveness.may_replace`).
 
 An actor whose opaque state is written under ballots needs no register: its activation's ballot fences other nodes, and
 the state remembers which tasks it has applied (`turns.task_pins`).
@@ -17,8 +16,8 @@ The calls for a remote system form one queue, which the nodes with a connection 
 
 Without a majority nobody can write a register. A node then runs the tasks that were submitted at it, or all tasks if it
 is one of exactly two voters. It lists the affected queues in its replicated *stand-in* set. When a queue's owner
-returns, the owner waits until the queue has left that set. `partial_links` covers a node that has no majority,
-but a link to a node that has one.
+returns, the owner waits until the queue has left that set. `liveness` covers a node that has no majority, but
+a link to a node that has one.
 """
 
 import enum
@@ -34,8 +33,8 @@ from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, StateKind
-from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.task import TaskList
+from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.instances import Instances
@@ -151,7 +150,7 @@ class Ownership:
         instances: Instances,
         workflows: WorkflowRunner,
         routes: PeerCalls,
-        links: PartialLinks,
+        liveness: Liveness,
         *,
         wake: Callable[[str], None],
     ) -> None:
@@ -164,8 +163,7 @@ class Ownership:
         self._workflows = workflows
         self._routes = routes
         self._wake = wake
-        self._links = links
-        self._witnesses = links.witnesses
+        self._liveness = liveness
         self._held: dict[str, _Holding] = {}
         self._acquiring: dict[str, None] = {}
         self._writing: set[str] = set()
@@ -251,7 +249,7 @@ class Ownership:
 
         Does nothing until this node has a majority again, or reaches one through a peer.
         """
-        if self.is_standing_in and (self._kernel.lease.is_current or self._links.majority_nodes()):
+        if self.is_standing_in and (self._kernel.lease.is_current or self._liveness.majority_nodes()):
             self._change_stand_in("remove", name, is_listed=True)
 
     # --- with a majority
@@ -265,15 +263,11 @@ class Ownership:
 
     def _awaits_expiry(self, actor: ActorAddress) -> bool:
         """Whether an actor has moved here from a lost node that may still have a lease, and so start its tasks."""
-        verdicts = self._offers.verdicts
-        if not verdicts.lost:
+        unexpired = self._liveness.unexpired()
+        if not unexpired:
             return False
-        leased = (verdicts.lost - verdicts.expired).intersection(self._offers.displaced(actor))
+        leased = unexpired.intersection(self._offers.displaced(actor))
         return not self._kernel.placement.owns(actor, sorted(leased))
-
-    def _is_unable(self, node: str) -> bool:
-        """Whether a node that gossip lists as alive has crashed, or is linked to too few voters."""
-        return node in self._offers.minority or node in self._offers.verdicts.crashed
 
     def _holds(self, queue: Queue, *, is_busy: bool) -> bool:
         """Whether this node owns a queue and may start its tasks. If not, starts any change of owner that is due."""
@@ -284,7 +278,7 @@ class Ownership:
             holding = None
         if record is None or record.owner != self._node:
             # Every node checks the owner, because its requests tell the proposed node which links are missing.
-            if (record is None or self._may_replace(record.owner)) and proposed == self._node:
+            if (record is None or self._liveness.may_replace(record.owner)) and proposed == self._node:
                 self._write(name, record, self._node, "" if record is None else record.owner)
             return False
         if proposed != self._node and self._may_transfer(queue, proposed):
@@ -309,20 +303,7 @@ class Ownership:
         """Whether this node has a link to the proposed owner, or cannot run the queue and knows that node to work."""
         if node in self._routes.reachable:
             return True
-        return not self._can_run(queue.actor) and self._witnesses.has_majority(node)
-
-    def _may_replace(self, owner: str) -> bool:
-        """Whether this node may replace a queue's owner.
-
-        It may if the owner's disk has failed, if `_is_unable` holds for it, or if it is considered dead and a
-        majority has no link to it. The result is always False just after this node has regained its majority, because
-        its member list may be outdated.
-        """
-        if not self._kernel.lease.may_take_over:
-            return False
-        if owner in self._offers.read_only or self._is_unable(owner):
-            return True
-        return not self._offers.is_live(owner) and self._witnesses.is_missing(owner)
+        return not self._can_run(queue.actor) and self._liveness.has_majority(node)
 
     def _pauses_for_transfer(self, holding: _Holding) -> bool:
         if holding.unwanted_ns is None:
@@ -336,7 +317,7 @@ class Ownership:
             peers = [peer for peer in (previous, *self._stand_ins) if self._is_working(peer)]
             if holding.catch_up_ns + PREVIOUS_WAIT_NS <= self._kernel.now_ns:
                 peers = [peer for peer in peers if lease.can_catch_up_with(peer)]
-            is_live = self._offers.is_live(previous) and not self._is_unable(previous)
+            is_live = self._offers.is_live(previous) and not self._liveness.is_unable(previous)
             if is_live and self._kernel.now_ns < self._written[name][0] + PREVIOUS_WAIT_NS:
                 peers.append(previous)
             if not (lease.has_caught_up(holding.catch_up) and lease.has_caught_up_with(holding.catch_up, peers)):
@@ -365,7 +346,7 @@ class Ownership:
         if actor.system not in self._remote.names:
             return self._offers.nodes(actor)
         gateways = self._remote.connected_gateways(actor.system)
-        preferred = tuple([node for node in gateways if node not in self._offers.minority])
+        preferred = tuple([node for node in gateways if not self._liveness.is_minority(node)])
         return preferred if preferred or self._can_run(actor) else tuple(gateways)
 
     def _record(self, name: str) -> _Record | None:
@@ -408,7 +389,7 @@ class Ownership:
             return Permit.NONE
         if is_survivor:
             return Permit.ALL
-        majority = self._links.majority_nodes()
+        majority = self._liveness.majority_nodes()
         if majority is None or not majority.isdisjoint(self._able_peers(queue.actor)):
             return Permit.NONE
         return Permit.OWN

@@ -10,17 +10,14 @@ is idle.
 from collections.abc import Iterable
 from typing import Final
 
-from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.messages.source import DurableMessages
-from crdtmesh.runtime.messages import RECALL
 from crdtmesh.runtime.messaging.consumers import Consumer
 from crdtmesh.runtime.messaging.message_blocks import Group
-from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Host, Turn
+from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.turns.dispatch import Turns
-from crdtmesh.runtime.turns.replies import Replies
 
 _NUMBER_BYTES: Final = 8
 
@@ -31,13 +28,10 @@ _TIMEOUT_MS: Final = 1_000
 class Recalls:
     """Recalls tasks from the hosts of this node and of its peers."""
 
-    def __init__(
-        self, kernel: Kernel, replies: Replies, turns: Turns, workflows: WorkflowRunner, messages: DurableMessages
-    ) -> None:
+    def __init__(self, kernel: Kernel, turns: Turns, requests: PeerRequests, messages: DurableMessages) -> None:
         self._kernel = kernel
-        self._replies = replies
         self._turns = turns
-        self._workflows = workflows
+        self._requests = requests
         self._messages = messages
 
     def in_flight(self, host: Host | None = None) -> list[Turn]:
@@ -60,15 +54,14 @@ class Recalls:
         for group, consumer in self._messages.take_overloaded(now_ns):
             self._recall([turn for turn in self.in_flight() if _is_delivery(turn, group, consumer)])
 
-    def asked(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
+    def asked(self, request: Received) -> Response:
         """Executes a peer's `RECALL`. A peer can recall only its own tasks."""
-        assert turn.caller is not None
-        payload = turn.call[4]
+        payload = request.payload
         for start in range(0, len(payload), _NUMBER_BYTES):
-            task = turn.caller.calls.get(int.from_bytes(payload[start : start + _NUMBER_BYTES], "big"))
+            task = request.peer.caller.calls.get(int.from_bytes(payload[start : start + _NUMBER_BYTES], "big"))
             if task is not None:
                 self._turns.recall(task)
-        self._replies.reply(turn, "", b"")
+        return Response()
 
     def _recall(self, tasks: Iterable[Turn]) -> None:
         by_peer: dict[str, list[bytes]] = {}
@@ -79,8 +72,7 @@ class Recalls:
                 turn.is_recalled = True
                 by_peer.setdefault(turn.peer.name, []).append(turn.number.to_bytes(_NUMBER_BYTES, "big"))
         for peer, numbers in by_peer.items():
-            nobody, payload = ActorAddress("", peer), b"".join(numbers)
-            self._workflows.ask(peer, nobody, RECALL, "", payload, now_ns=self._kernel.now_ns, timeout_ms=_TIMEOUT_MS)
+            self._requests.ask(peer, Request(RequestKind.RECALL, b"".join(numbers)), timeout_ms=_TIMEOUT_MS)
 
 
 def _is_delivery(turn: Turn, group: Group, consumer: Consumer) -> bool:

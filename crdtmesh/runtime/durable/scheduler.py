@@ -28,7 +28,6 @@ from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, Terms
 from crdtmesh.runtime.durable.jobs.records import job_in
 from crdtmesh.runtime.durable.messages.source import DurableMessages
-from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.projection_sources import is_followed
 from crdtmesh.runtime.durable.projections import Projections
 from crdtmesh.runtime.durable.retention import RetentionSweep, is_sweep
@@ -39,6 +38,7 @@ from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList, due_t
 from crdtmesh.runtime.durable.timer_registry import TimerRegistry
 from crdtmesh.runtime.durable.timers import Timers
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.instances import Instances
@@ -84,7 +84,7 @@ class Scheduler:
         outbox: OutboxCalls,
         schedules: ScheduledCalls,
         index: CallIndex,
-        links: PartialLinks,
+        liveness: Liveness,
         shared: SharedCalls,
         messages: DurableMessages,
         activations: Mapping[EntryKey, Activation],
@@ -115,7 +115,7 @@ class Scheduler:
             instances=instances,
             workflows=workflows,
             router=router,
-            links=links,
+            liveness=liveness,
             completions=self._completions,
         )
         self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher, shared)

@@ -24,24 +24,15 @@ from crdtmesh.replication.quorum.lease import FRESH_NS, WANTED_NS, LeaseState
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import (
-    STATE_CHANGED,
-    STATE_UNCHANGED,
-    SUBSCRIBED,
-    CallerId,
-    CallExtra,
-    CallFailure,
-    Operations,
-    TurnEffects,
-)
+from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallerId, CallExtra, Operations, TurnEffects
 from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels, InstanceTopic
 from crdtmesh.runtime.messaging.message_batches import MessageBatches
-from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
+from crdtmesh.runtime.routing.peer_requests import PeerRequests, Request, RequestKind
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.dispatch import Turns
@@ -90,7 +81,7 @@ class Publishing:
         turns: Turns,
         responses: Responses,
         lifecycle: Lifecycle,
-        workflows: WorkflowRunner,
+        requests: PeerRequests,
     ) -> None:
         self._kernel = kernel
         self._channels = channels
@@ -101,7 +92,7 @@ class Publishing:
         self._turns = turns
         self._responses = responses
         self._lifecycle = lifecycle
-        self._workflows = workflows
+        self._requests = requests
         self._batches = MessageBatches(kernel, channels, replies)
         self._starting_until_ns = kernel.now_ns + LINKS_NS_MAX  # reset to 0 once a majority is linked
         self._links_until_ns = kernel.now_ns + LINKS_NS
@@ -243,26 +234,15 @@ class Publishing:
         It waits for at most `CONFIRM_MS`.
         """
         if (turn := self._admit(caller, call_id, "")) is not None:
-            # The command is addressed to no actor, because an older node would treat it as a call to that actor.
+            # The request is addressed to no actor, because an older node would treat it as a call to that actor.
             payload = encode([[*actor, topic] for actor, topic in subscriptions])
             self._await_peers(turn, "", ActorAddress("", self._kernel.placement.node), "", payload)
 
     def _await_peers(self, turn: Turn, reply: str, actor: ActorAddress, topic: str, payload: bytes) -> None:
         """Asks all linked nodes to confirm a subscription. Replies to `turn` once each has responded or timed out."""
         turn.phase, turn.has_written = TurnPhase.HELD, True
-        awaited = {self._kernel.placement.node, *self._routes.reachable}
-
-        def confirmed(node: str, _: CallFailure | str) -> None:
-            awaited.discard(node)
-            if not awaited:
-                self._replies.hold(turn, reply, b"")
-
-        for node in sorted(self._routes.reachable):
-            done, now_ns = partial(confirmed, node), self._kernel.now_ns
-            self._workflows.ask(
-                node, actor, SUBSCRIBED, topic, payload, now_ns=now_ns, done=done, timeout_ms=CONFIRM_MS
-            )
-        confirmed(self._kernel.placement.node, "")
+        request = Request(RequestKind.SUBSCRIBED, payload, actor, topic)
+        self._requests.ask_all(request, lambda _: self._replies.hold(turn, reply, b""), CONFIRM_MS)
 
     def confirm(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
         """Handles a peer's request to confirm new subscriptions: replies once the subscriptions are on this disk."""
@@ -358,7 +338,7 @@ class Publishing:
 
 
 def _subscriptions_in(payload: bytes) -> list[InstanceTopic]:
-    """Decodes the payload of a `SUBSCRIBED` command. Returns an empty list if the payload is empty or malformed."""
+    """Decodes the payload of a `SUBSCRIBED` request. Returns an empty list if the payload is empty or malformed."""
     try:
         listed = decode(payload)
     except CodecError:

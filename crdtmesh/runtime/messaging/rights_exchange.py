@@ -1,4 +1,4 @@
-"""The command `RIGHTS`, with which a node requests rights of a bounded counter from a peer.
+"""The request `RIGHTS`, with which a node asks for rights of a bounded counter from a peer.
 
     request    [system, key, the requester's replica id, needed, wanted, share], or nothing
     response   the peer's replica id
@@ -20,11 +20,10 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import Outcome
-from crdtmesh.runtime.messages import RIGHTS
-from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Peer, Turn
+from crdtmesh.runtime.routing.peer_requests import PeerRequests, Request, RequestKind, Response
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE, Demand, ShareRecord, own_rights
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
@@ -46,12 +45,12 @@ class RightsRequest(NamedTuple):
     demand: Demand
 
     def encode(self) -> bytes:
-        """Returns the payload of the command."""
+        """Returns the payload of the request."""
         return pack_flat([self.counter.system, self.counter.key, self.receiver, *self.demand])
 
 
 def parse_request(payload: bytes) -> RightsRequest:
-    """Parses the payload of a `RIGHTS` command.
+    """Parses the payload of a `RIGHTS` request.
 
     Raises:
         CodecError: it is malformed.
@@ -70,11 +69,11 @@ class RightsExchange:
     """
 
     def __init__(
-        self, kernel: Kernel, replies: Replies, turns: Turns, workflows: WorkflowRunner, linked: Mapping[str, Peer]
+        self, kernel: Kernel, replies: Replies, turns: Turns, requests: PeerRequests, linked: Mapping[str, Peer]
     ) -> None:
         self._kernel = kernel
         self._replies = replies
-        self._workflows = workflows
+        self._requests = requests
         self._waits = turns.results.rights
         self._activations = turns.state_access.activations
         self.linked = linked
@@ -105,19 +104,19 @@ class RightsExchange:
         """Sends a request, and calls `done` when it was answered or has failed."""
         kernel = self._kernel
 
-        def read(response: bytes) -> None:
+        def read(response: Response) -> None:
             self.forget(peer)
-            if len(response) == REPLICA_ID_BYTES:
-                self._ids[peer] = response
+            if response.failure is None and len(response.payload) == REPLICA_ID_BYTES:
+                self._ids[peer] = response.payload
             else:
                 self._paused_until_ns[peer] = kernel.now_ns + _PAUSE_NS
             done()
             kernel.timers.arm_by(TimedTask.RIGHTS, kernel.now_ns)
 
-        self._workflows.query(peer, RIGHTS, read, payload=payload, timeout_ms=_TIMEOUT_MS, now_ns=kernel.now_ns)
+        self._requests.ask(peer, Request(RequestKind.RIGHTS, payload), read, _TIMEOUT_MS)
 
     def serve(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
-        """Executes a peer's `RIGHTS` command. The response waits until the transfer is on disk."""
+        """Executes a peer's `RIGHTS` request. The response waits until the transfer is on disk."""
         payload = turn.call[4]
         try:
             if payload:

@@ -18,14 +18,14 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
-from crdtmesh.runtime.messages import MESSAGE, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ChannelMessage
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ChannelMessage
 from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels
 from crdtmesh.runtime.messaging.subscribers import Subscribers, Topic
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
-from crdtmesh.runtime.registry.records import Caller, CallTuple, Turn
-from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.registry.records import Caller, Turn
+from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
@@ -52,7 +52,7 @@ class WorkflowRunner:
         *,
         replies: Replies,
         router: Router,
-        routes: PeerCalls,
+        requests: PeerRequests,
         channels: Channels,
         subscribers: Subscribers,
         instances: Instances,
@@ -62,7 +62,7 @@ class WorkflowRunner:
         self._kernel = kernel
         self._subscribers = subscribers
         self._replies = replies
-        self._routes = routes
+        self._requests = requests
         self._router = router
         self._channels = channels
         self._instances = instances
@@ -77,12 +77,16 @@ class WorkflowRunner:
         self._one_way: dict[int, tuple[ActorAddress, str]] = {}
 
     def run(self, *, now_ns: int) -> None:
-        """Makes the calls and broadcasts that finished turns requested, and handles replies, until none is left."""
-        while self._replies.awaiting_workflow or self._caller.out is not None:
+        """Makes the calls and broadcasts that finished turns requested, until none is left.
+
+        Also handles the replies to the node's own calls and requests, whose callbacks may make further calls.
+        """
+        while self._replies.awaiting_workflow or self.has_replies:
             turns, self._replies.awaiting_workflow = self._replies.awaiting_workflow, []
             for turn in turns:
                 self._run(turn, now_ns)
             self._settle()
+            self._requests.settle()
 
     def call(
         self,
@@ -129,49 +133,10 @@ class WorkflowRunner:
             update = Update(key, (), wants_value=False)
             self.change(update, (), now_ns=now_ns, done=lambda _: self._confirming.discard(key))
 
-    def ask(  # noqa: PLR0913 - options by name
-        self,
-        node: str,
-        actor: ActorAddress,
-        command: str,
-        type_url: str = "",
-        payload: bytes = b"",
-        *,
-        extra: CallExtra | None = None,
-        now_ns: int,
-        done: Done | None = None,
-        timeout_ms: int = 0,
-    ) -> None:
-        """Sends a command to a reachable node; see `node_commands`."""
-        self._last = number = self._last + 1
-        if done is not None:
-            self._done[number] = done
-        self._command(node, (number, actor, command, type_url, payload, timeout_ms, extra), now_ns)
-
-    def query(
-        self,
-        node: str,
-        command: str,
-        read: Callable[[bytes], None],
-        *,
-        payload: bytes = b"",
-        timeout_ms: int,
-        now_ns: int,
-    ) -> None:
-        """Sends a command to another node, and passes the response payload to `read`, or empty bytes if it fails."""
-        self._last = number = self._last + 1
-        self._reads[number] = read
-        self._command(node, (number, ActorAddress("", node), command, "", payload, timeout_ms, None), now_ns)
-
-    def _command(self, node: str, call: CallTuple, now_ns: int) -> None:
-        turn = self._router.admit(self._caller, call, now_ns=now_ns)
-        if turn is not None:
-            self._routes.route(turn, self._routes.peer(node))
-
     @property
     def has_replies(self) -> bool:
-        """Whether the node's own calls have replies that `run` has not handled yet."""
-        return self._caller.out is not None
+        """Whether the node's own calls or requests have replies that `run` has not handled yet."""
+        return self._caller.out is not None or self._requests.has_responses
 
     def recall(self, number: int) -> bool:
         """Withdraws a call unless it has already reached a host or a peer.
@@ -242,15 +207,14 @@ class WorkflowRunner:
         self._subscribers.deliver(topic, message)
         address, extra = ActorAddress(topic.system, topic.name), CallExtra({}, message.publisher)
         for node in self._subscribers.nodes(topic):
-            if node in self._routes.reachable:
-                self.ask(node, address, MESSAGE, message.type_url, message.payload, extra=extra, now_ns=now_ns)
+            self._requests.ask(node, Request(RequestKind.MESSAGE, message.payload, address, message.type_url, extra))
 
-    def message_received(self, turn: Turn, channel: ActorAddress, now_ns: int) -> None:
+    def message_received(self, request: Received) -> Response:
         """Delivers a message that was published on another node to this node's clients."""
-        _, _, _, type_url, payload, _, extra = turn.call
-        publisher = None if extra is None else extra.caller
-        self._subscribers.deliver(Topic(channel.system, channel.name), ChannelMessage(type_url, payload, publisher))
-        self._replies.reply(turn, "", b"")
+        publisher = None if request.extra is None else request.extra.caller
+        topic = Topic(request.actor.system, request.actor.name)
+        self._subscribers.deliver(topic, ChannelMessage(request.type_url, request.payload, publisher))
+        return Response()
 
     def _route(self, turn: Turn, route: Route, metadata: Mapping[str, str], now_ns: int) -> None:
         _, source, _, type_url, payload, _, extra = turn.call

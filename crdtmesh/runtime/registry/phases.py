@@ -116,9 +116,11 @@ class TimedTask(enum.IntEnum):
     RELAY = enum.auto()
     """Looks for outbox calls that a failed node has left in a state (`durable.stranded_outboxes`)."""
     LINKS = enum.auto()
-    """Looks for live nodes that are linked to too few voters (`durable.partial_links`)."""
+    """Looks for live nodes that are linked to too few voters (`liveness.partial_links`)."""
     DETECT = enum.auto()
-    """Asks the peers whether they miss the same nodes (`durable.failure_detector`)."""
+    """Asks the peers whether they miss the same nodes (`liveness.failure_detector`)."""
+    REQUESTS = enum.auto()
+    """Fails the requests to peers whose timeout has passed (`routing.peer_requests`)."""
     SHARE = enum.auto()
     """Records that a majority has this node's delayed calls (`durable.shared_calls`)."""
     RIGHTS = enum.auto()

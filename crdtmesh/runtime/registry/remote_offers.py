@@ -7,7 +7,7 @@ import difflib
 import unicodedata
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import Channel, Kind
@@ -18,27 +18,11 @@ from crdtmesh.runtime.messages import ActorOffer, Offers
 NAMES_COMPARED_MAX: Final = 512
 
 
-class Verdicts(NamedTuple):
-    """The nodes that a majority has lost, although gossip lists them as alive; see `durable.failure_detector`.
-
-    Attributes:
-        lost: all of these nodes.
-        expired: the lost nodes whose lease has ended.
-        crashed: the expired nodes whose port refuses connections.
-    """
-
-    lost: frozenset[str]
-    expired: frozenset[str]
-    crashed: frozenset[str]
-
-
 class RemoteOffers:
     """The actors that other nodes have announced that they can run (their *offers*).
 
     Attributes:
         read_only: live nodes whose disk has failed. They offer no actors and cannot complete any work.
-        minority: live nodes that are linked to too few voters. Their offers count only if no other node has the actor.
-        verdicts: the live nodes that a majority has lost. Their offers count like those of `minority`.
         ever_offered: whether the last announcement of any node, live or not, offers an actor.
     """
 
@@ -51,8 +35,7 @@ class RemoteOffers:
         self._live: frozenset[str] = frozenset()
         self._by_node: Mapping[str, Offers] = {}
         self._hosted_here: frozenset[ActorAddress] = frozenset()
-        self.minority: frozenset[str] = frozenset()
-        self.verdicts = Verdicts(frozenset(), frozenset(), frozenset())
+        self._avoided: frozenset[str] = frozenset()
         self._displaced: dict[ActorAddress, dict[str, ActorOffer]] = {}
         self.read_only: Collection[str] = ()
         self.ever_offered: Callable[[ActorAddress], bool] = lambda _: False
@@ -64,7 +47,7 @@ class RemoteOffers:
         self._offers, self._by_actor, self._consumers = {}, {}, {}
         replaceable = set(self._hosted_here)
         self._displaced = {}
-        avoided = self.minority | self.verdicts.lost
+        avoided = self._avoided
         if avoided:
             replaceable.update(offer.address for node in self._live - avoided for offer in offers[node])
         for node in sorted(offers):
@@ -84,25 +67,19 @@ class RemoteOffers:
             else:
                 self._last_with_retries.pop(address, None)
 
-    def set_minority(self, nodes: frozenset[str], hosted_here: frozenset[ActorAddress]) -> bool:
-        """Sets `minority`, and the actors that this node can run in its place. Returns whether either has changed."""
-        return self._avoid(nodes, self.verdicts, hosted_here)
+    def avoid(self, nodes: frozenset[str], hosted_here: frozenset[ActorAddress]) -> bool:
+        """Sets the live nodes whose offers count only if no other node has the actor; see `liveness`.
 
-    def set_verdicts(self, verdicts: Verdicts, hosted_here: frozenset[ActorAddress]) -> bool:
-        """Sets `verdicts`, and the actors that this node can run. Returns whether either has changed."""
-        return self._avoid(self.minority, verdicts, hosted_here)
-
-    def _avoid(self, minority: frozenset[str], verdicts: Verdicts, hosted_here: frozenset[ActorAddress]) -> bool:
-        if not (minority or verdicts.lost):
-            hosted_here = frozenset()
-        if minority == self.minority and verdicts == self.verdicts and hosted_here == self._hosted_here:
+        `hosted_here` has the actors that this node can run in their place. Returns whether either set has changed.
+        """
+        if nodes == self._avoided and hosted_here == self._hosted_here:
             return False
-        self.minority, self.verdicts, self._hosted_here = minority, verdicts, hosted_here
+        self._avoided, self._hosted_here = nodes, hosted_here
         self.replace(self._by_node)
         return True
 
     def displaced(self, address: ActorAddress) -> Mapping[str, ActorOffer]:
-        """Returns the offers of an actor that do not count, because their nodes are lost or in a minority."""
+        """Returns the offers of an actor that do not count, because their nodes are avoided."""
         return self._displaced.get(declared_as(address), {})
 
     def nodes(self, address: ActorAddress) -> tuple[str, ...]:

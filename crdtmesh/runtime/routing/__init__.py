@@ -13,5 +13,6 @@ Invariants:
   `unknown`.
 - Each queue has a size limit or a deadline.
 
-`cancellation` ends calls that time out or are cancelled. Read `router` first.
+`cancellation` ends calls that time out or are cancelled. The nodes' own requests share the links, but are never routed
+(`peer_requests`). Read `router` first.
 """

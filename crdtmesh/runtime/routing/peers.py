@@ -198,13 +198,13 @@ class PeerCalls:
             peer.is_dirty = False
             unsent, peer.unsent = peer.unsent, []
             cancelled, peer.cancelled = peer.cancelled, []
-            for batch in _batches(turn for turn in unsent if turn.phase is TurnPhase.QUEUED):
-                calls: list[CallTuple] = []
-                for turn in batch:
+            calls: list[CallTuple] = []
+            for turn in unsent:
+                if turn.phase is TurnPhase.QUEUED:
                     turn.phase = TurnPhase.DISPATCHED
                     peer.sent[turn.number] = turn
                     calls.append(self._hand_over(turn, now_ns))
-                messages += _call_messages(peer.name, calls)
+            messages += call_messages(peer.name, calls)
             for start in range(0, len(cancelled), MESSAGE_ITEMS_MAX):
                 payload = encode_calls((), cancelled[start : start + MESSAGE_ITEMS_MAX])
                 messages.append(ToPeer(peer.name, payload, ()))
@@ -228,7 +228,12 @@ class PeerCalls:
         return turn.number, address, action, type_url, payload, timeout_ms, extra
 
 
-def _call_messages(peer: str, batch: list[CallTuple]) -> list[ToPeer]:
+def call_messages(peer: str, calls: Iterable[CallTuple]) -> list[ToPeer]:
+    """Encodes calls or requests as messages of limited size, in order."""
+    return [message for batch in _batches(calls) for message in _encode_batch(peer, batch)]
+
+
+def _encode_batch(peer: str, batch: list[CallTuple]) -> list[ToPeer]:
     """Encodes a batch of calls, halving it until each message is within the size limit.
 
     A batch can be too large because `_batches` estimates sizes from the payloads alone, without names and metadata.
@@ -236,20 +241,20 @@ def _call_messages(peer: str, batch: list[CallTuple]) -> list[ToPeer]:
     payload = encode_calls(batch, ())
     if len(payload) > MESSAGE_BYTES_MAX and len(batch) > 1:
         half = len(batch) // 2
-        return _call_messages(peer, batch[:half]) + _call_messages(peer, batch[half:])
+        return _encode_batch(peer, batch[:half]) + _encode_batch(peer, batch[half:])
     return [ToPeer(peer, payload, tuple(call[0] for call in batch))]
 
 
-def _batches(turns: Iterable[Turn]) -> Iterable[list[Turn]]:
+def _batches(calls: Iterable[CallTuple]) -> Iterable[list[CallTuple]]:
     """Splits calls into batches. A call above `MESSAGE_BYTES_SOFT` is sent alone, so that it can fail alone."""
-    batch: list[Turn] = []
+    batch: list[CallTuple] = []
     size = 0
-    for turn in turns:
-        cost = len(turn.call[4]) + ITEM_BYTES
+    for call in calls:
+        cost = len(call[4]) + ITEM_BYTES
         if batch and (size + cost > MESSAGE_BYTES_SOFT or len(batch) >= MESSAGE_ITEMS_MAX):
             yield batch
             batch, size = [], 0
-        batch.append(turn)
+        batch.append(call)
         size += cost
     if batch:
         yield batch

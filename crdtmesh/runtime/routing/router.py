@@ -103,13 +103,16 @@ class Router:
             else:
                 self._place(turn, now_ns)
 
-    def admit(self, caller: Caller, call: CallTuple, *, now_ns: int) -> Turn | None:
-        """Checks a new call against the node's limits, and creates its `Turn`. Returns None if it was refused."""
+    def admit(self, caller: Caller, call: CallTuple, *, now_ns: int, reserve: int = 0) -> Turn | None:
+        """Checks a new call against the node's limits, and creates its `Turn`. Returns None if it was refused.
+
+        `reserve` raises `calls_max` for this call.
+        """
         options = self._options
         call_id = call[0]
         is_refused = self.is_draining and not caller.is_node
-        if call_id in caller.calls or is_refused or len(self._live) >= options.calls_max:
-            self._refuse(caller, call_id)
+        if call_id in caller.calls or is_refused or len(self._live) >= options.calls_max + reserve:
+            self.refuse(caller, call_id)
             return None
         terms = None if (extra := call[6]) is None or TERMS.isdisjoint(extra.metadata) else extra
         if terms is not None and (problem := terms_problem(terms)) is not None:
@@ -136,7 +139,8 @@ class Router:
         self._deadlines.add(turn.deadline_ns, number)
         return turn
 
-    def _refuse(self, caller: Caller, call_id: int) -> None:
+    def refuse(self, caller: Caller, call_id: int) -> None:
+        """Fails a call that cannot be admitted, with the reason."""
         if self.is_draining:
             self._replies.refuse(caller, call_id, ErrorCode.DRAINING, f"node {self._placement.node} is shutting down")
         elif call_id in caller.calls:

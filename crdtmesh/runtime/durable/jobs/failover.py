@@ -11,7 +11,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.durable.jobs.store import JobStore
-from crdtmesh.runtime.durable.witnesses import Witnesses
+from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.routing.peers import PeerCalls
@@ -30,11 +30,11 @@ class Failover:
     Attributes:
         failed: the owners that have failed. This node may take over their jobs. If it is the only reachable one of
             exactly two voters, it may instead run their jobs without becoming their owner.
-        crashed: the owners that have crashed, and whose lease has expired (`failure_detector`).
+        crashed: the owners that have crashed, and whose lease has expired (`liveness`).
     """
 
     def __init__(
-        self, kernel: Kernel, store: JobStore, instances: Instances, routes: PeerCalls, witnesses: Witnesses
+        self, kernel: Kernel, store: JobStore, instances: Instances, routes: PeerCalls, liveness: Liveness
     ) -> None:
         self._kernel = kernel
         self._lease = kernel.lease
@@ -43,7 +43,7 @@ class Failover:
         self._hosts = instances.hosts
         self._offers = instances.remote_offers
         self._routes = routes
-        self._witnesses = witnesses
+        self._liveness = liveness
         self._missing_since: dict[str, int] = {}
         self._voters: frozenset[str] = frozenset()
         self.failed: frozenset[str] = frozenset()
@@ -51,10 +51,9 @@ class Failover:
 
     def is_missing(self, node: str) -> bool:
         """Whether a node cannot finish its jobs, because it is gone, lacks links to a majority, or has no disk."""
-        if node in self._offers.minority or (self._lease.is_survivor and node in self._lease.voters):
+        if self._lease.is_survivor and node in self._lease.voters:
             return True
-        is_linked = node in self._routes.reachable and node not in self._offers.read_only
-        return not is_linked and not self._offers.is_live(node)
+        return self._liveness.is_minority(node) or self._liveness.is_gone(node)
 
     def update(self) -> frozenset[str]:
         """Updates the set of failed job owners, and returns those whose jobs must be examined. Complexity: O(nodes).
@@ -73,8 +72,8 @@ class Failover:
         return (self.failed - before) | (self.crashed - crashed_before)
 
     def has_crashed(self, node: str) -> bool:
-        """Whether a node refuses connections, its lease has expired, and this node may act on that."""
-        return node in self._offers.verdicts.crashed and self._lease.may_take_over
+        """Whether a node has crashed, and this node may act on that."""
+        return self._liveness.has_crashed(node) and self._liveness.may_replace(node)
 
     def _has_failed(self, node: str) -> bool:
         since_ns = self._missing_since.get(node)
@@ -82,11 +81,8 @@ class Failover:
             return False
         if self._lease.is_survivor:
             return True
-        if node in self._offers.minority:
-            return self._lease.may_take_over
-        if node not in self._offers.read_only and not self._witnesses.is_missing(node):
-            return False
-        return self._lease.may_take_over and since_ns + MISSING_NS <= self._kernel.now_ns
+        has_waited = self._liveness.is_minority(node) or since_ns + MISSING_NS <= self._kernel.now_ns
+        return self._liveness.may_replace(node) and has_waited
 
     def is_orphan(self, job: Job) -> bool:
         """Whether the owner of a job has failed. An owner that has recovered is removed from `failed`.
@@ -111,7 +107,7 @@ class Failover:
         """
         if not job.is_local or job.node == self._here:
             return False
-        return job.node in self._lease.voters or job.node in self._offers.minority or not self.is_orphan(job)
+        return job.node in self._lease.voters or self._liveness.is_minority(job.node) or not self.is_orphan(job)
 
     def is_successor(self, job: Job) -> bool:
         """Whether this node is the one that should take over a job of a failed owner.
@@ -121,7 +117,7 @@ class Failover:
         """
         address = ActorAddress(MESH_SYSTEM, job.id)
         has_host, offering = self._hosts.has_host(job.actor), self._offers.nodes(job.actor)
-        voters = self._lease.voters - self._offers.minority
+        voters = {node for node in self._lease.voters if not self._liveness.is_minority(node)}
         if self._here not in voters or self.is_protected(job):
             return False
         offers = self._offers.by_node(job.actor)
@@ -130,6 +126,6 @@ class Failover:
             return has_host and self._kernel.placement.owns(address, able)
         # Only voters may take over a job, and no voter has a host for this actor. One voter takes the job anyway. It
         # can pass the job to a non-voter that has a host, or finalize an outcome that the owner had proposed.
-        is_useful = not self._offers.minority.issuperset(offering) or job.ending is not None
+        is_useful = not all(self._liveness.is_minority(node) for node in offering) or job.ending is not None
         linked = sorted(node for node in voters.intersection(self._routes.reachable) if not self.is_missing(node))
         return is_useful and self._kernel.placement.owns(address, linked)

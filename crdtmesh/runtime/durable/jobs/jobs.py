@@ -36,8 +36,8 @@ from crdtmesh.runtime.durable.jobs.slots import Slots
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.jobs.waiters import JobWaiters
 from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
-from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import CallerId, CallFailure, HostId
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -77,7 +77,7 @@ class Jobs:
         instances: Instances,
         lifecycle: Lifecycle,
         router: Router,
-        witnesses: Witnesses,
+        liveness: Liveness,
         turns: Turns,
         replies: Replies,
     ) -> None:
@@ -91,10 +91,8 @@ class Jobs:
         self._waiters = JobWaiters(replies)
         self._ready = ReadyJobs()
         self._initialization = Initialization(kernel, lifecycle)
-        self._failover = Failover(kernel, store, instances, router.routes, witnesses)
-        self._slots = Slots(
-            kernel, store, instances=instances, routes=router.routes, router=router, witnesses=witnesses
-        )
+        self._failover = Failover(kernel, store, instances, router.routes, liveness)
+        self._slots = Slots(kernel, store, instances=instances, routes=router.routes, router=router, liveness=liveness)
         self._agreement = JobAgreement(kernel, store, self._failover, self._review_after)
         self._attempts = Attempts(
             kernel, store, self._agreement, router=router, turns=turns, retry_after=self._retry_after

@@ -14,8 +14,8 @@ from crdtmesh.runtime.durable.jobs.initialization import pending_init
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.retry import UNKNOWN_ACTOR_NS, UNREADABLE_PREFIX, UPGRADE_MS_MAX
-from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import CallFailure, HostId
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -42,7 +42,7 @@ class Slots:
         instances: Instances,
         routes: PeerCalls,
         router: Router,
-        witnesses: Witnesses,
+        liveness: Liveness,
     ) -> None:
         self._kernel = kernel
         self._store = store
@@ -50,7 +50,7 @@ class Slots:
         self._offers = instances.remote_offers
         self._routes = routes
         self._router = router
-        self._witnesses = witnesses
+        self._liveness = liveness
         self._held_until: dict[Kind, int] = {}
         self._started_ns = kernel.now_ns
 
@@ -153,7 +153,7 @@ class Slots:
             if not _can_run(offer.actions, offer.state, job):
                 continue
             slots = (offer.job_hosts or 0) * dict(offer.limits).get(job.action, JOB_CONCURRENCY_DEFAULT)
-            if slots and (node in self._routes.reachable or self._witnesses.has_majority(node)):
+            if slots and (node in self._routes.reachable or self._liveness.has_majority(node)):
                 found.append((self._store.index.load(job.kind, node) / slots, node))
         return found
 

@@ -7,8 +7,9 @@ import pytest
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused, SubscriptionRefused
 from crdtmesh.runtime.events import OffersChanged
-from crdtmesh.runtime.messages import MESSAGE, STATE_CHANGED, STATE_UNCHANGED, STOP, CallerId, TurnEffects
+from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallerId, TurnEffects
 from crdtmesh.runtime.messaging.subscribers import SUBSCRIBERS_MAX, Topic
+from crdtmesh.runtime.routing.peer_requests import RequestKind
 from crdtmesh.runtime.workflow import Broadcast, Workflow
 from tests.unit.crdtmesh.runtime.mesh import (
     CALLER,
@@ -118,7 +119,7 @@ def test_timers_of_a_stopped_actor_pause_until_it_is_called_again() -> None:
     assert 1 == len(host.take())
 
 
-@pytest.mark.parametrize("command", [STOP, MESSAGE])
+@pytest.mark.parametrize("command", sorted({kind.value[0] for kind in RequestKind}))
 def test_client_can_not_give_a_command_by_calling_its_name(command: str) -> None:
     node = Node()
     host = node.connect()

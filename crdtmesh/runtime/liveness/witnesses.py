@@ -12,13 +12,9 @@ link to the owner learns that the others have none.
 from collections.abc import Callable
 from typing import Final
 
-from crdtmesh.runtime.messages import CALLS
-from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.routing.peers import PeerCalls
-
-REQUEST: Final = "reaches\x1f"
-"""The payload prefix of the request "do you have a link to this node?". The node's name follows."""
+from crdtmesh.runtime.routing.peer_requests import PeerRequests, Request, RequestKind, Response
+from crdtmesh.runtime.routing.peers import MS_NS, PeerCalls
 
 LINKED: Final = b"linked"
 UNLINKED: Final = b"unlinked"
@@ -38,9 +34,9 @@ class Witnesses:
         listeners: called when a report may have changed which tasks this node can start.
     """
 
-    def __init__(self, kernel: Kernel, workflows: WorkflowRunner, routes: PeerCalls) -> None:
+    def __init__(self, kernel: Kernel, requests: PeerRequests, routes: PeerCalls) -> None:
         self._kernel = kernel
-        self._workflows = workflows
+        self._requests = requests
         self._routes = routes
         self._asked_ns: dict[str, int] = {}
         # By missing node and voter: until when the voter's report that it has no link to that node is valid.
@@ -68,7 +64,7 @@ class Witnesses:
         return bool(linked) and len(linked) + (node in lease.voters) >= lease.majority
 
     def respond(self, peer: str, node: str) -> bytes:
-        """Returns the response to a peer's `REQUEST` about a node, and records that the peer has no link to it."""
+        """Returns the response to a peer's `LINK_POLL` about a node, and records that the peer has no link to it."""
         if node not in self._routes.reachable:
             return UNLINKED
         self._reports.setdefault(node, {})[peer] = self._kernel.now_ns + VALID_NS
@@ -95,18 +91,15 @@ class Witnesses:
     def _ask(self, voter: str, node: str) -> None:
         until_ns = self._kernel.now_ns + VALID_NS
 
-        def reported(payload: bytes) -> None:
+        def reported(response: Response) -> None:
             reports = self._reports.setdefault(node, {})
-            if payload == LINKED:
+            if response.payload == LINKED:
                 reports.pop(voter, None)
                 self._links.setdefault(node, {})[voter] = until_ns
-            elif payload == UNLINKED:
+            elif response.payload == UNLINKED:
                 is_news = reports.get(voter, 0) <= self._kernel.now_ns
                 reports[voter] = until_ns
                 if is_news:
                     self.notify()
 
-        request = (REQUEST + node).encode()
-        self._workflows.query(
-            voter, CALLS, reported, payload=request, timeout_ms=VALID_NS // 1_000_000, now_ns=self._kernel.now_ns
-        )
+        self._requests.ask(voter, Request(RequestKind.LINK_POLL, node.encode()), reported, VALID_NS // MS_NS)

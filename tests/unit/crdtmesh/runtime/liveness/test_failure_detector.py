@@ -17,7 +17,7 @@ def cluster_with_crashed_c():
 
 
 def lost_at_a(cluster):
-    return cluster["a"].runtime.instances.remote_offers.verdicts.lost
+    return {name for name in cluster.nodes if cluster["a"].runtime.liveness.is_lost(name)}
 
 
 def test_node_stays_lost_when_a_peer_learns_of_its_death_first():

@@ -12,20 +12,22 @@ Both wait for the `FeatureGate`, because a minority node of version 0.2.0 keeps 
 """
 
 from functools import partial
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from crdtmesh.replication.quorum.lease import GRACE_NS
-from crdtmesh.runtime.durable.failure_detector import FailureDetector
-from crdtmesh.runtime.durable.witnesses import ASK_NS, VALID_NS, Witnesses
-from crdtmesh.runtime.messages import CALLS
-from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
-from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.liveness.witnesses import ASK_NS, VALID_NS, Witnesses
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
-from crdtmesh.runtime.routing.peers import PeerCalls
-
-REQUEST: Final = "majority\x1f"
-"""The request "which nodes work with your majority?". The response repeats it, followed by their names."""
+from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+from crdtmesh.runtime.routing.peer_requests import (
+    PeerRequests,
+    Request,
+    RequestKind,
+    Response,
+    with_prefix,
+    without_prefix,
+)
+from crdtmesh.runtime.routing.peers import MS_NS, PeerCalls
 
 
 class _Report(NamedTuple):
@@ -36,24 +38,16 @@ class _Report(NamedTuple):
 
 
 class PartialLinks:
-    """Finds the minority nodes, or the majority that this node reaches only through a peer.
-
-    Attributes:
-        detector: finds the nodes that a majority has just lost, before they count as minority nodes or as dead.
-        has_changed: `tick` has changed which nodes offer which actors. The runtime resets it.
-    """
+    """Finds the minority nodes, or the majority that this node reaches only through a peer."""
 
     def __init__(
-        self, kernel: Kernel, instances: Instances, workflows: WorkflowRunner, routes: PeerCalls, witnesses: Witnesses
+        self, kernel: Kernel, offers: RemoteOffers, requests: PeerRequests, routes: PeerCalls, witnesses: Witnesses
     ) -> None:
         self._kernel = kernel
-        self._hosts = instances.hosts
-        self._offers = instances.remote_offers
-        self._workflows = workflows
+        self._offers = offers
+        self._requests = requests
         self._routes = routes
-        self.witnesses = witnesses
-        self.detector = FailureDetector(kernel, instances, workflows, routes)
-        self.has_changed = False
+        self._witnesses = witnesses
         self._lacking_since_ns: dict[str, int] = {}
         self._reports: dict[str, _Report] = {}
         self._asked_ns: dict[str, int] = {}
@@ -65,29 +59,27 @@ class PartialLinks:
         if self._offers.live or self._routes.reachable:
             self._kernel.timers.arm_by(TimedTask.LINKS, self._kernel.now_ns + ASK_NS)
 
-    def tick(self, *, now_ns: int) -> None:
-        """Updates the minority nodes: those that have lacked links to a majority for `GRACE_NS`."""
+    def find_minority(self, now_ns: int) -> frozenset[str]:
+        """Returns the minority nodes: those that have lacked links to a majority for `GRACE_NS`."""
         nodes = self._offers.live.union(self._routes.reachable)
-        lacking = [node for node in sorted(nodes) if self.witnesses.lacks_majority(node)]
+        lacking = [node for node in sorted(nodes) if self._witnesses.lacks_majority(node)]
         if lacking and not (self._kernel.gate.is_open and self._kernel.lease.is_current):
             lacking = []
         self._lacking_since_ns = {node: self._lacking_since_ns.get(node, now_ns) for node in lacking}
-        minority = frozenset(node for node in lacking if self._lacking_since_ns[node] + GRACE_NS <= now_ns)
-        hosted = frozenset(offer.address for offer in self._hosts.offers())
-        self.has_changed |= self._offers.set_minority(minority, hosted)
+        return frozenset(node for node in lacking if self._lacking_since_ns[node] + GRACE_NS <= now_ns)
 
     def next_ns(self) -> int | None:
-        """Returns when to call `tick` next; None while all live nodes seem to be linked."""
+        """Returns when to call `find_minority` next; None while all live nodes seem to be linked."""
         is_partial = self._lacking_since_ns or self._offers.live.difference(self._routes.reachable)
         return self._kernel.now_ns + ASK_NS if is_partial else None
 
     def report(self) -> bytes:
-        """Returns the response to `REQUEST`. It is empty while this node cannot tell whether it has a majority."""
+        """Returns the response to a `MAJORITY_POLL`. It is empty while this node cannot tell if it has a majority."""
         lease = self._kernel.lease
         if not lease.is_current:
-            return REQUEST.encode() if lease.lacks_majority else b""
+            return with_prefix(RequestKind.MAJORITY_POLL, b"") if lease.lacks_majority else b""
         nodes = self._offers.live.difference(self._lacking_since_ns) | {self._kernel.placement.node}
-        return (REQUEST + "\x1f".join(sorted(nodes))).encode()
+        return with_prefix(RequestKind.MAJORITY_POLL, "\x1f".join(sorted(nodes)).encode())
 
     # --- without a majority
 
@@ -103,18 +95,18 @@ class PartialLinks:
         for peer in peers:
             if peer not in self._asked_ns:
                 self._asked_ns[peer] = now_ns
-                read, timeout_ms = partial(self._reported, peer, now_ns), VALID_NS // 1_000_000
-                self._workflows.query(peer, CALLS, read, payload=REQUEST.encode(), timeout_ms=timeout_ms, now_ns=now_ns)
+                done = partial(self._reported, peer, now_ns)
+                self._requests.ask(peer, Request(RequestKind.MAJORITY_POLL), done, VALID_NS // MS_NS)
         nodes = frozenset(node for report in self._reports.values() for node in report.nodes)
         return nodes if nodes or len(self._reports) == len(peers) else None
 
-    def _reported(self, peer: str, asked_ns: int, payload: bytes) -> None:
+    def _reported(self, peer: str, asked_ns: int, response: Response) -> None:
         now_ns = self._kernel.now_ns
-        if not payload and now_ns < asked_ns + VALID_NS:  # the peer will know soon, or is shutting down
+        is_undecided = response.failure is not None or not response.payload
+        if is_undecided and now_ns < asked_ns + VALID_NS:  # the peer is shutting down, or will know soon
             return
-        text = payload.decode(errors="replace")
-        names = text.removeprefix(REQUEST).split("\x1f") if text.startswith(REQUEST) else []
+        names = without_prefix(RequestKind.MAJORITY_POLL, response.payload).decode(errors="replace").split("\x1f")
         is_news = peer not in self._reports
         self._reports[peer] = _Report(frozenset(names) - {""}, now_ns + VALID_NS)
         if is_news:
-            self.witnesses.notify()
+            self._witnesses.notify()

@@ -1,17 +1,10 @@
 """Quorum failure detector: finds the nodes that a majority has lost, seconds before gossip declares them dead.
 
 A node *misses* a peer whose port refuses connections, or that has been silent for `SILENT_NS`. It then polls its other
-peers for the nodes that they miss. There are three verdicts, each of which includes the one before it:
+peers for the nodes that they miss. The reports yield the verdicts *lost*, *expired* and *crashed*, which the
+package's docstring describes. A refusal alone does not prove a crash, because a firewall refuses connections too.
 
-    lost       A majority of the voters misses the node. Its actors move, which ballots make safe.
-    expired    That majority has heard nothing from it for a whole lease, so its lease has ended. The durable calls and
-               messages of its single-writer actors may start elsewhere. A refusal alone does not allow this, because
-               a firewall refuses connections too.
-    crashed    Its port refuses this node. Its jobs and queues are taken over. A silent node keeps them until gossip
-               declares it dead, because it may only be stalled, and a long job is expensive to repeat.
-
-A healthy mesh sends no polls. The detector waits for the `FeatureGate`, because a node of version 0.2.0 would decline
-the calls of a moved actor.
+The detector waits for the `FeatureGate`, because a node of version 0.2.0 would decline the calls of a moved actor.
 """
 
 from collections.abc import Mapping
@@ -20,20 +13,19 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.silence import Silence
 from crdtmesh.replication.quorum.lease import FRESH_NS
-from crdtmesh.runtime.definition import StateKind
-from crdtmesh.runtime.durable.witnesses import VALID_NS
-from crdtmesh.runtime.events import PeerLost
-from crdtmesh.runtime.messages import CALLS
-from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
-from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.liveness.witnesses import VALID_NS
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
-from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.registry.remote_offers import Verdicts
+from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+from crdtmesh.runtime.routing.peer_requests import (
+    PeerRequests,
+    Request,
+    RequestKind,
+    Response,
+    with_prefix,
+    without_prefix,
+)
 from crdtmesh.runtime.routing.peers import MS_NS, PeerCalls
-
-REQUEST: Final = "misses\x1f"
-"""The prefix of a poll and of its response. Both continue with the nodes that their sender misses."""
 
 SILENT_NS: Final = FRESH_NS
 """The silence after which a peer is missed.
@@ -48,6 +40,20 @@ POLL_NS: Final = 500_000_000
 
 # Enough for a silence of three centuries, in milliseconds.
 _DIGITS_MAX: Final = 13
+
+
+class Verdicts(NamedTuple):
+    """The nodes that a majority has lost, although gossip lists them as alive.
+
+    Attributes:
+        lost: all of these nodes.
+        expired: the lost nodes whose lease has ended.
+        crashed: the expired nodes whose port refuses connections.
+    """
+
+    lost: frozenset[str]
+    expired: frozenset[str]
+    crashed: frozenset[str]
 
 
 class _Report(NamedTuple):
@@ -72,19 +78,13 @@ class _Departure(NamedTuple):
 
 
 class FailureDetector:
-    """Keeps `RemoteOffers.verdicts` up to date.
+    """Polls the peers for the nodes that they miss, and finds the nodes that a majority misses."""
 
-    Attributes:
-        has_changed: `tick` has changed a verdict. The runtime resets it.
-    """
-
-    def __init__(self, kernel: Kernel, instances: Instances, workflows: WorkflowRunner, routes: PeerCalls) -> None:
+    def __init__(self, kernel: Kernel, offers: RemoteOffers, requests: PeerRequests, routes: PeerCalls) -> None:
         self._kernel = kernel
-        self._hosts = instances.hosts
-        self._offers = instances.remote_offers
-        self._workflows = workflows
+        self._offers = offers
+        self._requests = requests
         self._routes = routes
-        self.has_changed = False
         self._silences: dict[str, Silence] = {}
         self._departures: dict[str, _Departure] = {}
         self._reports: dict[str, _Report] = {}
@@ -111,10 +111,10 @@ class FailureDetector:
         known = self._reports[peer].since_ns if peer in self._reports else {}
         if decode_silences(request).keys() != known.keys():
             self._poll(peer)
-        return self._own_report()
+        return with_prefix(RequestKind.SILENCE_POLL, self._own_report())
 
-    def tick(self, *, now_ns: int) -> None:
-        """Polls the peers if that is due, and updates the verdicts. Complexity: O(peers * missed nodes)."""
+    def find_verdicts(self, now_ns: int) -> Verdicts:
+        """Polls the peers if that is due, and returns the verdicts. Complexity: O(peers * missed nodes)."""
         self._reports = {peer: each for peer, each in self._reports.items() if now_ns < each.asked_ns + VALID_NS}
         self._prune_departures()
         missed = self._missed()
@@ -123,10 +123,10 @@ class FailureDetector:
             self._poll_ns, self._missed_at_poll = now_ns + POLL_NS, set(missed)
             for peer in sorted(self._routes.reachable if missed or is_news else self._reports):
                 self._poll(peer)
-        self._apply(self._judge({**self._reports, self._kernel.placement.node: _Report(missed, now_ns)}))
+        return self._judge({**self._reports, self._kernel.placement.node: _Report(missed, now_ns)})
 
     def next_ns(self) -> int | None:
-        """Returns when to call `tick` next; None while all peers respond to each other."""
+        """Returns when to call `find_verdicts` next; None while all peers respond to each other."""
         if not (self._silences or self._reports):
             return None
         deadlines = [silence.since_ns + SILENT_NS for silence in self._silences.values()]
@@ -162,16 +162,14 @@ class FailureDetector:
         if peer in self._polled or peer in self._silences or peer not in self._routes.reachable:
             return
         self._polled.add(peer)
-        now_ns = self._kernel.now_ns
-        read = partial(self._reported, peer, now_ns)
-        self._workflows.query(
-            peer, CALLS, read, payload=self._own_report(), timeout_ms=VALID_NS // MS_NS, now_ns=now_ns
-        )
+        done = partial(self._reported, peer, self._kernel.now_ns)
+        self._requests.ask(peer, Request(RequestKind.SILENCE_POLL, self._own_report()), done, VALID_NS // MS_NS)
 
-    def _reported(self, peer: str, asked_ns: int, response: bytes) -> None:
+    def _reported(self, peer: str, asked_ns: int, response: Response) -> None:
+        """Records a peer's report. A poll that has failed withdraws the previous report, like an empty one."""
         self._polled.discard(peer)
-        now_ns = self._kernel.now_ns
-        since_ns = {node: now_ns - silent_ms * MS_NS for node, silent_ms in decode_silences(response).items()}
+        silences = decode_silences(without_prefix(RequestKind.SILENCE_POLL, response.payload))
+        since_ns = {node: self._kernel.now_ns - silent_ms * MS_NS for node, silent_ms in silences.items()}
         if since_ns:
             self._reports[peer] = _Report(since_ns, asked_ns)
         else:
@@ -191,7 +189,7 @@ class FailureDetector:
                 by_node.setdefault(node, []).append(reports[voter])
         lost = frozenset(node for node, found in by_node.items() if self._is_majority(len(found)))
         expired = frozenset(node for node in lost if self._has_expired(node, by_node[node]))
-        return Verdicts(lost, expired, frozenset(node for node in expired if self._refuses(node)))
+        return Verdicts(lost, expired, frozenset(node for node in expired if self.is_refused_by(node)))
 
     def _is_majority(self, count: int) -> bool:
         return count >= self._kernel.replica.lease.majority
@@ -204,37 +202,17 @@ class FailureDetector:
         start_ns = min(report.asked_ns for report in reports) - EXPIRY_NS
         return self._is_majority(sum(report.since_ns[node] <= start_ns for report in reports))
 
-    def _refuses(self, node: str) -> bool:
+    def is_refused_by(self, node: str) -> bool:
+        """Whether a node's port refuses the connections of this node."""
         return node in self._silences and self._silences[node].is_refused
-
-    def _apply(self, verdicts: Verdicts) -> None:
-        before = self._offers.verdicts
-        if not (verdicts.lost or before.lost):
-            return
-        hosted = frozenset(offer.address for offer in self._hosts.offers())
-        self.has_changed |= self._offers.set_verdicts(verdicts, hosted)
-        for node in sorted(verdicts.lost - before.lost):
-            self._kernel.emit(PeerLost(node, self._refuses(node)))
-            self._routes.abandon(node, partial(self._has_moved, node))
-
-    def _has_moved(self, node: str, turn: Turn) -> bool:
-        """Whether a caller waits for a single-writer actor that has left a node. Its state deduplicates a retry."""
-        _, actor, *_, extra = turn.call
-        if turn.is_one_way or (extra is not None and extra.is_kept):
-            return False
-        offer = self._offers.displaced(actor).get(node)
-        return offer is not None and offer.state is StateKind.OPAQUE and not offer.is_available
 
 
 def encode_silences(silent_ms: Mapping[str, int]) -> bytes:
     """Encodes for how many milliseconds each missed node has been silent."""
-    return (REQUEST + "\x1f".join(f"{silent_ms[node]} {node}" for node in sorted(silent_ms))).encode()
+    return "\x1f".join(f"{silent_ms[node]} {node}" for node in sorted(silent_ms)).encode()
 
 
 def decode_silences(payload: bytes) -> dict[str, int]:
     """Reverses `encode_silences`. Anything malformed is skipped, so that it counts against no node."""
-    text = payload.decode(errors="replace")
-    if not text.startswith(REQUEST):
-        return {}
-    items = [item.partition(" ") for item in text.removeprefix(REQUEST).split("\x1f")]
+    items = [item.partition(" ") for item in payload.decode(errors="replace").split("\x1f")]
     return {node: int(digits) for digits, _, node in items if digits.isdecimal() and len(digits) <= _DIGITS_MAX}

@@ -1,0 +1,300 @@
+"""Requests between nodes, such as failure polls, requests for rights and topic messages.
+
+On a link a request has the format of a call, whose action name no actor can have. It has none of a call's rules:
+
+- It is answered by the peer that it names, or it fails. It is never routed elsewhere, so a node cannot mistake its own
+  response for a peer's.
+- It has no `Turn` at the sender, and each kind has its own limit for each peer. A backlog of calls or of topic messages
+  therefore cannot block a poll.
+
+A stopping node declines requests, and waits for the responses to its own. `wiring` has the table of handlers.
+"""
+
+import enum
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
+from typing import Final, NamedTuple, TypeAlias
+
+from crdtmesh.common.keyed_heap import KeyedHeap
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import STOP as STOP_ACTION
+from crdtmesh.runtime.messages import CallExtra, CallFailure, ToPeer
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TimedTask
+from crdtmesh.runtime.registry.records import CallTuple, Peer, Turn
+from crdtmesh.runtime.routing.peer_codec import MESSAGE_BYTES_MAX, PeerReplies, fits
+from crdtmesh.runtime.routing.peers import MS_NS, call_messages
+from crdtmesh.runtime.routing.router import Router
+from crdtmesh.runtime.turns.replies import Replies
+
+
+class RequestKind(enum.Enum):
+    """All requests between nodes. Each value is the action name and the payload prefix on the wire.
+
+    An earlier release takes an unknown prefix for `LIST_CALLS`, so give a new kind an action name of its own.
+    """
+
+    LINK_POLL = ("\x1fcalls", b"reaches\x1f")
+    """Does the peer have a link to the node that the payload names? See `liveness.witnesses`."""
+    SILENCE_POLL = ("\x1fcalls", b"misses\x1f")
+    """Which nodes does the peer miss? See `liveness.failure_detector`."""
+    MAJORITY_POLL = ("\x1fcalls", b"majority\x1f")
+    """Which nodes work with the peer's majority? See `liveness.partial_links`."""
+    WITHHOLD_CALLS = ("\x1fcalls", b"withhold\x1f")
+    """Keeps durable calls from starting, because they are being cancelled."""
+    REMOVE_CALLS = ("\x1fcalls", b"remove\x1f")
+    """Removes cancelled calls that the sender has not received."""
+    SKIP_EVENT = ("\x1fcalls", b"skip\x1f")
+    """Skips the event on which a projection keeps failing. The payload is its id."""
+    LIST_CALLS = ("\x1fcalls", b"")
+    """Returns the peer's in-memory status of durable work. A payload is the id of a failing event to retry."""
+    RECALL = ("\x1frecall", b"")
+    """Takes back tasks that have not started. The payload is their call ids, 8 bytes each."""
+    HANDOFF = ("\x1fhandoff", b"")
+    """Is the peer running a task of a single-writer actor? See `durable.handoffs`."""
+    MESSAGE = ("\x1fmessage", b"")
+    """Delivers a plain message to the peer's clients. The topic is sent as the actor."""
+    CONFLICT = ("\x1fconflict", b"")
+    """Reports that a host has declared one of the peer's actors differently."""
+    STOP = (STOP_ACTION, b"")
+    """Stops an actor after the calls in its mailbox."""
+    SUBSCRIBED = ("\x1fsubscribed", b"")
+    """Is answered once the peer has an actor's subscription on disk.
+
+    The topic is sent as the type URL. For spawned instances that field is empty, and the payload lists each
+    subscription as [system, name, parent, topic].
+    """
+    RIGHTS = ("\x1frights", b"")
+    """Requests rights of a bounded counter. See `messaging.rights_exchange`."""
+
+
+_ACTIONS: Final = frozenset([kind.value[0] for kind in RequestKind])
+
+
+class Request(NamedTuple):
+    """A request of one node to another. `payload` has no prefix, and `actor` is None if it concerns no actor."""
+
+    kind: RequestKind
+    payload: bytes = b""
+    actor: ActorAddress | None = None
+    type_url: str = ""
+    extra: CallExtra | None = None
+
+
+class Received(NamedTuple):
+    """A request as its handler gets it. `payload` has no prefix."""
+
+    peer: Peer
+    payload: bytes
+    actor: ActorAddress
+    type_url: str
+    extra: CallExtra | None
+
+
+class Response(NamedTuple):
+    """A peer's response, or with `failure` the reason why there is none."""
+
+    payload: bytes = b""
+    type_url: str = ""
+    failure: CallFailure | None = None
+
+
+Done: TypeAlias = Callable[[Response], None]
+Handler: TypeAlias = Callable[[Received], Response]
+TurnHandler: TypeAlias = Callable[[Turn, ActorAddress, int], None]
+
+
+class _Pending(NamedTuple):
+    peer: str
+    kind: RequestKind
+    done: Done | None
+
+
+class PeerRequests:
+    """Sends this node's requests, and responds to those of its peers.
+
+    Args:
+        numbers: the source of turn numbers. Requests take their ids from it, because they share a link with calls.
+
+    Attributes:
+        handlers: for each kind that is answered at once, the function that returns the response. It cannot fail.
+        turn_handlers: for each kind that waits for a mailbox or the disk, the function that takes and ends its turn.
+    """
+
+    def __init__(self, kernel: Kernel, replies: Replies, router: Router, numbers: Iterator[int]) -> None:
+        self._kernel = kernel
+        self._replies = replies
+        self._router = router
+        self._reachable = router.routes.reachable
+        self._numbers = numbers
+        self._requests_max = kernel.options.peer_calls_max
+        self.handlers: Final[dict[RequestKind, Handler]] = {}
+        self.turn_handlers: Final[dict[RequestKind, TurnHandler]] = {}
+        self._pending: dict[int, _Pending] = {}
+        self._counts: Counter[tuple[str, RequestKind]] = Counter()
+        self._deadlines: KeyedHeap[int] = KeyedHeap()
+        self._unsent: dict[int, CallTuple] = {}
+        self._callbacks: list[Callable[[], None]] = []
+
+    # --- the sender
+
+    def ask(self, peer: str, request: Request, done: Done | None = None, timeout_ms: int = 0) -> None:
+        """Sends a request. `done` runs exactly once, from `settle`, with the peer's response or a failure.
+
+        A `timeout_ms` of 0 means the default timeout of calls.
+        """
+        kernel, kind, number = self._kernel, request.kind, next(self._numbers)
+        timeout_ms = min(timeout_ms or kernel.options.timeout_default_ms, kernel.options.timeout_max_ms)
+        actor, payload = request.actor or ActorAddress("", peer), with_prefix(kind, request.payload)
+        call: CallTuple = (number, actor, kind.value[0], request.type_url, payload, timeout_ms, request.extra)
+        self._pending[number] = _Pending(peer, kind, done)
+        self._counts[peer, kind] += 1
+        self._unsent[number] = call
+        if peer not in self._reachable:
+            self._fail(number, ErrorCode.PEER_LOST, f"{peer} is unreachable")
+        elif self._counts[peer, kind] > self._requests_max:
+            self._fail(number, ErrorCode.MAILBOX_FULL, f"{self._requests_max} requests wait for {peer}; try later")
+        elif not fits(call):
+            self._fail(number, ErrorCode.INVALID_REQUEST, f"a request is limited to {MESSAGE_BYTES_MAX} bytes")
+        else:
+            deadline_ns = kernel.now_ns + timeout_ms * MS_NS
+            self._deadlines.put(number, deadline_ns)
+            kernel.timers.arm_by(TimedTask.REQUESTS, deadline_ns)
+
+    def ask_all(self, request: Request, done: Callable[[Mapping[str, Response]], None], timeout_ms: int = 0) -> None:
+        """Asks all linked peers. `done` runs exactly once, from `settle`, with each peer's response or failure."""
+        peers = sorted(self._reachable)
+        responses: dict[str, Response] = {}
+
+        def collect(peer: str, response: Response) -> None:
+            responses[peer] = response
+            if len(responses) == len(peers):
+                done(responses)
+
+        for name in peers:
+            self.ask(name, request, partial(collect, name), timeout_ms)
+        if not peers:
+            self._callbacks.append(partial(done, responses))
+
+    def take_messages(self) -> list[ToPeer]:
+        """Removes the unsent requests, and returns them as messages. Send them after the calls of the same iteration.
+
+        Otherwise a recall could overtake the task that it recalls.
+        """
+        if not self._unsent:
+            return []
+        by_peer: dict[str, list[CallTuple]] = {}
+        for number, call in self._unsent.items():
+            by_peer.setdefault(self._pending[number].peer, []).append(call)
+        self._unsent = {}
+        return [message for peer, calls in by_peer.items() for message in call_messages(peer, calls)]
+
+    def answered(self, peer: str, message: PeerReplies) -> None:
+        """Takes the responses from a peer's batch. Replies to calls, and late responses, are ignored."""
+        if not self._pending:
+            return
+        for number, type_url, payload in message.replies:
+            if self._awaits(peer, number):
+                self._end(number, Response(payload, type_url))
+        for failure in message.failures:
+            if self._awaits(peer, failure.id):
+                self._end(failure.id, Response(failure=failure))
+
+    def refused(self, message: ToPeer) -> None:
+        """Fails the requests in a message that the link has rejected."""
+        for number in message.calls:
+            if self._awaits(message.peer, number):
+                reason = f"the link to {message.peer} is full; try later"
+                failure = CallFailure(number, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, reason)
+                self._end(number, Response(failure=failure))
+
+    def peer_down(self, peer: str) -> None:
+        """Fails the requests to a peer whose link was lost. Complexity: O(requests in flight)."""
+        for number in [number for number, pending in self._pending.items() if pending.peer == peer]:
+            self._fail(number, ErrorCode.PEER_LOST, f"the link to {peer} went down")
+
+    def tick(self, *, now_ns: int) -> None:
+        """Fails the requests whose timeout has passed."""
+        for number in self._deadlines.pop_due(now_ns, len(self._deadlines)):
+            self._fail(number, ErrorCode.TIMEOUT, f"{self._pending[number].peer} did not respond in time")
+
+    def next_ns(self) -> int | None:
+        """Returns when to call `tick` next, or None."""
+        return self._deadlines.next_due()
+
+    @property
+    def has_responses(self) -> bool:
+        """Whether `settle` has callbacks to run."""
+        return bool(self._callbacks)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether all requests have ended, and their callbacks have run."""
+        return not (self._pending or self._callbacks)
+
+    def settle(self) -> None:
+        """Runs the callbacks of the requests that have ended since the last call."""
+        callbacks, self._callbacks = self._callbacks, []
+        for callback in callbacks:
+            callback()
+
+    def _awaits(self, peer: str, number: int) -> bool:
+        return number in self._pending and self._pending[number].peer == peer
+
+    def _fail(self, number: int, code: ErrorCode, message: str) -> None:
+        outcome = Outcome.NOT_APPLIED if number in self._unsent else Outcome.UNKNOWN
+        self._end(number, Response(failure=CallFailure(number, code, outcome, message)))
+
+    def _end(self, number: int, response: Response) -> None:
+        peer, kind, done = self._pending.pop(number)
+        self._unsent.pop(number, None)
+        self._deadlines.remove(number)
+        self._counts[peer, kind] -= 1
+        if not self._counts[peer, kind]:
+            del self._counts[peer, kind]
+        if done is not None:
+            self._callbacks.append(partial(done, response))
+
+    # --- the receiver
+
+    def serve(self, peer: Peer, calls: Iterable[CallTuple]) -> Iterator[CallTuple]:
+        """Handles the requests in a peer's batch, and yields its calls.
+
+        Accept each call before taking the next, so that a request finds the calls that were sent before it.
+        """
+        for call in calls:
+            if call[2] in _ACTIONS:
+                self._respond(peer, call)
+            else:
+                yield call
+
+    def _respond(self, peer: Peer, call: CallTuple) -> None:
+        number, actor, action, type_url, payload, _, extra = call
+        kind = next(each for each in RequestKind if each.value[0] == action and payload.startswith(each.value[1]))
+        now_ns = self._kernel.now_ns
+        if self._router.is_draining:
+            self._router.refuse(peer.caller, number)
+        elif kind in self.turn_handlers:
+            # Calls cannot use the reserve, so a node that is full of calls still serves requests.
+            turn = self._router.admit(peer.caller, call, now_ns=now_ns, reserve=self._requests_max)
+            if turn is not None:
+                self.turn_handlers[kind](turn, actor, now_ns)
+        else:
+            response = self.handlers[kind](Received(peer, payload.removeprefix(kind.value[1]), actor, type_url, extra))
+            out = self._replies.columns(peer.caller)
+            out.ids.append(number)
+            out.type_urls.append(response.type_url)
+            out.payloads.append(response.payload)
+
+
+def with_prefix(kind: RequestKind, payload: bytes) -> bytes:
+    """Returns a payload with its kind's prefix. The responses to two of the polls repeat that prefix."""
+    prefix: bytes = kind.value[1]
+    return prefix + payload
+
+
+def without_prefix(kind: RequestKind, payload: bytes) -> bytes:
+    """Reverses `with_prefix`. Returns empty bytes if the prefix is missing, because the peer did not know the kind."""
+    return payload.removeprefix(kind.value[1]) if payload.startswith(kind.value[1]) else b""
