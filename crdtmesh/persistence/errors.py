@@ -13,7 +13,8 @@ MeshError
     │   └── StoreExists        something exists where a new store was to be made
     ├── CorruptRecord      a row is not what was written, or the file is no store at all
     ├── StoreUnreachable   the database does not answer; the store retries
-    └── StoreFailed        a commit failed (disk full, I/O error); nothing is written any more
+    └── StoreFailed        a commit failed; nothing after it is written
+        ├── WriteRefused       the disk is full or reports an I/O error; the same commit may be repeated
         └── StoreLost          another process took the store, or the database lost commits
 """
 
@@ -74,6 +75,10 @@ class StoreFailed(StorageError):
     """A commit failed. Whether its records survive is unknown; nothing after it is written."""
 
     outcome: Outcome = "unknown"
+
+
+class WriteRefused(StoreFailed):
+    """The disk is full or reports an I/O error. Repeating the commit is safe, and succeeds once the disk is fixed."""
 
 
 class StoreLost(StoreFailed):

@@ -23,7 +23,7 @@ from typing import Any, Final
 from crdtmesh.persistence.backend import TABLES, Checksums, MetaCheck, Row, Table, Transaction
 from crdtmesh.persistence.base import Completion, StoreMeta
 from crdtmesh.persistence.directory_lock import PATIENCE_S, DirectoryLock, lock
-from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, shown
+from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, WriteRefused, shown
 from crdtmesh.persistence.memory import check_meta
 from crdtmesh.persistence.row_codec import StorageKeys
 from crdtmesh.persistence.store_files import (
@@ -75,6 +75,7 @@ class SqliteOptions:
         cluster: name of its cluster; a directory of another cluster is rejected.
         size_bytes_max: maximum file size, or None for no limit. A commit that needs more fails as on a full disk.
         keys: storage keys; with none, rows are not encrypted.
+        awaits_disk: a commit that the disk refuses is repeated until it succeeds, instead of failing the store.
     """
 
     directory: Path
@@ -82,6 +83,7 @@ class SqliteOptions:
     cluster: str
     size_bytes_max: int | None = None
     keys: StorageKeys = field(default_factory=dict, repr=False)
+    awaits_disk: bool = False
 
     def __post_init__(self) -> None:
         """Rejects a size limit that is too small even for the empty tables."""
@@ -96,7 +98,7 @@ class SqliteStore(ThreadedStore):
 
     def __init__(self, options: SqliteOptions, completion: Completion) -> None:
         self._sqlite = _SqliteBackend(options)
-        super().__init__(self._sqlite, completion, options.keys)
+        super().__init__(self._sqlite, completion, options.keys, awaits_disk=options.awaits_disk)
 
     @property
     def is_exclusive(self) -> bool:
@@ -205,12 +207,18 @@ class _SqliteBackend:
                 connection.execute(f"INSERT INTO log VALUES {values}", [*chain.from_iterable(rows)])
                 return
             connection.execute("BEGIN IMMEDIATE")
+            if transaction.only_appends and not rows:
+                # An empty commit tests the disk. SQLite writes and syncs the header even if this value is unchanged.
+                connection.execute("PRAGMA user_version=0")
             self._execute(transaction)
             connection.execute("COMMIT")
         except (sqlite3.Error, OSError, MemoryError) as error:
             if connection.in_transaction:
                 connection.rollback()
-            raise StoreFailed(f"{type(error).__name__}: {error}") from error
+            # A repetition writes every frame of the transaction again, so it does not rely on pages that the kernel
+            # may have dropped after a failed sync.
+            is_refused = getattr(error, "sqlite_errorcode", 0) & 0xFF in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR)
+            raise (WriteRefused if is_refused else StoreFailed)(f"{type(error).__name__}: {error}") from error
 
     def _require_in_place(self) -> None:
         """Fails if a file was moved or deleted: SQLite would go on writing to it, and a restart would not find it."""

@@ -1,8 +1,8 @@
 """The `Store` of a real node: one writer thread with group commit, on top of a `Backend`.
 
 All groups that are queued while a commit runs become the next transaction, so a busy node shares one sync among many
-writes. While a database is unreachable the thread retries, and the groups wait. After any other failure the store
-writes nothing more, and the node has to be restarted.
+writes. While a database is unreachable or a disk refuses writes, the thread retries, and the groups wait. After any
+other failure the store writes nothing more, and the node has to be restarted.
 
 Between commits the thread renews the backend's lease and re-encrypts rows.
 """
@@ -26,7 +26,14 @@ from crdtmesh.persistence.base import (
     StateRows,
     StoreMeta,
 )
-from crdtmesh.persistence.errors import CorruptRecord, StorageError, StoreFailed, StoreLost, StoreUnreachable
+from crdtmesh.persistence.errors import (
+    CorruptRecord,
+    StorageError,
+    StoreFailed,
+    StoreLost,
+    StoreUnreachable,
+    WriteRefused,
+)
 from crdtmesh.persistence.folding import FileRecord, Folder
 from crdtmesh.persistence.reencryption import Reencryption
 from crdtmesh.persistence.row_codec import FORMAT_ENCRYPTED, PLAIN, RowCodec, StorageKeys, key_ids_in
@@ -36,11 +43,20 @@ T = TypeVar("T")
 RETRY_S: Final = 0.25
 """Pause between attempts during an outage. It is far below the time after which another process may take the store."""
 
+OUTAGE_S: Final = 2.0
+"""A store that is silent for this long is in an outage. It is less than `LeaseTimes.watch_s`."""
+
+COMMIT_S: Final = 2.0
+"""The time that every commit to a disk may take before the disk counts as silent; see `commit_allowance_s`."""
+
+SLOW_DISK_BYTES_PER_S: Final = 1 << 20
+"""The throughput of a slow disk that still works, such as a cheap SD card."""
+
 CLOSE_PATIENCE_S: Final = 10.0
-"""How long `close` waits for a database that does not answer."""
+"""How long `close` waits for a store that does not answer."""
 
 BACKLOG_BYTES_MAX: Final = 512 << 20
-"""Bound of the groups that wait during an outage. Beyond it the store fails, as on a full disk."""
+"""Bound of the groups that wait during an outage. Beyond it the store fails."""
 
 FILE_PATIENCE_S: Final = 5.0
 """How long `write_file` waits for its commit."""
@@ -53,6 +69,22 @@ class _Job(NamedTuple):
     records: Sequence[Record | FileRecord]
     done: Future[str | None] | None = None
     keys: StorageKeys | None = None
+
+
+class _Running(NamedTuple):
+    """The commit that the writer thread is in."""
+
+    transaction: Transaction
+    began_s: float
+
+
+def commit_allowance_s(transaction: Transaction, previous_s: float) -> float:
+    """Returns how long a slow but working disk may take for a commit, given the duration of the previous commit.
+
+    Most commits need one sync, but a commit that ends with SQLite's own checkpoint needs three.
+    """
+    size_bytes = sum(len(data) for rows in (transaction.appended, *transaction.replaced.values()) for *_, data in rows)
+    return COMMIT_S + 3 * min(previous_s, COMMIT_S) + size_bytes / SLOW_DISK_BYTES_PER_S
 
 
 def load_snapshot(snapshot: Snapshot, codec: RowCodec) -> Iterator[Loaded]:
@@ -76,12 +108,14 @@ class ThreadedStore:
         completion: called on the writer thread; it should only hand over to the owner's thread.
         keys: storage keys; with none, rows are not encrypted.
         rewritten: applied to a store that was set back, which is then like a restored backup.
+        awaits_disk: a commit that raises `WriteRefused` is repeated for as long as the store is open.
 
     Attributes:
         disk_id: see `StoreMeta`; known once the store is open.
         key_ids: the keys that rows may have, the current key first; see `row_codec`.
         reencryption: the pass that is running, if any.
-        outage: the last error of a database that is unreachable; empty while it answers.
+        outage: the error of the commit that is being repeated; empty while the store works.
+        is_refusing: that error is a `WriteRefused`.
         failure: why the store takes no more writes; None while it does.
     """
 
@@ -91,7 +125,10 @@ class ThreadedStore:
         completion: Completion,
         keys: StorageKeys | None = None,
         rewritten: Rewritten | None = None,
+        *,
+        awaits_disk: bool = False,
     ) -> None:
+        self._awaits_disk = awaits_disk
         self._rewritten = rewritten or {}
         self._backend = backend
         self._completion = completion
@@ -100,21 +137,27 @@ class ThreadedStore:
         self._queue: SimpleQueue[_Job | None] = SimpleQueue()  # None ends the thread
         self._thread: threading.Thread | None = None
         self._files: dict[bytes, bytes] = {}
-        # Jobs that were taken from the queue during a database outage, in order to count their bytes.
-        self._backlog: list[_Job | None] = []
-        self._backlog_bytes = 0
+        self._backlog_bytes = 0  # of the groups that were queued during the present outage
         self._answered_s = 0.0
+        self._running: _Running | None = None
+        self._previous_commit_s = 0.0
         self._is_open = False
         self.disk_id = ""
         self.key_ids = [PLAIN]
         self.reencryption: Reencryption | None = None
         self.outage = ""
+        self.is_refusing = False
         self.failure: StorageError | None = None
 
     @property
     def silent_s(self) -> float:
-        """Seconds since the lease was last renewed; 0 for a backend without a lease."""
-        return 0.0 if self._backend.renewal_s is None else time.monotonic() - self._answered_s
+        """Seconds since the lease was last renewed or, on a disk, by which the running commit is overdue."""
+        now_s, running = time.monotonic(), self._running
+        if self._backend.renewal_s is not None:
+            return now_s - self._answered_s
+        if running is None or now_s - running.began_s < COMMIT_S:
+            return 0.0
+        return max(0.0, now_s - running.began_s - commit_allowance_s(running.transaction, self._previous_commit_s))
 
     @property
     def is_lost(self) -> bool:
@@ -173,7 +216,23 @@ class ThreadedStore:
         """Queues a commit group for the writer thread; see `Store.write`."""
         if not self._is_open:
             raise StoreFailed("the store is not open; open it before writing")
-        self._queue.put(_Job(seq, records))
+        if self.outage or self.silent_s >= OUTAGE_S:
+            self._bound_backlog(records)
+        else:
+            self._backlog_bytes = 0
+        self._queue.put(_Job(seq, records if self.failure is None else ()))
+
+    def _bound_backlog(self, records: Sequence[Record]) -> None:
+        for record in records:
+            if isinstance(record, LogRecord | StateRecord):
+                self._backlog_bytes += len(record.data or b"")
+        if self._backlog_bytes > BACKLOG_BYTES_MAX and self.failure is None:
+            waiting = f"more than {BACKLOG_BYTES_MAX >> 20} MiB of writes wait for the {self._medium}"
+            self.failure = StoreFailed(f"{waiting}: {self.outage or 'no reply'}")
+
+    @property
+    def _medium(self) -> str:
+        return "disk" if self._backend.renewal_s is None else "database"
 
     def read_file(self, name: str) -> bytes | None:
         """Returns one of the node's small files, or None if the store does not have it."""
@@ -205,7 +264,7 @@ class ThreadedStore:
     def close(self) -> None:
         """Commits what is queued, ends the thread and releases the store; closing twice is harmless.
 
-        If the database is silent for `CLOSE_PATIENCE_S`, it sets `failure` and returns without waiting further.
+        If the store is silent for `CLOSE_PATIENCE_S`, it sets `failure` and returns without waiting further.
         """
         self._is_open = False
         thread, self._thread = self._thread, None
@@ -216,7 +275,7 @@ class ThreadedStore:
         while thread.is_alive() and self.silent_s < CLOSE_PATIENCE_S:
             thread.join(RETRY_S)
         if thread.is_alive():  # it ends by itself as soon as its current attempt does
-            self.failure = StoreFailed(self.outage or "the database does not answer")
+            self.failure = StoreFailed(self.outage or f"the {self._medium} does not answer")
 
     # --- the writer thread
 
@@ -235,15 +294,13 @@ class ThreadedStore:
 
     def _take(self) -> list[_Job | None]:
         """Returns all queued jobs. Waits for a job until maintenance is due."""
-        jobs, self._backlog, self._backlog_bytes = self._backlog, [], 0
         timeout_s = None if self.failure else self._backend.renewal_s
         if self.reencryption is not None and not self.failure:
             timeout_s = min(timeout_s or RETRY_S, max(0.0, self.reencryption.due_s - time.monotonic()))
         try:
-            if not jobs:
-                jobs.append(self._queue.get(timeout=timeout_s))
+            jobs = [self._queue.get(timeout=timeout_s)]
         except Empty:
-            return jobs
+            return []
         # Only this thread takes from the queue, so none of these calls blocks.
         jobs += [self._queue.get() for _ in range(self._queue.qsize())]
         return jobs
@@ -302,31 +359,30 @@ class ThreadedStore:
             self._answered_s = time.monotonic()
 
     def _commit(self, transaction: Transaction) -> None:
-        self._retried(lambda: self._backend.commit(transaction))
+        running = self._running = _Running(transaction, time.monotonic())
+        try:
+            self._retried(lambda: self._backend.commit(transaction))
+        finally:
+            self._running = None
         self._answered_s = time.monotonic()
+        self._previous_commit_s = self._answered_s - running.began_s
         if transaction.encryption:
             self.key_ids = key_ids_in(transaction.encryption)
 
     def _retried(self, attempt: Callable[[], T]) -> T:
-        """Repeats a call of the backend until the database answers."""
+        """Repeats a call of the backend until the database answers, or the disk takes the write."""
         while True:
             try:
                 result = attempt()
             except StoreUnreachable as error:
                 self.outage = str(error)
+            except WriteRefused as error:
+                if not (self._awaits_disk and self._is_open):
+                    raise
+                self.outage, self.is_refusing = str(error), True
             else:
-                self.outage = ""
+                self.is_refusing, self.outage = False, ""
                 return result
             time.sleep(RETRY_S)
-            self._bound_backlog()
-            if self.failure is not None:  # `close` has stopped waiting
+            if self.failure is not None:  # the backlog is too large, or `close` has stopped waiting
                 raise self.failure
-
-    def _bound_backlog(self) -> None:
-        for _ in range(self._queue.qsize()):
-            self._backlog.append(job := self._queue.get())
-            for record in () if job is None else job.records:
-                if isinstance(record, LogRecord | StateRecord):
-                    self._backlog_bytes += len(record.data or b"")
-        if self._backlog_bytes > BACKLOG_BYTES_MAX:
-            raise StoreFailed(f"more than {BACKLOG_BYTES_MAX >> 20} MiB of writes wait for the database: {self.outage}")
