@@ -1,8 +1,10 @@
 package crdtmesh
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,6 +24,9 @@ const (
 
 	batchSizeMax  = 1 << 20 // larger batches would not lower the cost per call
 	batchCallsMax = 4096
+
+	// noticeID is an id that no call has. A failure with this id asks the client to move to another node.
+	noticeID = 1<<64 - 1
 )
 
 // call is one call, from [Call] to its answer.
@@ -56,6 +61,9 @@ type calls struct {
 	// refusedAt is the id of the first call that the node rejected because it is shutting down, or 0. The node accepts
 	// no call with a higher id.
 	refusedAt uint64
+	// dismissal is set if the node's store does not work, and there is another node to go to. Such a node may resume at
+	// any time, so only the calls that it has rejected are resent.
+	dismissal error
 	absence   error         // why there is no stream; nil while there is one
 	hasOther  bool          // rejected calls can go to another node
 	hasWork   chan struct{} // capacity 1
@@ -147,7 +155,7 @@ func (c *calls) streamOpened(sender *sender) {
 func (c *calls) takeBatch(batch *wire.CallBatch, names *handles, callsMax int) bool {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	if len(c.queue) == 0 && len(c.cancelled) == 0 || c.refusedAt != 0 && c.hasOther {
+	if len(c.queue) == 0 && len(c.cancelled) == 0 || c.isLeaving() {
 		return false
 	}
 	names.makeRoom(batchCallsMax)
@@ -180,9 +188,17 @@ func (c *calls) takeBatch(batch *wire.CallBatch, names *handles, callsMax int) b
 // timeoutMs converts the time until a deadline to a batch's timeout field, in which 0 would mean no deadline.
 func timeoutMs(left time.Duration) uint32 { return uint32(max(1, min(left.Milliseconds(), 1<<32-1))) }
 
-// receive delivers replies to their callers, and requeues calls that a draining node rejected. It reports whether to
-// fail over now: the node is shutting down, no call is in flight, and there is another node.
-func (c *calls) receive(batch *wire.ReplyBatch, types map[uint32]string) (isDone bool) {
+var (
+	errDraining  = errors.New("the node is shutting down")
+	errDismissed = errors.New("the node has stepped aside")
+)
+
+// isLeaving reports whether the node has asked the client to move, and there is another node.
+func (c *calls) isLeaving() bool { return c.dismissal != nil || c.refusedAt != 0 && c.hasOther }
+
+// receive delivers replies to their callers, and requeues the calls that the node rejected if the client is leaving it.
+// It returns the reason for leaving once no call is in flight, and otherwise nil.
+func (c *calls) receive(batch *wire.ReplyBatch, types map[uint32]string) error {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	for i, id := range batch.GetId() {
@@ -200,13 +216,20 @@ func (c *calls) receive(batch *wire.ReplyBatch, types map[uint32]string) (isDone
 		if isRefused && (c.refusedAt == 0 || failure.Id < c.refusedAt) {
 			c.refusedAt = failure.Id
 		}
-		if isRefused && c.hasOther && asked != nil {
+		isForStore := failure.Code == wire.ErrorCode_STORAGE_FAILED && failure.Outcome == wire.Outcome_NOT_APPLIED
+		if isForStore && failure.Id == noticeID && c.hasOther {
+			c.dismissal = fmt.Errorf("%w: %s", errDismissed, failure.Message)
+		}
+		if (isRefused || isForStore) && c.isLeaving() && asked != nil {
 			c.requeue(asked)
 		} else {
 			c.end(failure.Id, answer{err: failureOf(failure.Code, failure.Outcome, failure.Message, failure.Refusal)})
 		}
 	}
-	return c.refusedAt != 0 && c.hasOther && len(c.sent) == 0
+	if !c.isLeaving() || len(c.sent) > 0 {
+		return nil
+	}
+	return cmp.Or(c.dismissal, errDraining)
 }
 
 func (c *calls) end(id uint64, found answer) {
@@ -233,7 +256,7 @@ func (c *calls) streamLost(err error) {
 			c.end(id, answer{err: maybeApplied("connection_lost", "the connection broke with the call in flight: %v", err)})
 		}
 	}
-	c.refusedAt, c.cancelled, c.absence = 0, nil, err
+	c.refusedAt, c.dismissal, c.cancelled, c.absence = 0, nil, nil, err
 }
 
 // awaitsNode reports whether a call is in flight, or the stream is not open yet.

@@ -82,6 +82,18 @@ func (c *connection) renew() {
 	c.batching.renew()
 }
 
+// dismissedWait is how long a dismissed client waits for the responses in flight. Refusals arrive within a round trip,
+// whereas a read or a watch may wait for the node's store forever.
+const dismissedWait = time.Second
+
+// abandonSoon leaves the node as if it were silent, after dismissedWait. Unlike a draining node, a node that has
+// stepped aside keeps its connections open.
+func (c *connection) abandonSoon() {
+	detector, client := c.silence.Load(), c.http.Load()
+	time.AfterFunc(dismissedWait, detector.abandon)
+	time.AfterFunc(2*dismissedWait, client.CloseIdleConnections)
+}
+
 func (c *connection) close() {
 	c.batching.close()
 	c.http.Load().CloseIdleConnections()

@@ -114,7 +114,11 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	if option := h.newerOption(); option != "" && node.isOlder.Load() {
 		return false, fmt.Errorf("%w of %s: %s needs version 0.3.0 on all nodes", errRefused, h.system, option)
 	}
-	stream, err := openStream[wire.HostBatch, wire.TurnBatch](ctx, node, "crdtmesh.v1.ActorHost/Connect")
+	var flags []string
+	if h.mesh.calls.hasOther { // a node whose store does not work then sends this host away
+		flags = []string{"crdtmesh-movable"}
+	}
+	stream, err := openStream[wire.HostBatch, wire.TurnBatch](ctx, node, "crdtmesh.v1.ActorHost/Connect", flags...)
 	if err != nil {
 		return false, err
 	}

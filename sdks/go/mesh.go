@@ -246,10 +246,13 @@ func (m *Mesh) serve(ctx context.Context, node *connection) (hasServed bool, err
 		for _, binding := range batch.GetBindings() {
 			types[binding.GetHandle()] = binding.GetTypeUrl()
 		}
-		if m.calls.receive(batch, types) {
+		if reason := m.calls.receive(batch, types); reason != nil {
+			if errors.Is(reason, errDismissed) {
+				node.abandonSoon()
+			}
 			// Returning false causes a backoff, which is needed because the name may still resolve to this node.
 			node.renew()
-			return false, errors.New("the node is shutting down")
+			return false, reason
 		}
 	}
 }

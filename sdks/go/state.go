@@ -86,12 +86,16 @@ func ask[Q, A any](ctx context.Context, mesh *Mesh, method string, request *Q) (
 // leavingPause is the time that the client gets to fail over from a draining node before a unary call is retried.
 const leavingPause = 20 * time.Millisecond
 
+// storeResendsMax is how often a unary call is resent after a node refused it for its store. The refusal may overtake
+// the request to leave, but a node that has no working peer sends none.
+const storeResendsMax = 10
+
 // askAt makes a unary call at a node. If node is nil, it uses the connected node, and retries at the next node if a
-// draining node rejects the call, or if the call is a read at a silent node.
+// node that is draining or cannot write rejects the call, or if the call is a read at a silent node.
 func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method string, request *Q) (*A, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	for isNamed := node != nil; ; {
+	for isNamed, storeResends := node != nil, 0; ; {
 		if !isNamed {
 			found, err := mesh.node(ctx)
 			if err != nil {
@@ -103,7 +107,7 @@ func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method s
 			return nil, contextError(ctx.Err(), false)
 		}
 		call := batched[Q, A]
-		if !isNamed && len(mesh.nodes) > 1 {
+		if !isNamed && mesh.calls.hasOther {
 			call = askWatched[Q, A]
 		}
 		answer, err := call(ctx, node, method, request)
@@ -111,7 +115,12 @@ func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method s
 		if isRead && errors.Is(err, errSilent) {
 			continue
 		}
-		if isNamed || !mesh.calls.hasOther || CodeOf(err) != "draining" || MayHaveHappened(err) {
+		isForNext := CodeOf(err) == "draining"
+		if CodeOf(err) == "storage_failed" {
+			storeResends++
+			isForNext = storeResends <= storeResendsMax
+		}
+		if isNamed || !mesh.calls.hasOther || !isForNext || MayHaveHappened(err) {
 			return answer, err
 		}
 		select {

@@ -31,13 +31,16 @@ type stream[Q, A any] interface {
 const bufferKeptMax = 1 << 20
 
 // openStream opens a bidirectional stream, which ends with its context. On the node's own machine, the messages bypass
-// gRPC at a tenth of the cost; see proto/crdtmesh/v1/shortcuts.proto.
-func openStream[Q, A any](ctx context.Context, c *connection, method string) (stream[Q, A], error) {
+// gRPC at a tenth of the cost; see proto/crdtmesh/v1/shortcuts.proto. Each of flags is sent as a header.
+func openStream[Q, A any](ctx context.Context, c *connection, method string, flags ...string) (stream[Q, A], error) {
 	key, socket, err := c.shortcut(ctx)
 	if err != nil {
 		return nil, err
 	}
 	call := bidiStream[Q, A](ctx, c, method)
+	for _, flag := range flags {
+		call.RequestHeader().Set(flag, "true")
+	}
 	if socket != nil {
 		call.RequestHeader().Set("crdtmesh-shortcut", key)
 		context.AfterFunc(ctx, func() { _ = socket.Close() })

@@ -15,7 +15,7 @@ from threading import get_ident
 from typing import Any, Final, TypeVar
 
 from crdtmesh.sdk.client.background import run_in_background
-from crdtmesh.sdk.errors import ConnectionLost, NodeDraining, NotConnected
+from crdtmesh.sdk.errors import ConnectionLost, NodeDraining, NotConnected, StorageFailed
 from crdtmesh.sdk.transport.blocking_sockets import REQUEST_BYTES_MAX, BlockingSocket, InvokeSocket, UnarySocket
 from crdtmesh.sdk.transport.calls import PendingCall
 from crdtmesh.sdk.transport.multiplex import as_parts
@@ -122,6 +122,10 @@ class BlockingStream(NodeStream):
             raise
         except NodeDraining as error:
             if run_in_background(self._refused(method, pool.channel, error)):
+                return None
+            raise
+        except StorageFailed as error:
+            if self._may_go_elsewhere(method, error):
                 return None
             raise
         finally:

@@ -2,7 +2,8 @@
 
 If the stream breaks, a call that was already written fails with the outcome `unknown`, and an unwritten call is sent on
 the next stream. A call is also resent if it was written after a call that the node rejected because it is shutting
-down: after its first such rejection, a node accepts no more calls.
+down: after its first such rejection, a node accepts no more calls. A node whose store does not work *dismisses* its
+clients and may resume at any time, so only the calls that it has rejected are resent.
 
 This module does no I/O. The reader and writer in `node_stream` drive it.
 """
@@ -17,7 +18,16 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from crdtmesh.sdk.errors import CallError, CallTimeout, ConnectionLost, NodeDraining, NotConnected, Outcome, error_for
+from crdtmesh.sdk.errors import (
+    CallError,
+    CallTimeout,
+    ConnectionLost,
+    NodeDraining,
+    NotConnected,
+    Outcome,
+    StorageFailed,
+    error_for,
+)
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire.columns import BATCH_ITEMS_MAX, NameBinder, fitting
@@ -39,6 +49,9 @@ CALL_SIZE_BYTES_MAX: Final = 15 * 1024 * 1024
 """Largest payload and metadata of one call. A node accepts messages up to 16 MiB, and a larger message would end the
 stream with all calls on it.
 """
+
+NOTICE_ID: Final = 2**64 - 1
+"""An id that no call has. A failure with this id asks the client to move to another node."""
 
 
 class PendingCall:
@@ -89,9 +102,13 @@ class Calls:
 
     Args:
         in_flight_max: the limit on queued plus sent calls. At the limit, `room` waits.
+
+    Attributes:
+        dismissal: the message with which the node has dismissed this client, if it has another address to go to.
     """
 
     def __init__(self, *, in_flight_max: int) -> None:
+        self.dismissal = ""
         self._in_flight_max = in_flight_max
         self._ids = itertools.count(1)
         self._unsent: dict[int, PendingCall] = {}
@@ -205,7 +222,7 @@ class Calls:
 
         Args:
             batch: the replies from the node.
-            leave: called if the node is shutting down. Returns True if rejected calls should go to another node.
+            leave: called if the node asks the client to move. Returns True if rejected calls should go to another node.
         """
         for binding in batch.bindings:
             self._reply_urls[binding.handle] = binding.type_url
@@ -222,7 +239,12 @@ class Calls:
             code, outcome = error_code(failure.code), outcome_of(failure.outcome)
             error = error_for(code, failure.message, outcome, failure.refusal)
             is_refused = is_refused_while_draining(error)
-            is_resent = is_refused and leave()
+            if is_refused_for_store(error):
+                if failure.id == NOTICE_ID and leave():
+                    self.dismissal = failure.message
+                is_resent = bool(self.dismissal)
+            else:
+                is_resent = is_refused and leave()
             if call is None:
                 continue  # the caller stopped waiting, or the failure refers to no particular call
             if is_refused:
@@ -274,6 +296,7 @@ class Calls:
             else:
                 self._fail(call, ConnectionLost(reason, outcome="unknown"))
         self._refused_at = math.inf
+        self.dismissal = ""
         self._cancelled.clear()
         self._reply_urls = {0: ""}
         self._names = NameBinder()
@@ -321,6 +344,11 @@ def _can_travel(text: object) -> bool:
 def is_refused_while_draining(error: CallError) -> bool:
     """Whether a node rejected the call because it is shutting down, so that another node may accept it."""
     return isinstance(error, NodeDraining) and error.outcome == "not_applied"
+
+
+def is_refused_for_store(error: CallError) -> bool:
+    """Whether a node rejected the call because it cannot store anything, so that another node may accept it."""
+    return isinstance(error, StorageFailed) and error.outcome == "not_applied"
 
 
 def error_code(number: int) -> str:

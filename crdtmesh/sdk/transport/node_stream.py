@@ -3,12 +3,14 @@
 The calls of one event loop iteration are sent as one message. If the stream breaks, the client fails over to the next
 address: calls in flight raise `ConnectionLost` with the outcome "unknown", and unsent calls go to the new node. If a
 node is shutting down, the client waits for the replies to the calls that the node accepted, and then sends the rejected
-calls to the next node. A node that falls silent is left like one whose stream has broken (`silence`).
+calls to the next node. It does the same at a node whose store does not work, but waits only briefly. A node that falls
+silent is left like one whose stream has broken (`silence`).
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import logging
 from collections.abc import Awaitable, Coroutine, Iterator, Mapping, Sequence
@@ -20,8 +22,16 @@ from weakref import WeakSet
 import grpc.aio
 
 from crdtmesh.observability import logs, tracing
-from crdtmesh.sdk.errors import CallError, CallTimeout, ConnectionLost, Forbidden, NodeDraining, NotConnected
-from crdtmesh.sdk.transport.calls import Calls, PendingCall, is_refused_while_draining
+from crdtmesh.sdk.errors import (
+    CallError,
+    CallTimeout,
+    ConnectionLost,
+    Forbidden,
+    NodeDraining,
+    NotConnected,
+    StorageFailed,
+)
+from crdtmesh.sdk.transport.calls import Calls, PendingCall, is_refused_for_store, is_refused_while_draining
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable, ConnectFailures
 from crdtmesh.sdk.transport.connection import Backoff, check_process, close_channel, has_others, open_channel
 from crdtmesh.sdk.transport.multiplex import not_sent
@@ -44,6 +54,12 @@ _RETRY_PAUSE_S: Final = 0.02
 _SILENT_S_MIN: Final = 3.0
 # Pause after a rejection of the credentials, so that a busy program does not make a TLS handshake for each call.
 _REJECTED_PAUSE_S: Final = 0.1
+# How long a dismissed client waits for the responses in flight. Refusals arrive within a round trip, whereas a read may
+# wait for the node's store forever.
+_DISMISSED_WAIT_S: Final = 1.0
+# How often a unary call is resent after a node refused it for its store. The refusal may overtake the dismissal, but a
+# node that has no working peer sends none.
+_STORE_RESENDS_MAX: Final = 10
 _READS: Final = frozenset({"State.Get", "State.List"})
 _REFUSED_WHILE_DRAINING: Final = frozenset({"Actors.Invoke", "State.Update", "State.Delete"})
 """Methods that a node stops accepting at the same moment of its shutdown.
@@ -217,12 +233,13 @@ class NodeStream:
     async def unary(self, method: str, request: Any, *, deadline: float, metadata: Metadata = ()) -> Any:
         """Makes a unary call and returns its response.
 
-        The call is retried if it was not sent, or if a node that is shutting down rejected it and another node may
-        exist. `Cluster` calls are never retried.
+        The call is retried if it was not sent, or if a node that is shutting down or cannot write rejected it and
+        another node may exist. `Cluster` calls are never retried.
 
         Raises:
             CallError: one of its subclasses.
         """
+        store_resends = 0
         while True:
             loop = self._check_open()
             if not self._is_connected.is_set():
@@ -237,10 +254,12 @@ class NodeStream:
                 if calls is None:
                     raise not_sent()
                 answer = await calls.call(method, request, timeout_s=left_s, metadata=metadata)
-            except NotConnected:
-                # The connection is broken, but the main stream has not reported that yet. `Cluster` calls concern one
-                # particular node, so they are not retried on another.
-                if method.startswith("Cluster.") or loop.time() + _RETRY_PAUSE_S >= deadline:
+            except (NotConnected, StorageFailed) as error:
+                # The connection is broken or the client is about to be dismissed, but the main stream has not reported
+                # that yet.
+                store_resends += isinstance(error, StorageFailed)
+                is_late = store_resends > _STORE_RESENDS_MAX or loop.time() + _RETRY_PAUSE_S >= deadline
+                if is_late or not self._may_go_elsewhere(method, error):
                     raise
                 await asyncio.sleep(_RETRY_PAUSE_S)
             except ConnectionLost as error:
@@ -274,6 +293,12 @@ class NodeStream:
             self._draining_channel = channel
         # `Cluster` calls concern one particular node, so they are not retried on another.
         return not method.startswith("Cluster.") and self._leave()
+
+    def _may_go_elsewhere(self, method: str, error: NotConnected | StorageFailed) -> bool:
+        """Whether a call that was not sent, or failed for the node's store, may be sent to another node."""
+        if method.startswith("Cluster."):  # these concern one particular node
+            return False
+        return isinstance(error, NotConnected) or (is_refused_for_store(error) and has_others(self._addresses))
 
     def _has_calls(self) -> bool:
         """Whether any call is in flight."""
@@ -453,6 +478,9 @@ class NodeStream:
                 # The batch is built as late as possible, so that calls made during a write share the next one.
                 while self._calls.has_work and not (self._is_leaving or is_ended(stream)):
                     await stream.write(self._calls.take_batch(loop.time()))
+                if self._calls.dismissal:
+                    await self._leave_dismissed(stream)
+                    return
                 if self._is_leaving and not self._has_calls():
                     self._reason = "the node is shutting down"
                     stream.cancel()
@@ -461,6 +489,17 @@ class NodeStream:
                 await self._has_work.wait()
         except (grpc.RpcError, asyncio.InvalidStateError):
             stream.cancel()  # the reader reports the error
+
+    async def _leave_dismissed(self, stream: Any) -> None:
+        """Waits briefly for the calls in flight, and then leaves the node as if it were silent."""
+        self._reason = self._calls.dismissal
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_DISMISSED_WAIT_S):
+                while self._has_calls():
+                    self._has_work.clear()
+                    await self._has_work.wait()
+        self._silent_channel = self.channel
+        stream.cancel()
 
     def _watch(self, deadline: float) -> None:
         """Ensures that `_expire` runs by the deadline.

@@ -18,6 +18,9 @@ const CALL_SIZE_MAX = 15 * 1024 * 1024
 const BATCH_SIZE_MAX = 1024 * 1024
 const BATCH_CALLS_MAX = 4_096
 
+/** An id that no call has. A failure with this id asks the client to move to another node. */
+const NOTICE_ID = 2n ** 64n - 1n
+
 export interface Call {
   actor: ActorName
   action: string
@@ -47,6 +50,11 @@ export class Calls {
   #types = new Map([[0, '']])
   /** The id of the first call that the node rejected because it is shutting down. It accepts no higher id. */
   #refusedAt: bigint | undefined
+  /**
+   * The message of a node whose store does not work, if there is another node to go to. Such a node may resume at any
+   * time, so only the calls that it has rejected are resent.
+   */
+  dismissal: string | undefined
   /** Why there is no stream. */
   #absence: string | undefined = 'not connected yet'
 
@@ -62,6 +70,11 @@ export class Calls {
   /** Whether any sent call still awaits its reply. */
   get areAwaited(): boolean {
     return this.#sent.size > 0
+  }
+
+  /** Whether the node has asked the client to move, and there is another node. */
+  get #isLeaving(): boolean {
+    return this.dismissal !== undefined || (this.#refusedAt !== undefined && this.hasOther)
   }
 
   /** Makes a call, and resolves to the type URL and payload of its reply. Rejects with a MeshError. */
@@ -102,8 +115,7 @@ export class Calls {
 
   /** Returns the next batch to send, and marks its calls as in flight. */
   takeBatch(): CallBatch | undefined {
-    if ((!this.#queue.size && !this.#cancelled.length) || (this.#refusedAt !== undefined && this.hasOther))
-      return undefined
+    if ((!this.#queue.size && !this.#cancelled.length) || this.#isLeaving) return undefined
     if (!this.#names.hasRoom(3 * BATCH_CALLS_MAX)) this.#names = new Handles()
     const batch = create(CallBatchSchema, { cancelled: this.#cancelled })
     this.#cancelled = []
@@ -129,7 +141,7 @@ export class Calls {
     return batch
   }
 
-  /** Delivers replies to their callers. Returns true if the client should now fail over from a draining node. */
+  /** Delivers replies to their callers. Returns true if the client should now move to another node. */
   receive(batch: ReplyBatch): boolean {
     for (const binding of batch.bindings) this.#types.set(binding.handle, binding.target.value as string)
     for (const [index, id] of batch.id.entries()) {
@@ -139,11 +151,13 @@ export class Calls {
     for (const { id, code, outcome, message, refusal } of batch.failures) {
       const isRefused = code === ErrorCode.DRAINING && outcome === Outcome.NOT_APPLIED
       if (isRefused && (this.#refusedAt === undefined || id < this.#refusedAt)) this.#refusedAt = id
+      const isForStore = code === ErrorCode.STORAGE_FAILED && outcome === Outcome.NOT_APPLIED
+      if (isForStore && id === NOTICE_ID && this.hasOther) this.dismissal = message
       const call = this.#sent.get(id)
-      if (call && isRefused && this.hasOther) this.#requeue(call)
+      if (call && (isRefused || isForStore) && this.#isLeaving) this.#requeue(call)
       else this.#end(id)?.reject(failureOf(code, outcome, message, refusal))
     }
-    return this.#refusedAt !== undefined && this.hasOther && !this.#sent.size
+    return this.#isLeaving && !this.#sent.size
   }
 
   streamOpened(): void {
@@ -159,8 +173,8 @@ export class Calls {
     this.#cancelled = []
     this.#names = new Handles()
     this.#types = new Map([[0, '']])
-    this.#refusedAt = undefined
-    this.#absence = reason
+    this.#absence = this.dismissal ?? reason
+    this.#refusedAt = this.dismissal = undefined
   }
 
   /** Fails all remaining calls. */

@@ -30,6 +30,12 @@ export const SENT_BYTES_MAX = 16 * 1024 * 1024
 /** The most unary calls in flight. Each is an HTTP/2 stream, and many thousands of those break the connection. */
 const IN_FLIGHT_MAX = 256
 
+/**
+ * How long a dismissed client waits for the responses in flight. Refusals arrive within a round trip, whereas a read or
+ * a watch may wait for the node's store forever.
+ */
+const DISMISSED_WAIT_MS = 1_000
+
 export interface Credentials {
   /** As `crdtmesh tokens issue` prints it. */
   token?: string
@@ -46,7 +52,7 @@ export class Connection {
   isOlder = false
   /** Called by `close`, to end the calls that a worker thread makes to this address. */
   readonly onClose = new Set<() => void>()
-  readonly activity = new Activity()
+  activity = new Activity()
   readonly #batching = new Batching(this)
   readonly #slots = new Slots(IN_FLIGHT_MAX)
   readonly #open: () => Http2SessionManager
@@ -82,6 +88,20 @@ export class Connection {
       acceptCompression: [],
     })
     this.#batching.renew()
+  }
+
+  /**
+   * Leaves the node as if it were silent, after `DISMISSED_WAIT_MS`. Unlike a draining node, a node that has stepped
+   * aside keeps its connections open. Call `renew` next.
+   */
+  abandonSoon(): void {
+    const { activity } = this
+    const [session] = this.#sessions
+    this.activity = new Activity()
+    setTimeout(() => {
+      activity.abandon()
+      session?.abort()
+    }, DISMISSED_WAIT_MS).unref()
   }
 
   /** Returns a separate connection to the same address, which the caller must close. */

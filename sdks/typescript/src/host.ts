@@ -134,6 +134,8 @@ export class Host {
     let isTaken = false
     await node.checkVersion(this.mesh.timeoutMs)
     if (node.isOlder) this.#refuseNewerOptions()
+    // A node whose store does not work sends a movable host away.
+    const isMovable = this.mesh.nodes.length > 1 || node.isName
     const stream = await openStream(
       node,
       ActorHost.method.connect,
@@ -151,7 +153,7 @@ export class Host {
         }
         turns.take(batch)
       },
-      { isThreaded: true },
+      { isThreaded: true, ownHeaders: isMovable ? { 'crdtmesh-movable': 'true' } : {} },
     )
     const turns = new Turns(this.actors, stream)
     this.#turns = turns

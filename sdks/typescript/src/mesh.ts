@@ -38,6 +38,12 @@ import type { InvocationRequest } from './wire/spawn/actors/protocol_pb.js'
 /** The time that the client gets to fail over from a draining node before a unary call is retried. */
 const LEAVING_MS = 20
 
+/**
+ * How often a unary call is resent after a node refused it for its store. The refusal may overtake the request to
+ * leave, but a node that has no working peer sends none.
+ */
+const STORE_RESENDS_MAX = 10
+
 const STORE_METADATA = 'crdtmesh.store'
 
 /** Throws unless the node has confirmed the consistency level. A node of version 0.2.0 confirms none. */
@@ -396,21 +402,26 @@ export class Mesh implements Transport {
     return this.#current
   }
 
-  /** Makes a unary call. It is retried at the next node if a draining node rejects it, or if it reads a silent node. */
+  /**
+   * Makes a unary call. It is retried at the next node if a node that is draining or cannot write rejects it, or if it
+   * reads a silent node.
+   */
   async ask<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
     options: Pick<CallOptions, 'timeout' | 'signal'> = {},
   ): Promise<MessageShape<O>> {
     const until = performance.now() + this.timeoutOf(options)
-    for (;;) {
+    for (let storeResends = 0; ; ) {
       const node = await this.node(until - performance.now(), options.signal)
       try {
         return await node.unary(method, request, until - performance.now(), options.signal)
       } catch (reason) {
         const isRead = Object.is(method, State.method.get) || Object.is(method, State.method.list)
         if (isRead && reason instanceof NodeSilent) continue
-        const isForNext = reason instanceof Failure && reason.code === 'draining' && reason.outcome === 'not_applied'
+        const refusal = reason instanceof Failure && reason.outcome === 'not_applied' ? reason.code : ''
+        if (refusal === 'storage_failed') storeResends++
+        const isForNext = refusal === 'draining' || (refusal === 'storage_failed' && storeResends <= STORE_RESENDS_MAX)
         if (!isForNext || !this.#calls.hasOther || performance.now() + LEAVING_MS >= until) throw reason
       }
       await sleep(LEAVING_MS)
@@ -518,6 +529,7 @@ export class Mesh implements Transport {
       node.activity.responses++
       hasServed = !this.#calls.receive(batch)
       if (hasServed) return
+      if (this.#calls.dismissal !== undefined) node.abandonSoon()
       node.renew() // reconnect after a backoff, because the name may still resolve to this node
       stream.cancel()
     })

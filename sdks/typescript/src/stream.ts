@@ -32,12 +32,12 @@ export async function openStream<I extends DescMessage, O extends DescMessage>(
   connection: Connection,
   method: DescMethodBiDiStreaming<I, O>,
   onMessage: (message: MessageShape<O>) => void,
-  { isThreaded = false } = {},
+  { isThreaded = false, ownHeaders = {} } = {},
 ): Promise<Stream<I>> {
   const shortcut = await openShortcut(connection)
   const aborter = new AbortController()
   const outgoing = new Outgoing<MessageShape<I>>()
-  const headers = { ...connection.headers, ...(shortcut && { 'crdtmesh-shortcut': shortcut.key }) }
+  const headers = { ...connection.headers, ...ownHeaders, ...(shortcut && { 'crdtmesh-shortcut': shortcut.key }) }
   const read = async (): Promise<MeshError> => {
     try {
       const messages = isThreaded

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from crdtmesh.edge.grpc_api.call_stream import LAST_ID
-from crdtmesh.sdk import Client
+from crdtmesh.sdk import Client, StorageFailed
 from crdtmesh.sdk.errors import (
     CallTimeout,
     ConnectionLost,
@@ -91,6 +91,42 @@ async def test_idle_client_leaves_a_draining_node(node: Node, second_node: Node)
 def refusal(call: int) -> pb.CallFailure:
     """Returns the failure with which a draining node rejects a call."""
     return pb.CallFailure(id=call, code=values_pb2.DRAINING, outcome=values_pb2.NOT_APPLIED)
+
+
+def store_failure(call: int, outcome=values_pb2.NOT_APPLIED) -> pb.CallFailure:
+    return pb.CallFailure(id=call, code=values_pb2.STORAGE_FAILED, outcome=outcome)
+
+
+async def test_dismissed_client_resends_only_the_calls_that_were_refused(node: Node, second_node: Node) -> None:
+    async with Client(node.address, second_node.address) as client:
+        hung, refused = (asyncio.create_task(client.invoke("s", "a", name)) for name in ("hung", "refused"))
+        stream = await node.stream()
+        first, second = Names().calls(await stream.next())
+        failures = [
+            store_failure(LAST_ID),
+            store_failure(first[0], values_pb2.OUTCOME_UNKNOWN),
+            store_failure(second[0]),
+        ]
+        await stream.send(pb.ReplyBatch(failures=failures))
+        stream = await second_node.stream()
+        (call,) = Names().calls(await stream.next())
+        await reply(stream, (call[0], call[3]))
+        assert "refused" == await refused
+        with pytest.raises(StorageFailed) as failed:
+            await hung
+    assert "unknown" == failed.value.outcome
+
+
+async def test_client_stays_at_a_node_that_refuses_without_dismissing(node: Node, second_node: Node) -> None:
+    # Such a node knows no peer whose store works.
+    async with Client(node.address, second_node.address) as client:
+        refused = asyncio.create_task(client.invoke("s", "a", "refused"))
+        stream = await node.stream()
+        (call,) = Names().calls(await stream.next())
+        await stream.send(pb.ReplyBatch(failures=[store_failure(call[0])]))
+        with pytest.raises(StorageFailed):
+            await refused
+        assert node.address == client.address
 
 
 async def test_stream_that_breaks_after_a_refusal_leaves_no_call_in_doubt(node: Node) -> None:
