@@ -241,7 +241,7 @@ class Calls:
             is_refused = is_refused_while_draining(error)
             if is_refused_for_store(error):
                 if failure.id == NOTICE_ID and leave():
-                    self.dismissal = failure.message
+                    self.dismissal = failure.message or "the node has stepped aside"
                 is_resent = bool(self.dismissal)
             else:
                 is_resent = is_refused and leave()
