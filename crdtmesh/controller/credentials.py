@@ -10,10 +10,8 @@ import base64
 import binascii
 import datetime as dt
 import hmac
-import json
 import secrets
 from collections.abc import Mapping
-from dataclasses import asdict
 from typing import Final, NamedTuple
 
 from crdtmesh.controller import names
@@ -53,13 +51,14 @@ _DATABASE_ENTRIES: Final = (
 class Keys(NamedTuple):
     """The entries of a system's Secrets for the authority, for clients and for Prometheus.
 
-    `callers` are the other systems whose tokens its nodes accept.
+    `callers` are the other systems whose tokens its nodes accept, and `caller_role` is the role of these tokens.
     """
 
     authority: Files
     client: Files
     metrics: Files
     callers: tuple[str, ...] = ()
+    caller_role: str = "client"
 
 
 def authority_files(system: str, existing: Files, *, now: dt.datetime) -> dict[str, bytes]:
@@ -144,11 +143,14 @@ def identity_files(
             (CONTROLLER_NAME, "operator", authority[CONTROLLER_TOKEN]),
             ("client", "client", system_keys.client["token"]),
             ("metrics", "reader", system_keys.metrics["token"]),
-            *((f"system-{caller}", "client", _caller_token(system_keys, caller)) for caller in system_keys.callers),
+            *(
+                (f"system-{caller}", system_keys.caller_role, _caller_token(system_keys, caller))
+                for caller in system_keys.callers
+            ),
         )
     ]
     found = {key: authority[key] for key in _SHARED}
-    found["tokens.json"] = json.dumps([asdict(entry) for entry in entries]).encode()
+    found["tokens.json"] = tokens.tokens_file(entries)
     is_same_authority = existing.get(AUTHORITY) == authority[AUTHORITY]
     issued = sum(key.endswith(".pem") and key != AUTHORITY for key in existing)
     for ordinal in range(max(pods, issued, AUTOSCALER_MAX_DEFAULT)):

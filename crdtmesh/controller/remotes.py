@@ -31,10 +31,12 @@ class OptIn(NamedTuple):
     Attributes:
         systems: those of this cluster; None for all that opt in too.
         outside: those of other clusters, which it calls.
+        role: the role with which the systems of this cluster call it.
     """
 
     systems: tuple[str, ...] | None = ()
     outside: tuple[Outside, ...] = ()
+    role: str = "client"
 
     def admits(self, system: str) -> bool:
         """Whether it opts in for a system of this cluster."""
@@ -49,11 +51,13 @@ class Connections(NamedTuple):
         partners: the systems of this cluster that it may call, and that may call it.
         awaited: the systems that it lists, and that are absent or do not admit it. They get no credentials, but stay
             in the nodes' setting, so that their durable calls wait.
+        role: the role of the partners' tokens for this system.
     """
 
     partners: tuple[str, ...] = ()
     awaited: tuple[str, ...] = ()
     outside: tuple[Outside, ...] = ()
+    role: str = "client"
 
     @property
     def setting(self) -> str:
@@ -74,7 +78,7 @@ def read_opt_in(name: str, spec: Fields) -> OptIn:
     Raises:
         Rejected: names the first field that cannot be used.
     """
-    section = spec.section("externalInvocation", ("enabled", "externalConnectorRef", "systems", "remotes"))
+    section = spec.section("externalInvocation", ("enabled", "externalConnectorRef", "systems", "remotes", "role"))
     if "enabled" in section:
         is_enabled = section.flag("enabled")
     else:
@@ -93,7 +97,10 @@ def read_opt_in(name: str, spec: Fields) -> OptIn:
         if each.name in taken:
             raise Rejected(f"{PATH}.remotes: {each.name} is this system itself, or is listed twice")
         taken.add(each.name)
-    return OptIn(tuple(systems) if "systems" in section else None, outside)
+    role = section.text("role") if "role" in section else "client"
+    if role not in ("client", "caller"):
+        raise Rejected(f"{PATH}.role: expected client or caller, got {role!r:.64}")
+    return OptIn(tuple(systems) if "systems" in section else None, outside, role)
 
 
 def connections_of(name: str, opt_ins: Mapping[str, OptIn]) -> Connections:
@@ -103,7 +110,7 @@ def connections_of(name: str, opt_ins: Mapping[str, OptIn]) -> Connections:
         other for other in sorted(opt_ins) if other != name and own.admits(other) and opt_ins[other].admits(name)
     ]
     awaited = sorted(set(own.systems or ()) - {name, *partners})
-    return Connections(tuple(partners), tuple(awaited), own.outside)
+    return Connections(tuple(partners), tuple(awaited), own.outside, own.role)
 
 
 def _outside(fields: Fields) -> Outside:

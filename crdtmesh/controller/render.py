@@ -221,7 +221,7 @@ def _secrets(
     name, now = system.name, dt.datetime.now(dt.UTC)
     folder = root / name
     given = _given_secret(system, system.credentials, documents) if system.credentials else {}
-    keys = _keys(name, root, now)._replace(callers=connections.partners)
+    keys = _keys(name, root, now)._replace(callers=connections.partners, caller_role=connections.role)
     store = _kept(
         folder / names.store_secret(name), lambda old: credentials.store_variables(system, given, old, has_data=True)
     )

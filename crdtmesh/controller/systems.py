@@ -148,7 +148,7 @@ class SystemPass:
         volumes = await self._read_claims()
         await shared.ensure_namespace(api, name, has_data=bool(volumes))
         keys = await shared.ensure_keys(api, name, has_data=bool(volumes), now=self._now)
-        keys = keys._replace(callers=self._connections.partners)
+        keys = keys._replace(callers=self._connections.partners, caller_role=self._connections.role)
         writer = await self._admit(has_data=bool(volumes))
 
         await self._observe(keys)

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Literal, get_args
 
-Role = Literal["node", "operator", "client", "host", "reader"]
+Role = Literal["node", "operator", "client", "host", "reader", "caller"]
 ROLES: Final[tuple[Role, ...]] = get_args(Role)
 
 # Every node's certificate also has this DNS name, and no other role's certificate has it. A client can therefore

@@ -2,6 +2,9 @@
 
 A token has 256 random bits and cannot be guessed, so a plain hash is sufficient. `revoke` deletes the token's entry,
 and a running node reloads the file when it changes.
+
+Version 0.3.0 rejects the whole file if an entry has a role or a key that it does not know. A token of a newer role is
+therefore stored as a `reader` whose hash is `ROLE:HASH`. That version keeps such an entry, and no token matches it.
 """
 
 from __future__ import annotations
@@ -10,8 +13,8 @@ import base64
 import hashlib
 import json
 import re
-from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -24,6 +27,8 @@ TOKENS_MAX: Final = 1_024
 
 _PREFIX: Final = "crdtmesh-token-1."
 _TOKEN: Final = re.compile(re.escape(_PREFIX) + r"[\w-]{43}(?![\w-])", re.ASCII)
+
+_ROLES_OF_0_3: Final = ("operator", "client", "host", "reader")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,11 +89,21 @@ def write_tokens(path: Path, entries: Mapping[str, TokenEntry]) -> None:
     """
     if len(entries) > TOKENS_MAX:
         raise IdentityError(f"at most {TOKENS_MAX} tokens expected; revoke some")
-    write_secret(path, json.dumps([asdict(entry) for entry in entries.values()]).encode(), replaces=True)
+    write_secret(path, tokens_file(entries.values()), replaces=True)
+
+
+def tokens_file(entries: Iterable[TokenEntry]) -> bytes:
+    """Returns the contents of a file of tokens."""
+    stored = [
+        entry if entry.role in _ROLES_OF_0_3 else replace(entry, role="reader", hash=f"{entry.role}:{entry.hash}")
+        for entry in entries
+    ]
+    return json.dumps([asdict(entry) for entry in stored]).encode()
 
 
 def _entry(item: dict[str, Any]) -> TokenEntry:
     entry = TokenEntry(**item)
     if entry.role not in ROLES or entry.role == "node" or not isinstance(entry.expires_s, int):
         raise ValueError
-    return entry
+    role, _, hashed = str(entry.hash).rpartition(":")
+    return replace(entry, role=role, hash=hashed) if role in ROLES and role != "node" else entry

@@ -49,7 +49,8 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                   description: >-
                     With enabled true, the system exchanges calls with the others that opt in, or only with those in
-                    the list systems. The list remotes names systems in other clusters.
+                    the list systems. The list remotes names systems in other clusters. With role caller, the other
+                    systems may only call this system's declared actions.
             status:
               type: object
               x-kubernetes-preserve-unknown-fields: true

@@ -31,12 +31,13 @@ def command() -> None:
     "--role", type=click.Choice([role for role in ROLES if role != "node"]), required=True, help="The client's role."
 )
 @click.option("--days", type=click.IntRange(1, DAYS_MAX), default=90, show_default=True, help="Validity in days.")
+@click.option("--rotate", is_flag=True, help="Add a second token for NAME. Both are valid until revoke --old.")
 @identity_options
-def issue(name: str, role: str, days: int, output: str, **options: object) -> None:
+def issue(name: str, role: str, days: int, output: str, rotate: bool = False, **options: object) -> None:
     """Create a client token and print it. Only its hash is stored, so it is not shown again.
 
-    Roles: reader reads state and members; client also calls actors and changes state; host also registers actors;
-    operator may do everything. A running node picks up the token automatically.
+    Roles: caller only calls declared actions; reader reads state and members; client also calls actors and changes
+    state; host also registers actors; operator may do everything. A running node picks up the token automatically.
     """
     if not name.strip() or not name.isprintable():
         raise ConfigError(f"NAME: expected the name of a program or a person, got {name!r:.64}")
@@ -46,27 +47,33 @@ def issue(name: str, role: str, days: int, output: str, **options: object) -> No
     entry = TokenEntry(name=name, role=role, hash=hash_of(text), expires_s=int(ends.timestamp()))
     with locked(path):
         entries = read_tokens(path)
-        if any(each.name == name for each in entries.values()):
-            raise IdentityError(
-                f"{name!r:.64} has a token; revoke it first: crdtmesh tokens revoke {shlex.quote(name)}"
-            )
+        count = sum(each.name == name for each in entries.values())
+        revocation = f"crdtmesh tokens revoke {shlex.quote(name)}"
+        if count > 1:
+            raise IdentityError(f"{name!r:.64} has two tokens; finish that rotation first: {revocation} --old")
+        if count and not rotate:
+            raise IdentityError(f"{name!r:.64} has a token; revoke it first: {revocation}, or add one with --rotate")
         write_tokens(path, {**entries, entry.hash: entry})
     show(output, [text], {"name": name, "role": role, "token": text, "expires_s": entry.expires_s})
 
 
 @command.command()
 @click.argument("name")
+@click.option("--old", is_flag=True, help="End a rotation: revoke only the token that was issued first.")
 @identity_options
-def revoke(name: str, output: str, **options: object) -> None:
-    """Revoke a client's token."""
+def revoke(name: str, output: str, old: bool = False, **options: object) -> None:
+    """Revoke a client's tokens."""
     path = load_config(options).identity.tokens
     with locked(path):
         entries = read_tokens(path)
-        kept = {mark: entry for mark, entry in entries.items() if entry.name != name}
-        if len(kept) == len(entries):
+        own = [entry for entry in entries.values() if entry.name == name]  # in the order of issue
+        if not own:
             raise IdentityError(f"{name!r:.64} has no token; crdtmesh tokens list shows the existing tokens")
-        write_tokens(path, kept)
-    show(output, [f"the token of {name} is revoked"], {"revoked": name})
+        if old and len(own) == 1:
+            raise IdentityError(f"{name!r:.64} has only one token; to revoke that, leave out --old")
+        revoked = own[:-1] if old else own
+        write_tokens(path, {mark: entry for mark, entry in entries.items() if entry not in revoked})
+    show(output, [f"the {'old ' if old else ''}token of {name} is revoked"], {"revoked": name})
 
 
 @command.command(name="list")
