@@ -108,6 +108,12 @@ VIA_METADATA: Final = "crdtmesh.via"
 It is also the header in which a forwarding node names itself, once for all calls of its stream.
 """
 
+SITE_METADATA: Final = "crdtmesh.site"
+"""The key of the mesh that a call comes from. The sender gives its id, and the endpoint completes it (`sites`)."""
+
+RECEIPT_METADATA: Final = "crdtmesh.receipt"
+"""The key of what identifies an attempt of another mesh's durable call (`crdtmesh.runtime.state.receipts`)."""
+
 ONE_CALL: Final = frozenset(
     {
         ATTEMPT_METADATA,
@@ -135,7 +141,9 @@ NOT_INHERITED: Final = frozenset(
         JOB_ANSWERS_METADATA,
         NESTED_METADATA,
         RAISED_METADATA,
+        RECEIPT_METADATA,
         SCOPE_METADATA,
+        SITE_METADATA,
         STORE_METADATA,
         VIA_METADATA,
     }

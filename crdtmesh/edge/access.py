@@ -76,7 +76,13 @@ _READERS: Final = frozenset({"reader", "client", "host", "operator", "local"})
 _CLIENTS: Final = _READERS - {"reader"}
 _HOSTS: Final = frozenset({"host", "operator", "local"})
 _OPERATORS: Final = frozenset({"operator", "local"})
-_CALLERS: Final = _CLIENTS | {"ticket"}
+
+CALLER_ROLE: Final = "caller"
+"""The role that may only call declared actions (`site_calls`)."""
+
+_INVOKERS: Final = _CLIENTS | {CALLER_ROLE}
+_CALLERS: Final = _INVOKERS | {"ticket"}
+_ALL_ROLES: Final = _READERS | {CALLER_ROLE}
 
 METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.State/Get": _READERS,
@@ -93,14 +99,16 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Actors/KeptCalls": _READERS,
     "crdtmesh.v1.Actors/RetryCalls": _OPERATORS,
     "crdtmesh.v1.Actors/DropCalls": _OPERATORS,
+    "crdtmesh.v1.Actors/ForgetSite": _OPERATORS,
     "crdtmesh.v1.Actors/Schedule": _OPERATORS,
     "crdtmesh.v1.Actors/CheckRelease": _OPERATORS,
     # These two methods also check that the caller may call the action that the job or durable call targets.
     "crdtmesh.v1.Actors/Job": _CLIENTS,
     "crdtmesh.v1.Actors/CancelCall": _CLIENTS,
-    "crdtmesh.v1.Actors/Invoke": _CLIENTS,
+    "crdtmesh.v1.Actors/Invoke": _INVOKERS,
     # Every SDK client opens this stream. Each call on it is checked separately.
-    "crdtmesh.v1.Actors/InvokeStream": _READERS,
+    "crdtmesh.v1.Actors/InvokeStream": _ALL_ROLES,
+    "crdtmesh.v1.Actors/Probe": _ALL_ROLES,
     "crdtmesh.v1.Actors/Watch": _CLIENTS,
     "crdtmesh.v1.Actors/Spawn": _CLIENTS,
     "crdtmesh.v1.Actors/Subscribe": _READERS,
@@ -114,10 +122,11 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Actors/Register": _HOSTS,
     "crdtmesh.v1.ActorHost/Connect": _HOSTS,
     # `Open` only issues a key for the local Unix socket. The call that uses the socket is authorized by gRPC as usual.
-    "crdtmesh.v1.Shortcuts/Open": _READERS,
+    "crdtmesh.v1.Shortcuts/Open": _ALL_ROLES,
     # Each call on this stream is checked separately.
-    "crdtmesh.v1.Multiplex/Unary": _READERS,
-    "crdtmesh.v1.Cluster/Members": _READERS,
+    "crdtmesh.v1.Multiplex/Unary": _ALL_ROLES,
+    # Clients test their credentials with this method. A `caller` learns only the version.
+    "crdtmesh.v1.Cluster/Members": _ALL_ROLES,
     "crdtmesh.v1.Cluster/Status": _READERS,
     "crdtmesh.v1.Cluster/Explain": _READERS,
     "crdtmesh.v1.Cluster/Changes": _READERS,
@@ -132,7 +141,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     # Documents of Yjs editors. `documents.authorization` checks the right to read or write each document.
     "documents": _READERS | {"ticket"},
     "http/system": _HOSTS,
-    "http/invoke": _CLIENTS,
+    "http/invoke": _INVOKERS,
     "http/spawn": _CLIENTS,
     "http/metrics": _READERS,
 }
@@ -144,7 +153,16 @@ def is_operator(principal: Principal) -> bool:
     return principal.role in _OPERATORS
 
 
-_CALLS: Final = frozenset({"crdtmesh.v1.Actors/Invoke", "crdtmesh.v1.Actors/InvokeStream", "contract", "http/invoke"})
+# The methods whose requests do not count toward the rate. Probes are part of carrying calls over a slow line.
+_CALLS: Final = frozenset(
+    {
+        "crdtmesh.v1.Actors/Probe",
+        "crdtmesh.v1.Actors/Invoke",
+        "crdtmesh.v1.Actors/InvokeStream",
+        "contract",
+        "http/invoke",
+    }
+)
 
 
 class Forbidden(Exception):

@@ -13,6 +13,7 @@ from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.edge.access import Access, current
 from crdtmesh.edge.adapters.invocations import address_from, invocation_from, set_payload
 from crdtmesh.edge.adapters.registration import ACCEPTED
+from crdtmesh.edge.site_calls import caller_refusal, with_site
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
@@ -131,8 +132,10 @@ class SpawnApi:
         """
         caller = None if extra is None else extra.caller
         forbidden = self._access.check_call(target, action, caller, self._engine.runtime.instances.template_of)
+        forbidden = forbidden or caller_refusal(self._engine.runtime, self._access, target, action, extra)
         if forbidden is not None:
             return CallFailure(0, forbidden.code, Outcome.NOT_APPLIED, forbidden.reason)
+        extra = with_site(self._engine.runtime, extra)
         call = self._pending.enqueue if is_enqueued else self._pending.invoke
         return await call(target, action, type_url=type_url, payload=payload, timeout_ms=timeout_ms, extra=extra)
 

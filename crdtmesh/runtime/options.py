@@ -38,6 +38,7 @@ class RuntimeOptions:
         awaits_host: the node is starting a host of its own, so calls to unknown actors wait until it connects.
         type_rules: (actor name pattern, data type) pairs that set the state type of actors; see `registry.type_rules`.
         remote_systems: the systems whose calls this node forwards to other meshes.
+        remote_backlog_max: the stored calls for one remote system above which new ones are refused; 0 for no limit.
     """
 
     mailbox_max: int = 1_024
@@ -55,11 +56,13 @@ class RuntimeOptions:
     awaits_host: bool = False
     type_rules: tuple[tuple[str, str], ...] = ()
     remote_systems: tuple[str, ...] = ()
+    remote_backlog_max: int = 0
 
     def __post_init__(self) -> None:
         """Raises ValueError if a limit is below 1, or if the default timeout exceeds the maximum."""
+        unchecked = {"awaits_host", "type_rules", "remote_systems", "remote_backlog_max"}
         for item in fields(self):
-            if item.name not in {"awaits_host", "type_rules", "remote_systems"} and getattr(self, item.name) < 1:
+            if item.name not in unchecked and getattr(self, item.name) < 1:
                 raise ValueError(f"{item.name}={getattr(self, item.name)}: at least 1 expected")
         if self.timeout_default_ms > self.timeout_max_ms:
             raise ValueError(

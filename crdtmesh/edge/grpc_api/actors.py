@@ -210,6 +210,13 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         finally:
             self._callers.discard(caller)
 
+    async def Probe(  # noqa: N802
+        self, request: actors_pb2.ProbeRequest, context: Context
+    ) -> actors_pb2.ProbeResponse:
+        """Reports why another node would serve calls better."""
+        problem = "it is shutting down" if self._is_dismissed else self._engine.woken().remote_calls.own_problem()
+        return actors_pb2.ProbeResponse(problem=problem)
+
     async def List(  # noqa: N802
         self, request: actors_pb2.ListActorsRequest, context: Context
     ) -> actors_pb2.ListActorsResponse:

@@ -9,6 +9,7 @@ from itertools import repeat
 from typing import Any, Final
 
 import grpc
+from google.protobuf.message import DecodeError
 
 from crdtmesh.common.call_metadata import VIA_METADATA
 from crdtmesh.edge.access import LOCAL, Access, current
@@ -17,6 +18,7 @@ from crdtmesh.edge.grpc_api.errors import failure_to_proto
 from crdtmesh.edge.grpc_api.pump import Pump
 from crdtmesh.edge.grpc_api.shortcuts import each, passed
 from crdtmesh.edge.grpc_api.tasks import companion
+from crdtmesh.edge.site_calls import caller_refusal, with_site
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import tracing
 from crdtmesh.runtime.address import ActorAddress
@@ -31,6 +33,7 @@ from crdtmesh.runtime.messages import (
     ReplyColumns,
 )
 from crdtmesh.wire.columns import BoundNames, MalformedBatch, NameBinder, bound, column, cuts, cuts_by_size
+from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 # A number that no call has. A failure with this id tells the client to move to another node.
@@ -50,6 +53,7 @@ class CallStream:
         self._context = context
         self._names = BoundNames(ActorAddress)
         self._binder = NameBinder()
+        self._parts = bytearray()
         self._pump: Pump[ReplyColumns] = Pump(context.write, self._batches, passed=passed(context))
         self._replied = asyncio.Event()
         self._spans = tracing.Spans() if tracing.is_on() else None
@@ -79,15 +83,35 @@ class CallStream:
                 self._spans.close()
 
     def _take(self, caller: CallerId, batch: actors_pb2.CallBatch) -> Awaitable[None] | None:
+        if batch.part:
+            whole = self._joined(batch)
+            if whole is None:
+                return None
+            batch = whole
         calls = self._calls(batch)
         if self._forwarder and (remote := self._engine.runtime.remote_systems.names):
             calls = _with_path(calls, self._forwarder, remote)
         if self._spans is not None:
             calls = _traced(calls, self._spans)
-        self._engine.woken().invoke(caller, self._permitted(calls) if self._access.limits_calls else calls)
+        is_checked = self._access.limits_calls or bool(self._forwarder and batch.extras)
+        self._engine.woken().invoke(caller, self._permitted(calls) if is_checked else calls)
         if batch.cancelled:
             self._engine.woken().cancel(caller, batch.cancelled)
         return None if self._pump.has_room else self._pump.room()
+
+    def _joined(self, piece: actors_pb2.CallBatch) -> actors_pb2.CallBatch | None:
+        """Collects the pieces of a batch, and returns the batch with its last piece."""
+        self._parts += piece.part
+        if len(self._parts) > MESSAGE_SIZE_BYTES_MAX:
+            raise MalformedBatch(f"the parts of a batch exceed {MESSAGE_SIZE_BYTES_MAX} bytes")
+        if piece.has_more_parts:
+            return None
+        data = bytes(self._parts)
+        self._parts.clear()
+        try:
+            return actors_pb2.CallBatch.FromString(data)
+        except DecodeError as error:
+            raise MalformedBatch(str(error)) from None
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
         """Queues replies for writing."""
@@ -109,14 +133,16 @@ class CallStream:
     def _permitted(self, calls: Iterable[tuple[Any, ...]]) -> Iterator[tuple[Any, ...]]:
         """Yields the calls that pass the access check, and fails the others."""
         refused = ReplyColumns()
-        template_of = self._engine.runtime.instances.template_of
+        runtime = self._engine.runtime
+        template_of = runtime.instances.template_of
         for call in calls:
             extra = call[6]
             if extra is not None:
                 extra = extra._replace(caller=self._access.spoken_for(extra.caller))
             refusal = self._access.check_call(call[1], call[2], None if extra is None else extra.caller, template_of)
+            refusal = refusal or caller_refusal(runtime, self._access, call[1], call[2], extra)
             if refusal is None:
-                yield (*call[:6], extra)
+                yield (*call[:6], with_site(runtime, extra))
             else:
                 refused.failures.append(CallFailure(call[0], refusal.code, Outcome.NOT_APPLIED, refusal.reason))
         if refused.failures:

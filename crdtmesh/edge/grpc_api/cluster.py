@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
+from crdtmesh.edge.access import CALLER_ROLE, current
 from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.entry_changes import ChangesView, changes_to_proto
 from crdtmesh.edge.grpc_api.failures import Failed, answering
@@ -112,8 +113,12 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
     async def Members(  # noqa: N802 - the name is the protocol's
         self, request: cluster_pb2.MembersRequest, context: Context
     ) -> cluster_pb2.MembersResponse:
-        """Returns the membership table."""
-        return cluster_pb2.MembersResponse(members=(await self._node(context)).members())
+        """Returns the membership table. A `caller` gets one row with only this node's version."""
+        node = await self._node(context)
+        members = node.members()
+        if current().role == CALLER_ROLE:
+            members = [cluster_pb2.Member(version=each.version) for each in members if each.name == node.name]
+        return cluster_pb2.MembersResponse(members=members)
 
     async def Status(  # noqa: N802
         self, request: cluster_pb2.StatusRequest, context: Context

@@ -92,6 +92,15 @@ class KeptCallsServicer:
         """Drops calls, so that they are never attempted again."""
         return await self._change(request, CallCommands.drop)
 
+    async def ForgetSite(  # noqa: N802
+        self, request: kept_calls_pb2.ForgetSiteRequest, context: Context
+    ) -> kept_calls_pb2.ForgetSiteResponse:
+        """Voids the receipts of another mesh's durable calls."""
+        if not request.name:
+            raise Failed(ErrorCode.INVALID_REQUEST, "expected the name of a site's token, got an empty text")
+        await self._ask(lambda calls, caller, call: calls.forget_site(caller, call, request.name))
+        return kept_calls_pb2.ForgetSiteResponse()
+
     async def CancelCall(  # noqa: N802
         self, request: kept_calls_pb2.CancelCallRequest, context: Context
     ) -> kept_calls_pb2.CancelCallResponse:

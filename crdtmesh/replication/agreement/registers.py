@@ -36,8 +36,9 @@ EVENTS_TAG: Final = "crdtmesh.events"
 PLACES_TAG: Final = "crdtmesh.places"
 ROWS_TAG: Final = "crdtmesh.rows"
 PINS_TAG: Final = "crdtmesh.pins"
+RECEIPTS_TAG: Final = "crdtmesh.receipts"
 OWN_TAGS: Final = frozenset(
-    {STAMPS_TAG, UNTIL_TAG, OPERATIONS_TAG, CALLS_TAG, EVENTS_TAG, PLACES_TAG, ROWS_TAG, PINS_TAG}
+    {STAMPS_TAG, UNTIL_TAG, OPERATIONS_TAG, CALLS_TAG, EVENTS_TAG, PLACES_TAG, ROWS_TAG, PINS_TAG, RECEIPTS_TAG}
 )
 
 STAMP_BYTES: Final = BALLOT_BYTES + 8

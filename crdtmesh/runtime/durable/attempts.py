@@ -26,9 +26,20 @@ class Failures:
         reason: how its last execution failed.
         retry_ns: when the backoff before its next attempt ends; 0 if it is not pausing.
         is_transient: its last failure was transient or not counted, so the pause ends early if a host comes or goes.
+        may_have_run: an execution has ended with an unknown outcome.
     """
 
-    __slots__ = ("attempts", "is_transient", "losses", "raised", "reason", "retry_ns", "task", "task_list")
+    __slots__ = (
+        "attempts",
+        "is_transient",
+        "losses",
+        "may_have_run",
+        "raised",
+        "reason",
+        "retry_ns",
+        "task",
+        "task_list",
+    )
 
     def __init__(self, task_list: TaskList, task: ScheduledCall) -> None:
         self.task_list = task_list
@@ -36,6 +47,7 @@ class Failures:
         self.attempts = self.losses = self.retry_ns = 0
         self.raised = 0
         self.reason = ""
+        self.may_have_run = False
         self.is_transient = False
 
 

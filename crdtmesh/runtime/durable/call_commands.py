@@ -41,6 +41,7 @@ from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
+from crdtmesh.runtime.turns.site_receipts import forget_site
 from crdtmesh.runtime.work_counts import WorkCount
 
 # The timeout of a request to a peer. A peer that does not respond in time is left out when calls are listed.
@@ -198,6 +199,15 @@ class CallCommands:
         # A node confirms that it will skip a projection's failing event by returning a row in phase RUNNING.
         is_found = any(row[:3] == (name, CallKind.EVENT, RUNNING) for row in rows)
         self._replies.hold(turn, STATE_CHANGED if is_found else STATE_UNCHANGED, b"")
+
+    def forget_site(self, caller: CallerId, call_id: int, name: str) -> None:
+        """Voids the receipts of another mesh's durable calls; see `site_receipts.forget_site`."""
+        if (turn := self._admit(caller, call_id)) is None:
+            return
+        if older := self._kernel.gate_0_4.refusal("forgetting a site"):
+            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, older)
+        else:
+            self._change(turn, partial(forget_site, self._kernel.replica, name))
 
     def delay(self, turn: Turn, now_ns: int) -> None:
         """Stores a delayed call. If it has a caller-assigned id, this node first learns which calls it replaces."""

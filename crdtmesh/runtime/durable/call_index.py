@@ -122,6 +122,10 @@ class CallIndex:
         self.index_pending(len(self._pending))
         return self._totals
 
+    def count_in(self, system: str) -> int:
+        """Returns the number of calls to the actors of a system. Complexity: O(actions)."""
+        return sum([total for (_, actor, _), total in self.totals().items() if actor.system == system])
+
 
 def id_of(key: EntryKey) -> str:
     """Returns the id by which operators and other nodes refer to a task: its job id, or else a hash of its key.

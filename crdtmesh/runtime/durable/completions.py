@@ -1,10 +1,10 @@
 """Finishes tasks: removes successful tasks in batches, dead-letters failed tasks, and stores replies to messages.
 
-An opaque state stores a deduplication record, a *pin*, for each task that it has applied (`turns.task_pins`). This
-module releases the pin once a majority has confirmed the task's removal.
+An opaque state stores a deduplication record for each task that it has applied: a pin (`turns.task_pins`), or in
+another mesh a receipt (`state.receipts`). It may be dropped once a majority has confirmed the task's removal.
 """
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -24,7 +24,6 @@ from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import ANSWERS, stored_call
-from crdtmesh.runtime.turns.task_pins import TaskPins, pin_of
 
 CLEAR_BATCH_NS: Final = 20_000_000
 CLEAR_BATCH_MAX: Final = 64
@@ -40,23 +39,25 @@ CONFIRM_TIMEOUT_NS: Final = 60_000_000_000
 After a timeout, the target's state keeps its deduplication record for the task (`turns.task_pins`).
 """
 
+Removed = Callable[[bool], None]
+"""Called with whether a majority has confirmed the removal of a completed task."""
+
 
 class Completions:
     """Stores the outcome of finished calls and messages: their removal or dead letter, and replies to publishers."""
 
-    def __init__(self, kernel: Kernel, calls: ScheduledCalls, dead_letters: DeadLetters, pins: TaskPins) -> None:
+    def __init__(self, kernel: Kernel, calls: ScheduledCalls, dead_letters: DeadLetters) -> None:
         self._kernel = kernel
         self._calls = calls
         self._dead_letters = dead_letters
-        self._pins = pins
         self._batch: list[ScheduledCall] = []
         self._batch_ns = 0
-        # Maps a task in `_batch` to the key of the actor state that holds a deduplication record for it, if any.
-        self._pinned: dict[EntryKey, EntryKey] = {}
-        self._confirming: dict[Hashable, list[tuple[EntryKey, bytes]]] = {}
+        # The callbacks of the tasks in `_batch` that have a deduplication record.
+        self._removed: dict[EntryKey, Removed] = {}
+        self._confirming: dict[Hashable, list[Removed]] = {}
         self._tickets = 0
 
-    def complete(self, task: ScheduledCall, type_url: str, payload: bytes, pinned_in: EntryKey | None) -> None:
+    def complete(self, task: ScheduledCall, type_url: str, payload: bytes, removed: Removed | None) -> None:
         """Queues a successful task for removal by `flush`.
 
         If the task is a message whose publisher wants a reply, also stores a call that takes the result to the
@@ -73,8 +74,8 @@ class Completions:
         if not self._batch:
             self._batch_ns = self._kernel.now_ns + CLEAR_BATCH_NS
         self._batch.append(task)
-        if pinned_in is not None:
-            self._pinned[task.key] = pinned_in
+        if removed is not None:
+            self._removed[task.key] = removed
 
     def fail(
         self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = (), calls: Sequence[Part] = ()
@@ -99,14 +100,14 @@ class Completions:
         batch = self._batch
         if not batch or not (is_urgent or len(batch) >= CLEAR_BATCH_MAX or self._kernel.now_ns >= self._batch_ns):
             return []
-        pinned, self._batch, self._pinned = self._pinned, [], {}
+        removed, self._batch, self._removed = self._removed, [], {}
         with suppress(ReplicationError):  # the node is read-only, and the next owner runs the tasks again
             for key, event, tasks in self._calls.end(batch, wall_ms=self._kernel.wall_ms):
-                pins = [(pinned[task.key], pin_of(task.key)) for task in tasks if task.key in pinned]
-                if pins and event is not None:
+                callbacks = [removed[task.key] for task in tasks if task.key in removed]
+                if callbacks and event is not None:
                     self._tickets += 1
                     ticket = ("removal", self._tickets)
-                    self._confirming[ticket] = pins
+                    self._confirming[ticket] = callbacks
                     self._kernel.replica.acknowledge(
                         ticket, key, event, level=MAJORITY, timeout_ns=CONFIRM_TIMEOUT_NS, now_ns=self._kernel.now_ns
                     )
@@ -118,10 +119,8 @@ class Completions:
         After a confirmation, the target actors may drop their deduplication records for these tasks. Tickets of other
         components are ignored.
         """
-        pins = self._confirming.pop(ticket, None)
-        if pins is not None and is_confirmed:
-            for state, pin in pins:
-                self._pins.release(state, pin)
+        for removed in self._confirming.pop(ticket, ()):
+            removed(is_confirmed)
 
     def next_ns(self) -> int | None:
         """Returns when the pending removals of completed tasks must be written; None if there are none."""

@@ -14,7 +14,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_METADATA, RAISED_METADATA, SCOPE_METADATA
+from crdtmesh.common.call_metadata import (
+    ATTEMPT_METADATA,
+    JOB_METADATA,
+    RAISED_METADATA,
+    RECEIPT_METADATA,
+    SCOPE_METADATA,
+)
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
@@ -23,21 +29,25 @@ from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.durable.attempts import Attempts, Failures
 from crdtmesh.runtime.durable.call_index import id_of
-from crdtmesh.runtime.durable.completions import Completions
+from crdtmesh.runtime.durable.completions import Completions, Removed
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
 from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of, waits_for_remote
+from crdtmesh.runtime.durable.site_calls import SiteCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TaskGuard
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.registry.remote_systems import LANES
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
+from crdtmesh.runtime.state.receipts import Attempt
+from crdtmesh.runtime.turns.site_receipts import listing_in, policy_in
 from crdtmesh.runtime.turns.task_pins import pin_of
 
 # The most durable calls and messages (*tasks*) in flight for one actor, and in total. Both limits are far below the
@@ -46,8 +56,11 @@ IN_FLIGHT_PER_ACTOR_MAX: Final = 256
 IN_FLIGHT_MAX: Final = 16_384
 
 # The most calls in flight for one task list of a remote system. Many sites share a mailbox there, and a target
-# remembers only its last 1,024 operation ids.
+# without receipts remembers only its last 1,024 operation ids.
 REMOTE_LANE_MAX: Final = 64
+
+CATCH_UP_PAUSE_NS: Final = 200_000_000
+"""The pause of a remote call that was refused until this node has caught up, which takes a few local round trips."""
 
 SLICE: Final = 1_000
 """Bounds the work of starting tasks in one batch, so that the event loop is not blocked.
@@ -81,14 +94,14 @@ class _Run:
 
     Attributes:
         number: the id of the call that `WorkflowRunner` makes for it; 0 if the call has not started or has ended.
-        pinned_in: the key of the target's opaque state, if that state deduplicates the task (`turns.task_pins`); else
-            None.
+        removed: for a task whose target keeps a deduplication record, the callback that releases that record.
+        attempt: for a remote call, what it tells its target about receipts (`site_calls`).
         result: the payload of its reply, if a publisher has asked for it.
         copy: a duplicate of the message (from a retried publish) that became due during this attempt. It is queued
             again when the attempt ends.
     """
 
-    __slots__ = ("copy", "number", "pinned_in", "queue", "result", "task", "task_list", "turn")
+    __slots__ = ("attempt", "copy", "number", "queue", "removed", "result", "task", "task_list", "turn")
 
     def __init__(self, task_list: TaskList, queue: Queue, task: ScheduledCall) -> None:
         self.task_list = task_list
@@ -96,7 +109,8 @@ class _Run:
         self.task = task
         self.number = 0
         self.turn: Turn | None = None
-        self.pinned_in: EntryKey | None = None
+        self.removed: Removed | None = None
+        self.attempt: Attempt | None = None
         self.result = b""
         self.copy: ScheduledCall | None = None
 
@@ -126,7 +140,7 @@ class Dispatcher:
         attempts: the tasks that have failed here and are still stored.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - components by name
         self,
         kernel: Kernel,
         sources: Mapping[CallKind, Source],
@@ -137,6 +151,7 @@ class Dispatcher:
         router: Router,
         liveness: Liveness,
         completions: Completions,
+        sites: SiteCalls,
     ) -> None:
         self._kernel = kernel
         self._sources = sources
@@ -147,6 +162,7 @@ class Dispatcher:
         self._workflows = workflows
         self._router = router
         self._completions = completions
+        self._sites = sites
         self._parking = Parking()
         self._ownership = Ownership(
             kernel, instances, workflows, router.routes, liveness, wake=self._parking.wake_queue
@@ -219,6 +235,7 @@ class Dispatcher:
     def hosts_changed(self) -> None:
         """Rechecks all waiting tasks, because a host has connected or left, here or on another node."""
         self.attempts.hurry(self._kernel.now_ns)
+        self._create_site_id()
         self._parking.wake_all()
 
     def lease_changed(self) -> None:
@@ -231,7 +248,13 @@ class Dispatcher:
         for run in list(self._runs.values()):
             self._recall(run)
         self._hand_back_idle_queues()
+        self._create_site_id()
         self._parking.wake_all()
+
+    def _create_site_id(self) -> None:
+        """Creates the id before the first durable call needs it, because the majority may be missing by then."""
+        if self._remote.configured and not self._router.is_draining:
+            self._sites.awaits_id(self._parking.wake_all)
 
     def mesh_entry_changed(self, key: EntryKey) -> None:
         """Handles a changed internal (`_mesh`) entry, which may name another node as the owner of an actor's tasks."""
@@ -320,6 +343,8 @@ class Dispatcher:
             return 0
         queue = self._ownership.queue_of(task_list)
         permit = self._ownership.permit(queue, is_busy=queue.name in self._busy)
+        if task_list.actor.system in self._remote.names and self._sites.awaits_id(self._parking.wake_all):
+            permit = Permit.NONE
         if permit is Permit.ALL:
             self._parking.wake_queue(queue.name)
         else:
@@ -354,6 +379,9 @@ class Dispatcher:
         withheld_ns = self._withheld.get(id_of(key), 0) if self._withheld else 0
         if withheld_ns > self._kernel.now_ns:
             self.attempts.pause(self.attempts.of(run.task_list, run.task), withheld_ns)
+        elif self._sites.is_blocked(run.task) and self.attempts.find(key) is None:
+            # It joins the refused calls without crossing the network.
+            self.attempts.pause_refused(self.attempts.of(run.task_list, run.task), self._kernel.now_ns + SWEEP_NS)
         elif not self.attempts.is_suspect(key):
             self._start(run)
         elif self._suspect is None and self._has_other_suspect(run.queue.actor):
@@ -386,9 +414,14 @@ class Dispatcher:
         if kernel.gate.is_open and JOB_METADATA not in metadata and is_stateless:
             metadata = {**metadata, SCOPE_METADATA: ""}
         if run.queue.needs_majority and OPERATION_METADATA in metadata:
-            run.pinned_in = EntryKey(task.actor.system, state_key(run.queue.actor), OPAQUE_TYPE)
+            state = EntryKey(task.actor.system, state_key(run.queue.actor), OPAQUE_TYPE)
+            run.removed = partial(self._release_pin, state, task.key)
             is_open = partial(self._sources[run.task_list.kind].is_open, task)
             guard = TaskGuard(pin_of(task.key), is_open, partial(self._is_only_task, task.actor))
+        if task.actor.system in self._remote.names and (attempt := self._sites.attempt(task)) is not None:
+            run.attempt = attempt
+            run.removed = partial(self._sites.removed, task)
+            metadata = {**metadata, RECEIPT_METADATA: attempt.encoded()}
         # A stored call with a job id must submit that job, and not run the action directly. A nonzero `scheduled_ms`
         # makes the router submit it.
         submitted_ms = kernel.agreed_ms if JOB_METADATA in metadata else 0
@@ -408,6 +441,10 @@ class Dispatcher:
         if task.about.notes.get(ANSWERS):
             self._workflows.read_reply(run.number, run.read)
 
+    def _release_pin(self, state: EntryKey, task: EntryKey, is_confirmed: bool) -> None:
+        if is_confirmed:
+            self._router.pins.release(state, pin_of(task))
+
     def _is_only_task(self, actor: ActorAddress) -> bool:
         lane = self._lanes.get(actor)
         return lane is not None and lane.count == 1 and not lane.blocked and not self.attempts.has_any(actor)
@@ -416,6 +453,8 @@ class Dispatcher:
         """Requeues a started task if it still waits in an actor's mailbox at this node. Returns whether it did."""
         if not run.number or not self._workflows.recall(run.number):
             return False
+        if run.attempt is not None:
+            self._sites.ended(run.task, run.attempt, None, has_written=False)
         self._leave(run)
         self._release(run)
         self._put_back(run.task_list, run.task)
@@ -431,13 +470,18 @@ class Dispatcher:
     # --- ending
 
     def _ended(self, run: _Run, answer: CallFailure | str) -> None:
-        self._leave(run, answer if isinstance(answer, CallFailure) else None)
+        failure = answer if isinstance(answer, CallFailure) else None
+        self._leave(run, failure)
+        if run.attempt is not None:
+            earlier = self.attempts.find(run.task.key)
+            has_written = failure is None and (earlier is None or not earlier.may_have_run)
+            self._sites.ended(run.task, run.attempt, failure, has_written=has_written)
         if not isinstance(answer, CallFailure):
             self._forget(run.task)
             if self.attempts:
                 self.attempts.release_refused(run.task, self._kernel.now_ns)
             try:
-                self._completions.complete(run.task, answer, run.result, run.pinned_in)
+                self._completions.complete(run.task, answer, run.result, run.removed)
             except ReplicationError:
                 self._release(run)
         elif answer.code is ErrorCode.HOST_LOST:
@@ -522,7 +566,8 @@ class Dispatcher:
             if failure.code is ErrorCode.HANDLER_ERROR:
                 failures.raised += 1
             failures.is_transient = is_transient(failure) or not is_charged
-            if task.actor.system in self._remote.names and failure.outcome is Outcome.NOT_APPLIED:
+            failures.may_have_run |= failure.outcome is Outcome.UNKNOWN
+            if task.actor.system in self._remote.names and failure.outcome is Outcome.NOT_APPLIED and not is_charged:
                 self.attempts.pause_refused(failures, self._kernel.now_ns + retry.delay_ns)
             else:
                 self.attempts.pause(failures, self._kernel.now_ns + retry.delay_ns)
@@ -531,10 +576,15 @@ class Dispatcher:
     def _decide(self, run: _Run, failure: CallFailure, attempts: int, *, is_charged: bool) -> Retry | None:
         task, defaults = run.task, self._terms[run.task.about.kind].defaults
         if not is_charged:
-            return Retry(defaults.policy.backoff_ms * MS_NS, attempts)
+            is_brief = failure.code is ErrorCode.UNDONE and listing_in(failure) is not None
+            is_brief = is_brief and self._kernel.lease.is_current
+            return Retry(CATCH_UP_PAUSE_NS if is_brief else defaults.policy.backoff_ms * MS_NS, attempts)
         actor = run.queue.actor
         remote = self._offers.offer(actor) or self._offers.offer_with_retries(actor)
         offer = (None if self._hosts.has_host(actor) else remote) or self._hosts.definition(actor)
         declared = None if offer is None else dict(offer.retries).get(task.action)
+        if run.attempt is not None and (reported := policy_in(failure)) is not None:
+            declared = reported
+            failure = for_caller(failure)._replace(refusal="")
         age_ms = self._kernel.agreed_ms - task.at_ms
         return decide(defaults, declared, failure, attempts=attempts, age_ms=age_ms, name=task.key.key)

@@ -34,6 +34,7 @@ from crdtmesh.runtime.durable.retention import RetentionSweep, is_sweep
 from crdtmesh.runtime.durable.retry import CALL_DEFAULTS, MESSAGE_DEFAULTS, MS_NS, UNKNOWN_ACTOR_NS, UPGRADE_MS_MAX
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls, is_client_call
 from crdtmesh.runtime.durable.shared_calls import SharedCalls
+from crdtmesh.runtime.durable.site_calls import SiteCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList, due_time_of
 from crdtmesh.runtime.durable.timer_registry import TimerRegistry
 from crdtmesh.runtime.durable.timers import Timers
@@ -45,6 +46,7 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Activation, Turn
+from crdtmesh.runtime.registry.remote_systems import backlog_refusal
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import CANCEL_COMMAND, CallDetails, CallKind, stored_call
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
@@ -103,7 +105,8 @@ class Scheduler:
         self.dead_letters = DeadLetters(kernel.replica)
         self._shared = shared
         self._queue = CallQueue(kernel, self.schedules, shared)
-        self._completions = Completions(kernel, self.schedules, self.dead_letters, router.pins)
+        self._sites = SiteCalls(kernel, workflows, index, self.dead_letters)
+        self._completions = Completions(kernel, self.schedules, self.dead_letters)
         sources: dict[CallKind, Source] = {CallKind.CALL: self._queue, CallKind.MESSAGE: messages}
         terms = dict.fromkeys(CallKind, Terms(CALL_DEFAULTS, kernel.options.timeout_one_way_ms))
         terms[CallKind.SCHEDULE] = Terms(CALL_DEFAULTS, kernel.options.timeout_max_ms)
@@ -117,6 +120,7 @@ class Scheduler:
             router=router,
             liveness=liveness,
             completions=self._completions,
+            sites=self._sites,
         )
         self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher, shared)
         messages.limits.add_dead_letter = self.add_dead_letter
@@ -270,6 +274,7 @@ class Scheduler:
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
         """Handles the outcome of waiting for a majority to store completed tasks' removal. Ignores other tickets."""
         self._completions.answered(ticket, is_confirmed=is_confirmed)
+        self._sites.answered(ticket, is_confirmed=is_confirmed)
 
     def _call_changed(self, key: EntryKey) -> None:
         is_stored = self._kernel.replica.peek(key) is not None
@@ -306,6 +311,11 @@ class Scheduler:
         metadata.pop(STORE_METADATA, None)
         metadata.setdefault(OPERATION_METADATA, self._outbox.turn_name(turn))
         replaced = self.index.named(actor.system, metadata[CALL_ID_METADATA]) if CALL_ID_METADATA in metadata else []
+        backlog_max = self._kernel.options.remote_backlog_max
+        is_limited = backlog_max > 0 and not replaced and actor.system in self._kernel.remote_systems.names
+        if is_limited and (full := backlog_refusal(actor.system, self.index.count_in(actor.system), 1, backlog_max)):
+            self._replies.fail(turn, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, full)
+            return
         try:
             about = CallDetails(by=extra.by)
             call = stored_call(actor, action, type_url, payload, metadata, extra.caller, about)

@@ -10,10 +10,13 @@ from typing import Final
 from zlib import crc32
 
 from crdtmesh.common.call_metadata import JOB_METADATA
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.abilities import FeatureGate
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import ActorDefinition
+from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, RegistrationRefused
+from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.runtime.workflow import Invocation
 
 LANES: Final = 8
@@ -22,6 +25,9 @@ LANES: Final = 8
 With a single list, one slow actor would delay the calls of all others. With a list for each actor, the calls in flight
 would grow with the number of instances, and could use up the capacity for local tasks.
 """
+
+SITE_ID_KEY: Final = EntryKey(MESH_SYSTEM, "remote\x1fsite-id", OPAQUE_TYPE)
+"""The register with the id by which other meshes recognise this mesh. It is linearizable, so the id never changes."""
 
 
 class RemoteSystems:
@@ -128,6 +134,22 @@ class RemoteSystems:
         if self.policy is not None and (reason := self.policy(source, target, effect.action)):
             return ErrorCode.FORBIDDEN, f"effect {effect.action} of {target}: {reason}"
         return None
+
+
+def site_id(replica: Replica) -> str:
+    """Returns the value of `SITE_ID_KEY`; empty until `durable.site_calls` has created it."""
+    value, _ = current(replica.read(SITE_ID_KEY))
+    return value if isinstance(value, str) else ""
+
+
+def backlog_refusal(system: str, waiting: int, added: int, backlog_max: int) -> str | None:
+    """Returns why `added` durable calls for a remote system cannot join those that wait, or None if they can."""
+    if waiting + added <= backlog_max:
+        return None
+    return (
+        f"{waiting} durable calls wait for remote system {system!r}, and {added} more would exceed remote_backlog_max "
+        f"({backlog_max}); crdtmesh status shows why they wait"
+    )
 
 
 def remote_address(actor: ActorAddress, templates: Sequence[str]) -> ActorAddress:

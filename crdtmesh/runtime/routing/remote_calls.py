@@ -8,21 +8,24 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import VIA_METADATA
+from crdtmesh.common.call_metadata import SITE_METADATA, VIA_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import check_name
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.events import RemoteCallsQueued
-from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, with_refusal
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.placement import NOWHERE
 from crdtmesh.runtime.registry.records import CallTuple, Turn
+from crdtmesh.runtime.registry.remote_systems import site_id
 from crdtmesh.runtime.routing.peer_codec import MESSAGE_BYTES_MAX, TEXT_CHARS_MAX, fits
-from crdtmesh.runtime.routing.peers import MESSAGE_BYTES_SOFT, MS_NS, PeerCalls
+from crdtmesh.runtime.routing.peers import ITEM_BYTES, MESSAGE_BYTES_SOFT, MS_NS, PeerCalls
 from crdtmesh.runtime.routing.targets import may_wait
 from crdtmesh.runtime.routing.unplaced import Unplaced
+from crdtmesh.runtime.turns.deadlines import Deadlines
 from crdtmesh.runtime.turns.replies import Replies
 
 WINDOW: Final = 1_024
@@ -56,12 +59,15 @@ class _Queue:
 class RemoteCalls:
     """The calls that leave the mesh."""
 
-    def __init__(self, kernel: Kernel, replies: Replies, routes: PeerCalls, unplaced: Unplaced) -> None:
+    def __init__(
+        self, kernel: Kernel, replies: Replies, routes: PeerCalls, unplaced: Unplaced, deadlines: Deadlines
+    ) -> None:
         self._kernel = kernel
         self._systems = kernel.remote_systems
         self._replies = replies
         self._routes = routes
         self._unplaced = unplaced
+        self._deadlines = deadlines
         self._queues = {system: _Queue() for system in kernel.options.remote_systems}
         # Slow remote systems can hold at most half of the node's calls, and none can take another's share.
         self._calls_max = max(1, kernel.options.calls_max // 2 // max(1, len(self._queues)))
@@ -135,6 +141,12 @@ class RemoteCalls:
 
     # --- for the connections
 
+    def own_problem(self) -> str:
+        """Returns why other meshes should send their calls to another node of this mesh; empty if they need not."""
+        if self._kernel.replica.is_read_only:
+            return "it cannot write"
+        return "it has no majority" if self._kernel.lease.lacks_majority else ""
+
     def has_work(self, system: str) -> bool:
         """Whether `take` has something to return."""
         queue = self._queues[system]
@@ -144,23 +156,29 @@ class RemoteCalls:
         """Whether any call is in flight."""
         return bool(self._queues[system].sent)
 
-    def take(self, system: str, *, now_ns: int) -> RemoteBatch:
-        """Returns the next batch to send, and marks its calls as in flight."""
+    def take(self, system: str, *, now_ns: int, size_bytes: int = MESSAGE_BYTES_SOFT) -> RemoteBatch:
+        """Returns the next batch to send, and marks its calls as in flight. Only its last call exceeds `size_bytes`."""
         queue = self._queues[system]
         batch = RemoteBatch([], queue.cancelled)
         queue.cancelled = []
         size = 0
-        while queue.unsent and len(queue.sent) < WINDOW and size < MESSAGE_BYTES_SOFT:
+        own_id = site_id(self._kernel.replica) if self._kernel.gate_0_4.is_open else ""
+        while queue.unsent and len(queue.sent) < WINDOW and size < min(size_bytes, MESSAGE_BYTES_SOFT):
             number, turn = queue.unsent.popitem(last=False)
             if turn.phase is not TurnPhase.QUEUED:  # recalled, because the node is stopping
                 continue
             turn.phase = TurnPhase.DISPATCHED
             queue.sent[number] = turn
-            _, actor, action, type_url, payload, _, extra = turn.call
+            _, actor, action, type_url, payload, whole_ms, extra = turn.call
+            if extra is not None and extra.is_kept:  # the time in a backlog must not use up an attempt
+                turn.deadline_ns = now_ns + whole_ms * MS_NS
+                self._deadlines.add(turn.deadline_ns, number)
+            if extra is not None and own_id and OPERATION_METADATA in extra.metadata:
+                extra = _with_site(extra, own_id)
             left_ms = (turn.deadline_ns - now_ns) // MS_NS
             timeout_ms = max(1, left_ms - min(left_ms // 10, REPLY_MARGIN_MS))
             batch.calls.append((number, actor, action, type_url, payload, timeout_ms, extra))
-            size += len(action) + len(type_url) + len(payload)
+            size += ITEM_BYTES + len(payload)
             if extra is not None:
                 size += sum([len(key) + len(text) for key, text in extra.metadata.items()])
         return batch
@@ -200,6 +218,11 @@ class RemoteCalls:
         turns = [turn for turn in unsent.values() if turn.phase is TurnPhase.QUEUED]
         unsent.clear()
         return turns
+
+
+def _with_site(extra: CallExtra, own_id: str) -> CallExtra:
+    """Names this mesh in a call. A call that came from another site also keeps that, so that the sites stay apart."""
+    return extra._replace(metadata={**extra.metadata, SITE_METADATA: own_id + extra.metadata.get(SITE_METADATA, "")})
 
 
 def _size_problem(call: CallTuple) -> str | None:

@@ -18,6 +18,7 @@ from crdtmesh.common.levels import (
     WRITE_LEVEL_METADATA,
     level_in,
 )
+from crdtmesh.common.sites import scoped_id
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
@@ -83,7 +84,7 @@ class Router:
         self._numbers = turns.numbers
         self._lifecycle = lifecycle
         self.validator = Validator(kernel, replies, turns.state_access, instances)
-        self.remote_calls = RemoteCalls(kernel, replies, routes, self._unplaced)
+        self.remote_calls = RemoteCalls(kernel, replies, routes, self._unplaced, turns.deadlines)
         self.cancellation = CallCancellation(kernel, replies, turns, routes, lifecycle, remote_calls=self.remote_calls)
         self.is_draining = False
 
@@ -129,7 +130,7 @@ class Router:
             turn.is_one_way = True
         if terms is not None:
             turn.write_level = level_in(terms.metadata, WRITE_LEVEL_METADATA)
-            turn.operation_id = terms.metadata.get(OPERATION_METADATA, "")
+            turn.operation_id = scoped_id(terms.metadata.get(OPERATION_METADATA, ""), terms.metadata)
             turn.node = terms.metadata.get(NODE_METADATA, "")
             turn.is_existing_only = terms.metadata.get(EXISTING_METADATA, "").lower() == "true"
             if turn.is_existing_only and caller.id is not None and (older := self._kernel.gate.refusal(EXISTING_ONLY)):

@@ -8,7 +8,7 @@ is indexed by hybrid time.
 
     register    [type_url, data, {tag: text, "crdtmesh.stamps": bytes, "crdtmesh.operations": bytes,
                  "crdtmesh.calls": [[due, name, call]], "crdtmesh.events": bytes,
-                 "crdtmesh.places": bytes, "crdtmesh.rows": list, "crdtmesh.pins": bytes}]
+                 "crdtmesh.places": bytes, "crdtmesh.rows": list, "crdtmesh.pins": bytes, "crdtmesh.receipts": text}]
 """
 
 from collections.abc import Mapping
@@ -26,6 +26,7 @@ from crdtmesh.replication.agreement.registers import (
     OWN_TAGS,
     PINS_TAG,
     PLACES_TAG,
+    RECEIPTS_TAG,
     ROWS_TAG,
     STAMPS_TAG,
     UNTIL_TAG,
@@ -99,6 +100,8 @@ def to_plain(state: OpaqueState, lineage: Lineage = NO_LINEAGE) -> PlainValue:
         tags[PLACES_TAG] = lineage.places
     if lineage.pins:
         tags[PINS_TAG] = lineage.pins
+    if lineage.receipts:
+        tags[RECEIPTS_TAG] = lineage.receipts
     if lineage.rows is not None:
         tags[ROWS_TAG] = lineage.rows.to_plain()
     return [state.type_url, state.data, tags]
@@ -139,7 +142,8 @@ def lineage_of(value: Any) -> Lineage:
                 rows = row_log_of(tags[ROWS_TAG]) if ROWS_TAG in tags else None
                 events, pins = tail_of(tags.get(EVENTS_TAG)), tags.get(PINS_TAG)
                 pinned = pins if isinstance(pins, bytes) else b""
-                return Lineage(stamps, operations, until_ms, calls, events, places, rows, pinned)
+                receipts = str(tags.get(RECEIPTS_TAG, ""))
+                return Lineage(stamps, operations, until_ms, calls, events, places, rows, pinned, receipts)
     return NO_LINEAGE
 
 

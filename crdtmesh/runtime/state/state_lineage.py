@@ -81,6 +81,7 @@ class Lineage(NamedTuple):
         places: a projection's most recent offsets (`history.offsets`).
         rows: the latest rows of a projection's views; None if the actor has no table.
         pins: hashes of the durable tasks that were applied to the state and may still be stored (`turns.task_pins`).
+        receipts: the same for the durable calls of other meshes (`receipts`).
     """
 
     stamps: bytes = b""
@@ -91,6 +92,7 @@ class Lineage(NamedTuple):
     places: bytes = b""
     rows: RowLog | None = None
     pins: bytes = b""
+    receipts: str = ""
 
     @property
     def stamp(self) -> bytes:
@@ -118,13 +120,29 @@ class Lineage(NamedTuple):
         if len(stamps) > _STAMP_BYTES * _STAMPS_MIN:
             stamps = stamps[: _STAMP_BYTES * _stamps_to_keep(stamps, wall_ms)]
         return Lineage(
-            stamps, self.operations, self.until_ms, self.calls, self.events, self.places, self.rows, self.pins
+            stamps,
+            self.operations,
+            self.until_ms,
+            self.calls,
+            self.events,
+            self.places,
+            self.rows,
+            self.pins,
+            self.receipts,
         )
 
     def with_events(self, events: Tail) -> "Lineage":
         """Returns a copy with `events` as the actor's latest history events."""
         return Lineage(
-            self.stamps, self.operations, self.until_ms, self.calls, events, self.places, self.rows, self.pins
+            self.stamps,
+            self.operations,
+            self.until_ms,
+            self.calls,
+            events,
+            self.places,
+            self.rows,
+            self.pins,
+            self.receipts,
         )
 
     def following(self) -> "Lineage":

@@ -5,6 +5,7 @@ stateless actor, and the messages that clients publish. In both cases the calls 
 resolved, because a target may have no host for a while. If the calls cannot be stored, the turn fails.
 """
 
+from collections import Counter
 from collections.abc import Iterable
 from typing import Final, Protocol
 
@@ -32,6 +33,7 @@ from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, Tur
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.registry.remote_systems import backlog_refusal
 from crdtmesh.runtime.state.durable_calls import (
     CANCEL_COMMAND,
     DurableCall,
@@ -71,6 +73,9 @@ class NamedCalls(Protocol):
 
     def changed(self, key: EntryKey, *, is_stored: bool) -> None:
         """Records that a call was stored or removed."""
+
+    def count_in(self, system: str) -> int:
+        """Returns the number of stored calls to the actors of a system."""
 
 
 class OutboxCalls:
@@ -135,9 +140,20 @@ class OutboxCalls:
                 problem := problem_of(effect.scheduled_ms, effect.metadata, wall_ms=self._kernel.wall_ms)
             ):
                 return ErrorCode.INVALID_REQUEST, problem
+        if self._kernel.options.remote_backlog_max and (full := self._backlog_refusal(workflow)):
+            return ErrorCode.LIMIT_REACHED, full
         broadcast = workflow.broadcast
         if broadcast is not None and broadcast.is_kept:
             return self._messages.refusal(turn.call[1].system, broadcast)
+        return None
+
+    def _backlog_refusal(self, workflow: Workflow) -> str | None:
+        backlog_max = self._kernel.options.remote_backlog_max
+        durable = [effect for effect in workflow.effects if effect.scheduled_ms and effect.action != CANCEL_ACTION]
+        added = Counter([effect.actor.system for effect in durable])
+        for system in sorted(self._kernel.remote_systems.names.intersection(added)):
+            if full := backlog_refusal(system, self._index.count_in(system), added[system], backlog_max):
+                return full
         return None
 
     def _unsupported(self, turn: Turn, effect: Invocation) -> str | None:

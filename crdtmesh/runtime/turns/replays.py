@@ -4,12 +4,19 @@ A client's retry always gets the first reply. A nested call (`common.nested_call
 recorded, a larger result is stored, and the reply tells the calling host what happened.
 """
 
+import re
+from typing import Final
+
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import DIVERGED, FAMILY_CHARS, NOT_STORED, REPLAYED, RESULT_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, Answer, count_with_prefix, has_room, ids_key
 from crdtmesh.runtime.messages import STATE_REPEATED
 from crdtmesh.runtime.registry.records import Turn
+
+# The format of the ids that nodes and hosts generate, which no two sites share.
+_GENERATED_ID: Final = re.compile("[0-9a-f]{24,}")
 
 
 def must_record(turn: Turn) -> bool:
@@ -33,8 +40,14 @@ def may_store(replica: Replica, turn: Turn, type_url: str, payload: bytes) -> bo
 
 def known_ids(turn: Turn) -> list[str]:
     """Returns the ids under which an earlier attempt of a call may be recorded."""
-    nested = turn.nested
-    return [turn.operation_id, nested.earlier_id] if nested is not None and nested.earlier_id else [turn.operation_id]
+    *_, extra = turn.call
+    known = [turn.operation_id]
+    if (nested := turn.nested) is not None and nested.earlier_id:
+        known.append(nested.earlier_id)
+    given = "" if extra is None else extra.metadata.get(OPERATION_METADATA, "")
+    if given != turn.operation_id and _GENERATED_ID.fullmatch(given):
+        known.append(given)  # an attempt from before an upgrade to 0.4.0 was recorded without its site
+    return known
 
 
 def replayed(turn: Turn, answer: Answer) -> tuple[str, bytes]:

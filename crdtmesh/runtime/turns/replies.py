@@ -18,6 +18,7 @@ from crdtmesh.runtime.messages import CallerId, CallFailure, ReplyColumns
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
+from crdtmesh.runtime.turns.site_receipts import with_policy
 
 # The consistency levels below a majority: at these levels a write may be acknowledged before a majority has it.
 _LOWER: Final = (LevelKind.LOCAL, LevelKind.TO)
@@ -118,7 +119,7 @@ class Replies:
         if caller is not None:
             turn.caller = None
             del caller.calls[turn.id]
-            self.columns(caller).failures.append(CallFailure(turn.id, code, outcome, message))
+            self.columns(caller).failures.append(CallFailure(turn.id, code, outcome, with_policy(turn, code, message)))
 
     def refuse(self, caller: Caller, call_id: int, code: ErrorCode, message: str) -> None:
         """Fails a call that was rejected on arrival, before it got a `Turn`; nothing was applied."""

@@ -42,6 +42,7 @@ from crdtmesh.runtime.turns.host_copies import is_foreseen
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.rights_waits import RightsWaits
+from crdtmesh.runtime.turns.site_receipts import receipts_after
 from crdtmesh.runtime.turns.superseded_states import save_superseded
 from crdtmesh.runtime.turns.task_pins import TaskPins
 from crdtmesh.runtime.workflow import Workflow
@@ -246,6 +247,8 @@ class Results:
         if turn.outbox_calls:
             lineage = lineage._replace(calls=(*lineage.calls, *turn.outbox_calls))
         extra, claim = turn.call[6], activation.claim
+        if claim.has_ballot and (extra is not None or lineage.receipts):
+            lineage = lineage._replace(receipts=receipts_after(self._replica, turn, lineage.receipts))
         if extra is None or extra.guard is None or not claim.has_ballot:
             return lineage
         assert activation.key is not None

@@ -34,6 +34,7 @@ from crdtmesh.runtime.turns.host_copies import opaque_state
 from crdtmesh.runtime.turns.register_updates import RegisterUpdates, StateEncoder, has_swap
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, cause_of, refusal
+from crdtmesh.runtime.turns.site_receipts import site_call
 from crdtmesh.runtime.turns.superseded_states import save_superseded
 from crdtmesh.runtime.turns.task_pins import Admission
 
@@ -248,6 +249,7 @@ class StateAccess:
 
         A duplicate gets the stored result. A client's call of a stateless actor is refused, because no id can be
         stored. The delivery of an event is checked against the projection's offset instead (`_screen_delivery`).
+        Another mesh's durable call is also checked against its receipts, and may be refused (`state.receipts`).
         """
         key = activation.key
         if (delivery := delivery_in(turn.operation_id)) is not None:
@@ -258,14 +260,20 @@ class StateAccess:
             self.refuse_id(turn)
             return True
         now_ms = self._replica.ids_now_ms(wall_ms)
+        lineage = self._lineage(key) if activation.claim.has_ballot else opaque.NO_LINEAGE
+        remote = site_call(self._replica, turn, lineage.receipts) if activation.claim.has_ballot else None
         for known in replays.known_ids(turn):
-            if activation.claim.has_ballot and self._lineage(key).has_done(known, wall_ms=now_ms):
+            if lineage.has_done(known, wall_ms=now_ms) or (remote is not None and remote.is_applied):
                 self._results.show(activation, turn, *self._answer(turn, key, known), now_ns=now_ns, wall_ms=wall_ms)
                 return True
             if self._replica.has_done(key, known, wall_ms=wall_ms):
                 level = turn.write_level or activation.write_level
                 self._hold(turn, key, level, *self._answer(turn, key, known), now_ns=now_ns)
                 return True
+        if remote is not None and (refused := remote.refusal()) is not None:
+            code, message = refused
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            return True
         return False
 
     def admit_task(self, activation: Activation, turn: Turn, guard: TaskGuard, *, now_ns: int) -> Admission:

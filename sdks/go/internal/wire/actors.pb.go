@@ -152,7 +152,12 @@ type CallBatch struct {
 	// Metadata and callers, for the few calls that have them.
 	Extras []*CallExtra `protobuf:"bytes,8,rep,name=extras,proto3" json:"extras,omitempty"`
 	// Calls whose caller no longer waits.
-	Cancelled     []uint64 `protobuf:"varint,9,rep,packed,name=cancelled,proto3" json:"cancelled,omitempty"`
+	Cancelled []uint64 `protobuf:"varint,9,rep,packed,name=cancelled,proto3" json:"cancelled,omitempty"`
+	// A piece of a serialized CallBatch, instead of the other fields. On a slow line, a large message would delay the
+	// connection's pings until they time out. Only nodes that implement `Probe` accept it.
+	Part []byte `protobuf:"bytes,10,opt,name=part,proto3" json:"part,omitempty"`
+	// The next message has another piece of the same batch.
+	HasMoreParts  bool `protobuf:"varint,11,opt,name=has_more_parts,json=hasMoreParts,proto3" json:"has_more_parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -250,6 +255,101 @@ func (x *CallBatch) GetCancelled() []uint64 {
 	return nil
 }
 
+func (x *CallBatch) GetPart() []byte {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *CallBatch) GetHasMoreParts() bool {
+	if x != nil {
+		return x.HasMoreParts
+	}
+	return false
+}
+
+type ProbeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeRequest) Reset() {
+	*x = ProbeRequest{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeRequest) ProtoMessage() {}
+
+func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
+func (*ProbeRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{2}
+}
+
+type ProbeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why another node would serve calls better, such as that this node has no majority; empty if there is no reason.
+	Problem       string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeResponse) Reset() {
+	*x = ProbeResponse{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeResponse) ProtoMessage() {}
+
+func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeResponse.ProtoReflect.Descriptor instead.
+func (*ProbeResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ProbeResponse) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 type CallExtra struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -261,7 +361,7 @@ type CallExtra struct {
 
 func (x *CallExtra) Reset() {
 	*x = CallExtra{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[2]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -273,7 +373,7 @@ func (x *CallExtra) String() string {
 func (*CallExtra) ProtoMessage() {}
 
 func (x *CallExtra) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[2]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -286,7 +386,7 @@ func (x *CallExtra) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallExtra.ProtoReflect.Descriptor instead.
 func (*CallExtra) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{2}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CallExtra) GetId() uint64 {
@@ -324,7 +424,7 @@ type ReplyBatch struct {
 
 func (x *ReplyBatch) Reset() {
 	*x = ReplyBatch{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[3]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -336,7 +436,7 @@ func (x *ReplyBatch) String() string {
 func (*ReplyBatch) ProtoMessage() {}
 
 func (x *ReplyBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[3]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -349,7 +449,7 @@ func (x *ReplyBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyBatch.ProtoReflect.Descriptor instead.
 func (*ReplyBatch) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{3}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReplyBatch) GetBindings() []*Binding {
@@ -401,7 +501,7 @@ type CallFailure struct {
 
 func (x *CallFailure) Reset() {
 	*x = CallFailure{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[4]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -413,7 +513,7 @@ func (x *CallFailure) String() string {
 func (*CallFailure) ProtoMessage() {}
 
 func (x *CallFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[4]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -426,7 +526,7 @@ func (x *CallFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallFailure.ProtoReflect.Descriptor instead.
 func (*CallFailure) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{4}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CallFailure) GetId() uint64 {
@@ -501,7 +601,7 @@ type HostBatch struct {
 
 func (x *HostBatch) Reset() {
 	*x = HostBatch{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -513,7 +613,7 @@ func (x *HostBatch) String() string {
 func (*HostBatch) ProtoMessage() {}
 
 func (x *HostBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -526,7 +626,7 @@ func (x *HostBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostBatch.ProtoReflect.Descriptor instead.
 func (*HostBatch) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{5}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HostBatch) GetRegister() *RegistrationRequest {
@@ -645,7 +745,7 @@ type ActionSchema struct {
 
 func (x *ActionSchema) Reset() {
 	*x = ActionSchema{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -657,7 +757,7 @@ func (x *ActionSchema) String() string {
 func (*ActionSchema) ProtoMessage() {}
 
 func (x *ActionSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -670,7 +770,7 @@ func (x *ActionSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionSchema.ProtoReflect.Descriptor instead.
 func (*ActionSchema) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{6}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ActionSchema) GetActor() string {
@@ -739,7 +839,7 @@ type TurnEffects struct {
 
 func (x *TurnEffects) Reset() {
 	*x = TurnEffects{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -751,7 +851,7 @@ func (x *TurnEffects) String() string {
 func (*TurnEffects) ProtoMessage() {}
 
 func (x *TurnEffects) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -764,7 +864,7 @@ func (x *TurnEffects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnEffects.ProtoReflect.Descriptor instead.
 func (*TurnEffects) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{7}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TurnEffects) GetTurn() uint64 {
@@ -827,7 +927,7 @@ type EmittedEvent struct {
 
 func (x *EmittedEvent) Reset() {
 	*x = EmittedEvent{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +939,7 @@ func (x *EmittedEvent) String() string {
 func (*EmittedEvent) ProtoMessage() {}
 
 func (x *EmittedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +952,7 @@ func (x *EmittedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EmittedEvent.ProtoReflect.Descriptor instead.
 func (*EmittedEvent) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{8}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EmittedEvent) GetName() string {
@@ -882,7 +982,7 @@ type HistoryBeginning struct {
 
 func (x *HistoryBeginning) Reset() {
 	*x = HistoryBeginning{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +994,7 @@ func (x *HistoryBeginning) String() string {
 func (*HistoryBeginning) ProtoMessage() {}
 
 func (x *HistoryBeginning) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1007,7 @@ func (x *HistoryBeginning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryBeginning.ProtoReflect.Descriptor instead.
 func (*HistoryBeginning) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HistoryBeginning) GetPlace() uint64 {
@@ -949,7 +1049,7 @@ type TurnFailure struct {
 
 func (x *TurnFailure) Reset() {
 	*x = TurnFailure{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1061,7 @@ func (x *TurnFailure) String() string {
 func (*TurnFailure) ProtoMessage() {}
 
 func (x *TurnFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1074,7 @@ func (x *TurnFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnFailure.ProtoReflect.Descriptor instead.
 func (*TurnFailure) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TurnFailure) GetTurn() uint64 {
@@ -1077,7 +1177,7 @@ type TurnBatch struct {
 
 func (x *TurnBatch) Reset() {
 	*x = TurnBatch{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1189,7 @@ func (x *TurnBatch) String() string {
 func (*TurnBatch) ProtoMessage() {}
 
 func (x *TurnBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1202,7 @@ func (x *TurnBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnBatch.ProtoReflect.Descriptor instead.
 func (*TurnBatch) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TurnBatch) GetRegistered() *RegistrationResponse {
@@ -1258,7 +1358,7 @@ type TurnExtra struct {
 
 func (x *TurnExtra) Reset() {
 	*x = TurnExtra{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1270,7 +1370,7 @@ func (x *TurnExtra) String() string {
 func (*TurnExtra) ProtoMessage() {}
 
 func (x *TurnExtra) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1283,7 +1383,7 @@ func (x *TurnExtra) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnExtra.ProtoReflect.Descriptor instead.
 func (*TurnExtra) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TurnExtra) GetTurn() uint64 {
@@ -1330,7 +1430,7 @@ type StateUpdate struct {
 
 func (x *StateUpdate) Reset() {
 	*x = StateUpdate{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1442,7 @@ func (x *StateUpdate) String() string {
 func (*StateUpdate) ProtoMessage() {}
 
 func (x *StateUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1455,7 @@ func (x *StateUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateUpdate.ProtoReflect.Descriptor instead.
 func (*StateUpdate) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StateUpdate) GetActor() uint32 {
@@ -1434,7 +1534,7 @@ type SetChange struct {
 
 func (x *SetChange) Reset() {
 	*x = SetChange{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1546,7 @@ func (x *SetChange) String() string {
 func (*SetChange) ProtoMessage() {}
 
 func (x *SetChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1559,7 @@ func (x *SetChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetChange.ProtoReflect.Descriptor instead.
 func (*SetChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetChange) GetAdded() []*Data {
@@ -1507,7 +1607,7 @@ type StreamItem struct {
 
 func (x *StreamItem) Reset() {
 	*x = StreamItem{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1619,7 @@ func (x *StreamItem) String() string {
 func (*StreamItem) ProtoMessage() {}
 
 func (x *StreamItem) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1632,7 @@ func (x *StreamItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamItem.ProtoReflect.Descriptor instead.
 func (*StreamItem) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StreamItem) GetIsEnd() bool {
@@ -1611,7 +1711,7 @@ type CallStatus struct {
 
 func (x *CallStatus) Reset() {
 	*x = CallStatus{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1623,7 +1723,7 @@ func (x *CallStatus) String() string {
 func (*CallStatus) ProtoMessage() {}
 
 func (x *CallStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1636,7 +1736,7 @@ func (x *CallStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallStatus.ProtoReflect.Descriptor instead.
 func (*CallStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CallStatus) GetCode() int32 {
@@ -1674,7 +1774,7 @@ type RefusalInfo struct {
 
 func (x *RefusalInfo) Reset() {
 	*x = RefusalInfo{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1686,7 +1786,7 @@ func (x *RefusalInfo) String() string {
 func (*RefusalInfo) ProtoMessage() {}
 
 func (x *RefusalInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1699,7 +1799,7 @@ func (x *RefusalInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalInfo.ProtoReflect.Descriptor instead.
 func (*RefusalInfo) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RefusalInfo) GetReason() string {
@@ -1733,7 +1833,7 @@ type DeleteActorsRequest struct {
 
 func (x *DeleteActorsRequest) Reset() {
 	*x = DeleteActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1845,7 @@ func (x *DeleteActorsRequest) String() string {
 func (*DeleteActorsRequest) ProtoMessage() {}
 
 func (x *DeleteActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1858,7 @@ func (x *DeleteActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteActorsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteActorsRequest) GetActors() []*ActorId {
@@ -1778,7 +1878,7 @@ type DeleteActorsResponse struct {
 
 func (x *DeleteActorsResponse) Reset() {
 	*x = DeleteActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1890,7 @@ func (x *DeleteActorsResponse) String() string {
 func (*DeleteActorsResponse) ProtoMessage() {}
 
 func (x *DeleteActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1903,7 @@ func (x *DeleteActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteActorsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteActorsResponse) GetFound() []bool {
@@ -1823,7 +1923,7 @@ type StopActorsRequest struct {
 
 func (x *StopActorsRequest) Reset() {
 	*x = StopActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1835,7 +1935,7 @@ func (x *StopActorsRequest) String() string {
 func (*StopActorsRequest) ProtoMessage() {}
 
 func (x *StopActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1848,7 +1948,7 @@ func (x *StopActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopActorsRequest.ProtoReflect.Descriptor instead.
 func (*StopActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StopActorsRequest) GetActors() []*ActorId {
@@ -1868,7 +1968,7 @@ type StopActorsResponse struct {
 
 func (x *StopActorsResponse) Reset() {
 	*x = StopActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1880,7 +1980,7 @@ func (x *StopActorsResponse) String() string {
 func (*StopActorsResponse) ProtoMessage() {}
 
 func (x *StopActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1893,7 +1993,7 @@ func (x *StopActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopActorsResponse.ProtoReflect.Descriptor instead.
 func (*StopActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StopActorsResponse) GetStopped() []bool {
@@ -1914,7 +2014,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1926,7 +2026,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1939,7 +2039,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SubscribeRequest) GetSystem() string {
@@ -1970,7 +2070,7 @@ type ChannelMessage struct {
 
 func (x *ChannelMessage) Reset() {
 	*x = ChannelMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1982,7 +2082,7 @@ func (x *ChannelMessage) String() string {
 func (*ChannelMessage) ProtoMessage() {}
 
 func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1995,7 +2095,7 @@ func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelMessage.ProtoReflect.Descriptor instead.
 func (*ChannelMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChannelMessage) GetLagged() uint64 {
@@ -2029,7 +2129,7 @@ type ListActorsRequest struct {
 
 func (x *ListActorsRequest) Reset() {
 	*x = ListActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2141,7 @@ func (x *ListActorsRequest) String() string {
 func (*ListActorsRequest) ProtoMessage() {}
 
 func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2154,7 @@ func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsRequest.ProtoReflect.Descriptor instead.
 func (*ListActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListActorsRequest) GetSystem() string {
@@ -2073,7 +2173,7 @@ type ListActorsResponse struct {
 
 func (x *ListActorsResponse) Reset() {
 	*x = ListActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2185,7 @@ func (x *ListActorsResponse) String() string {
 func (*ListActorsResponse) ProtoMessage() {}
 
 func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2198,7 @@ func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsResponse.ProtoReflect.Descriptor instead.
 func (*ListActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListActorsResponse) GetActors() []*ActorInfo {
@@ -2132,7 +2232,7 @@ type ActorInfo struct {
 
 func (x *ActorInfo) Reset() {
 	*x = ActorInfo{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2244,7 @@ func (x *ActorInfo) String() string {
 func (*ActorInfo) ProtoMessage() {}
 
 func (x *ActorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2257,7 @@ func (x *ActorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorInfo.ProtoReflect.Descriptor instead.
 func (*ActorInfo) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ActorInfo) GetId() *ActorId {
@@ -2237,7 +2337,7 @@ type ActionTimes struct {
 
 func (x *ActionTimes) Reset() {
 	*x = ActionTimes{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2249,7 +2349,7 @@ func (x *ActionTimes) String() string {
 func (*ActionTimes) ProtoMessage() {}
 
 func (x *ActionTimes) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2262,7 +2362,7 @@ func (x *ActionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionTimes.ProtoReflect.Descriptor instead.
 func (*ActionTimes) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ActionTimes) GetAction() string {
@@ -2306,7 +2406,7 @@ type JobStep struct {
 
 func (x *JobStep) Reset() {
 	*x = JobStep{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2318,7 +2418,7 @@ func (x *JobStep) String() string {
 func (*JobStep) ProtoMessage() {}
 
 func (x *JobStep) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2331,7 +2431,7 @@ func (x *JobStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStep.ProtoReflect.Descriptor instead.
 func (*JobStep) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JobStep) GetTurn() uint64 {
@@ -2373,7 +2473,7 @@ type JobRequest struct {
 
 func (x *JobRequest) Reset() {
 	*x = JobRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2385,7 +2485,7 @@ func (x *JobRequest) String() string {
 func (*JobRequest) ProtoMessage() {}
 
 func (x *JobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2398,7 +2498,7 @@ func (x *JobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRequest.ProtoReflect.Descriptor instead.
 func (*JobRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{29}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JobRequest) GetId() string {
@@ -2470,7 +2570,7 @@ type JobState struct {
 
 func (x *JobState) Reset() {
 	*x = JobState{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2482,7 +2582,7 @@ func (x *JobState) String() string {
 func (*JobState) ProtoMessage() {}
 
 func (x *JobState) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2495,7 +2595,7 @@ func (x *JobState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobState.ProtoReflect.Descriptor instead.
 func (*JobState) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{30}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JobState) GetId() string {
@@ -2595,7 +2695,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2607,7 +2707,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2620,7 +2720,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RebuildRequest) GetActor() *ActorId {
@@ -2658,7 +2758,7 @@ type RebuildProgress struct {
 
 func (x *RebuildProgress) Reset() {
 	*x = RebuildProgress{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2770,7 @@ func (x *RebuildProgress) String() string {
 func (*RebuildProgress) ProtoMessage() {}
 
 func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2783,7 @@ func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildProgress.ProtoReflect.Descriptor instead.
 func (*RebuildProgress) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RebuildProgress) GetIsProjection() bool {
@@ -2725,7 +2825,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2737,7 +2837,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2750,7 +2850,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HistoryRequest) GetActor() *ActorId {
@@ -2804,7 +2904,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2816,7 +2916,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2829,7 +2929,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HistoryResponse) GetEvents() []*HistoryEvent {
@@ -2879,7 +2979,7 @@ type HistoryEvent struct {
 
 func (x *HistoryEvent) Reset() {
 	*x = HistoryEvent{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +2991,7 @@ func (x *HistoryEvent) String() string {
 func (*HistoryEvent) ProtoMessage() {}
 
 func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3004,7 @@ func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryEvent.ProtoReflect.Descriptor instead.
 func (*HistoryEvent) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HistoryEvent) GetPlace() uint64 {
@@ -2966,7 +3066,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2978,7 +3078,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2991,7 +3091,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PublishRequest) GetSystem() string {
@@ -3046,7 +3146,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +3158,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +3171,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PublishResponse) GetWrite() string {
@@ -3108,7 +3208,7 @@ type ConsumeBatch struct {
 
 func (x *ConsumeBatch) Reset() {
 	*x = ConsumeBatch{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3120,7 +3220,7 @@ func (x *ConsumeBatch) String() string {
 func (*ConsumeBatch) ProtoMessage() {}
 
 func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3133,7 +3233,7 @@ func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeBatch.ProtoReflect.Descriptor instead.
 func (*ConsumeBatch) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ConsumeBatch) GetSystem() string {
@@ -3219,7 +3319,7 @@ type Taken struct {
 
 func (x *Taken) Reset() {
 	*x = Taken{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3231,7 +3331,7 @@ func (x *Taken) String() string {
 func (*Taken) ProtoMessage() {}
 
 func (x *Taken) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3244,7 +3344,7 @@ func (x *Taken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Taken.ProtoReflect.Descriptor instead.
 func (*Taken) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Taken) GetId() uint64 {
@@ -3287,7 +3387,7 @@ type KeptMessage struct {
 
 func (x *KeptMessage) Reset() {
 	*x = KeptMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3299,7 +3399,7 @@ func (x *KeptMessage) String() string {
 func (*KeptMessage) ProtoMessage() {}
 
 func (x *KeptMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3312,7 +3412,7 @@ func (x *KeptMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptMessage.ProtoReflect.Descriptor instead.
 func (*KeptMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *KeptMessage) GetId() uint64 {
@@ -3369,7 +3469,7 @@ type CreateSubscriptionRequest struct {
 
 func (x *CreateSubscriptionRequest) Reset() {
 	*x = CreateSubscriptionRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3381,7 +3481,7 @@ func (x *CreateSubscriptionRequest) String() string {
 func (*CreateSubscriptionRequest) ProtoMessage() {}
 
 func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3394,7 +3494,7 @@ func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CreateSubscriptionRequest) GetSystem() string {
@@ -3428,7 +3528,7 @@ type CreateSubscriptionResponse struct {
 
 func (x *CreateSubscriptionResponse) Reset() {
 	*x = CreateSubscriptionResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3440,7 +3540,7 @@ func (x *CreateSubscriptionResponse) String() string {
 func (*CreateSubscriptionResponse) ProtoMessage() {}
 
 func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3453,7 +3553,7 @@ func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionResponse.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CreateSubscriptionResponse) GetCreated() bool {
@@ -3474,7 +3574,7 @@ type UnsubscribeRequest struct {
 
 func (x *UnsubscribeRequest) Reset() {
 	*x = UnsubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3486,7 +3586,7 @@ func (x *UnsubscribeRequest) String() string {
 func (*UnsubscribeRequest) ProtoMessage() {}
 
 func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3499,7 +3599,7 @@ func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeRequest.ProtoReflect.Descriptor instead.
 func (*UnsubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UnsubscribeRequest) GetSystem() string {
@@ -3533,7 +3633,7 @@ type UnsubscribeResponse struct {
 
 func (x *UnsubscribeResponse) Reset() {
 	*x = UnsubscribeResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3545,7 +3645,7 @@ func (x *UnsubscribeResponse) String() string {
 func (*UnsubscribeResponse) ProtoMessage() {}
 
 func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3558,7 +3658,7 @@ func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeResponse.ProtoReflect.Descriptor instead.
 func (*UnsubscribeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UnsubscribeResponse) GetFound() bool {
@@ -3579,7 +3679,7 @@ type ReleasePage struct {
 
 func (x *ReleasePage) Reset() {
 	*x = ReleasePage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3591,7 +3691,7 @@ func (x *ReleasePage) String() string {
 func (*ReleasePage) ProtoMessage() {}
 
 func (x *ReleasePage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3604,7 +3704,7 @@ func (x *ReleasePage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasePage.ProtoReflect.Descriptor instead.
 func (*ReleasePage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReleasePage) GetRefusals() []string {
@@ -3638,7 +3738,7 @@ type StoredItem struct {
 
 func (x *StoredItem) Reset() {
 	*x = StoredItem{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3750,7 @@ func (x *StoredItem) String() string {
 func (*StoredItem) ProtoMessage() {}
 
 func (x *StoredItem) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3763,7 @@ func (x *StoredItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredItem.ProtoReflect.Descriptor instead.
 func (*StoredItem) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StoredItem) GetKind() string {
@@ -3711,7 +3811,7 @@ type ListCallsRequest struct {
 
 func (x *ListCallsRequest) Reset() {
 	*x = ListCallsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3723,7 +3823,7 @@ func (x *ListCallsRequest) String() string {
 func (*ListCallsRequest) ProtoMessage() {}
 
 func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3736,7 +3836,7 @@ func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListCallsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListCallsRequest) GetLimit() uint32 {
@@ -3757,7 +3857,7 @@ type ListCallsResponse struct {
 
 func (x *ListCallsResponse) Reset() {
 	*x = ListCallsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3769,7 +3869,7 @@ func (x *ListCallsResponse) String() string {
 func (*ListCallsResponse) ProtoMessage() {}
 
 func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3782,7 +3882,7 @@ func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListCallsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListCallsResponse) GetCalls() []*OpenCall {
@@ -3818,7 +3918,7 @@ type OpenCall struct {
 
 func (x *OpenCall) Reset() {
 	*x = OpenCall{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3830,7 +3930,7 @@ func (x *OpenCall) String() string {
 func (*OpenCall) ProtoMessage() {}
 
 func (x *OpenCall) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3843,7 +3943,7 @@ func (x *OpenCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenCall.ProtoReflect.Descriptor instead.
 func (*OpenCall) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *OpenCall) GetActor() *ActorId {
@@ -3898,7 +3998,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05actor\x18\x02 \x01(\v2\x15.spawn.actors.ActorIdH\x00R\x05actor\x12\x18\n" +
 	"\x06action\x18\x03 \x01(\tH\x00R\x06action\x12\x1b\n" +
 	"\btype_url\x18\x04 \x01(\tH\x00R\atypeUrlB\b\n" +
-	"\x06target\"\x9d\x02\n" +
+	"\x06target\"\xd7\x02\n" +
 	"\tCallBatch\x120\n" +
 	"\bbindings\x18\x01 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x0e\n" +
 	"\x02id\x18\x02 \x03(\x04R\x02id\x12\x14\n" +
@@ -3909,7 +4009,13 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\a \x03(\rR\ttimeoutMs\x12.\n" +
 	"\x06extras\x18\b \x03(\v2\x16.crdtmesh.v1.CallExtraR\x06extras\x12\x1c\n" +
-	"\tcancelled\x18\t \x03(\x04R\tcancelled\"\xc9\x01\n" +
+	"\tcancelled\x18\t \x03(\x04R\tcancelled\x12\x12\n" +
+	"\x04part\x18\n" +
+	" \x01(\fR\x04part\x12$\n" +
+	"\x0ehas_more_parts\x18\v \x01(\bR\fhasMoreParts\"\x0e\n" +
+	"\fProbeRequest\")\n" +
+	"\rProbeResponse\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\"\xc9\x01\n" +
 	"\tCallExtra\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12@\n" +
 	"\bmetadata\x18\x02 \x03(\v2$.crdtmesh.v1.CallExtra.MetadataEntryR\bmetadata\x12-\n" +
@@ -4206,7 +4312,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05phase\x18\x03 \x01(\tR\x05phase\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x16\n" +
 	"\x06caller\x18\x05 \x01(\tR\x06caller\x12\x17\n" +
-	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\x8a\r\n" +
+	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\x99\x0e\n" +
 	"\x06Actors\x12C\n" +
 	"\bRegister\x12\x1a.spawn.RegistrationRequest\x1a\x1b.spawn.RegistrationResponse\x122\n" +
 	"\x05Spawn\x12\x13.spawn.SpawnRequest\x1a\x14.spawn.SpawnResponse\x12>\n" +
@@ -4219,7 +4325,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x12CreateSubscription\x12&.crdtmesh.v1.CreateSubscriptionRequest\x1a'.crdtmesh.v1.CreateSubscriptionResponse\x12P\n" +
 	"\vUnsubscribe\x12\x1f.crdtmesh.v1.UnsubscribeRequest\x1a .crdtmesh.v1.UnsubscribeResponse\x12=\n" +
 	"\x06Invoke\x12\x18.spawn.InvocationRequest\x1a\x19.spawn.InvocationResponse\x12C\n" +
-	"\fInvokeStream\x12\x16.crdtmesh.v1.CallBatch\x1a\x17.crdtmesh.v1.ReplyBatch(\x010\x01\x12G\n" +
+	"\fInvokeStream\x12\x16.crdtmesh.v1.CallBatch\x1a\x17.crdtmesh.v1.ReplyBatch(\x010\x01\x12>\n" +
+	"\x05Probe\x12\x19.crdtmesh.v1.ProbeRequest\x1a\x1a.crdtmesh.v1.ProbeResponse\x12G\n" +
 	"\x04List\x12\x1e.crdtmesh.v1.ListActorsRequest\x1a\x1f.crdtmesh.v1.ListActorsResponse\x12D\n" +
 	"\aHistory\x12\x1b.crdtmesh.v1.HistoryRequest\x1a\x1c.crdtmesh.v1.HistoryResponse\x12N\n" +
 	"\x11RebuildProjection\x12\x1b.crdtmesh.v1.RebuildRequest\x1a\x1c.crdtmesh.v1.RebuildProgress\x125\n" +
@@ -4229,6 +4336,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\n" +
 	"RetryCalls\x12\x18.crdtmesh.v1.KeptCallIds\x1a\x1d.crdtmesh.v1.KeptCallsChanged\x12D\n" +
 	"\tDropCalls\x12\x18.crdtmesh.v1.KeptCallIds\x1a\x1d.crdtmesh.v1.KeptCallsChanged\x12M\n" +
+	"\n" +
+	"ForgetSite\x12\x1e.crdtmesh.v1.ForgetSiteRequest\x1a\x1f.crdtmesh.v1.ForgetSiteResponse\x12M\n" +
 	"\n" +
 	"CancelCall\x12\x1e.crdtmesh.v1.CancelCallRequest\x1a\x1f.crdtmesh.v1.CancelCallResponse\x12G\n" +
 	"\bSchedule\x12\x1c.crdtmesh.v1.ScheduleRequest\x1a\x1d.crdtmesh.v1.ScheduleResponse\x12F\n" +
@@ -4248,206 +4357,214 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
 	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
-	(*CallExtra)(nil),                  // 2: crdtmesh.v1.CallExtra
-	(*ReplyBatch)(nil),                 // 3: crdtmesh.v1.ReplyBatch
-	(*CallFailure)(nil),                // 4: crdtmesh.v1.CallFailure
-	(*HostBatch)(nil),                  // 5: crdtmesh.v1.HostBatch
-	(*ActionSchema)(nil),               // 6: crdtmesh.v1.ActionSchema
-	(*TurnEffects)(nil),                // 7: crdtmesh.v1.TurnEffects
-	(*EmittedEvent)(nil),               // 8: crdtmesh.v1.EmittedEvent
-	(*HistoryBeginning)(nil),           // 9: crdtmesh.v1.HistoryBeginning
-	(*TurnFailure)(nil),                // 10: crdtmesh.v1.TurnFailure
-	(*TurnBatch)(nil),                  // 11: crdtmesh.v1.TurnBatch
-	(*TurnExtra)(nil),                  // 12: crdtmesh.v1.TurnExtra
-	(*StateUpdate)(nil),                // 13: crdtmesh.v1.StateUpdate
-	(*SetChange)(nil),                  // 14: crdtmesh.v1.SetChange
-	(*StreamItem)(nil),                 // 15: crdtmesh.v1.StreamItem
-	(*CallStatus)(nil),                 // 16: crdtmesh.v1.CallStatus
-	(*RefusalInfo)(nil),                // 17: crdtmesh.v1.RefusalInfo
-	(*DeleteActorsRequest)(nil),        // 18: crdtmesh.v1.DeleteActorsRequest
-	(*DeleteActorsResponse)(nil),       // 19: crdtmesh.v1.DeleteActorsResponse
-	(*StopActorsRequest)(nil),          // 20: crdtmesh.v1.StopActorsRequest
-	(*StopActorsResponse)(nil),         // 21: crdtmesh.v1.StopActorsResponse
-	(*SubscribeRequest)(nil),           // 22: crdtmesh.v1.SubscribeRequest
-	(*ChannelMessage)(nil),             // 23: crdtmesh.v1.ChannelMessage
-	(*ListActorsRequest)(nil),          // 24: crdtmesh.v1.ListActorsRequest
-	(*ListActorsResponse)(nil),         // 25: crdtmesh.v1.ListActorsResponse
-	(*ActorInfo)(nil),                  // 26: crdtmesh.v1.ActorInfo
-	(*ActionTimes)(nil),                // 27: crdtmesh.v1.ActionTimes
-	(*JobStep)(nil),                    // 28: crdtmesh.v1.JobStep
-	(*JobRequest)(nil),                 // 29: crdtmesh.v1.JobRequest
-	(*JobState)(nil),                   // 30: crdtmesh.v1.JobState
-	(*RebuildRequest)(nil),             // 31: crdtmesh.v1.RebuildRequest
-	(*RebuildProgress)(nil),            // 32: crdtmesh.v1.RebuildProgress
-	(*HistoryRequest)(nil),             // 33: crdtmesh.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 34: crdtmesh.v1.HistoryResponse
-	(*HistoryEvent)(nil),               // 35: crdtmesh.v1.HistoryEvent
-	(*PublishRequest)(nil),             // 36: crdtmesh.v1.PublishRequest
-	(*PublishResponse)(nil),            // 37: crdtmesh.v1.PublishResponse
-	(*ConsumeBatch)(nil),               // 38: crdtmesh.v1.ConsumeBatch
-	(*Taken)(nil),                      // 39: crdtmesh.v1.Taken
-	(*KeptMessage)(nil),                // 40: crdtmesh.v1.KeptMessage
-	(*CreateSubscriptionRequest)(nil),  // 41: crdtmesh.v1.CreateSubscriptionRequest
-	(*CreateSubscriptionResponse)(nil), // 42: crdtmesh.v1.CreateSubscriptionResponse
-	(*UnsubscribeRequest)(nil),         // 43: crdtmesh.v1.UnsubscribeRequest
-	(*UnsubscribeResponse)(nil),        // 44: crdtmesh.v1.UnsubscribeResponse
-	(*ReleasePage)(nil),                // 45: crdtmesh.v1.ReleasePage
-	(*StoredItem)(nil),                 // 46: crdtmesh.v1.StoredItem
-	(*ListCallsRequest)(nil),           // 47: crdtmesh.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),          // 48: crdtmesh.v1.ListCallsResponse
-	(*OpenCall)(nil),                   // 49: crdtmesh.v1.OpenCall
-	nil,                                // 50: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                                // 51: crdtmesh.v1.TurnBatch.AliasesEntry
-	nil,                                // 52: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                                // 53: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                                // 54: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                                // 55: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),                    // 56: spawn.actors.ActorId
-	(ErrorCode)(0),                     // 57: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                       // 58: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),        // 59: spawn.RegistrationRequest
-	(*ActorState)(nil),                 // 60: spawn.actors.ActorState
-	(*Workflow)(nil),                   // 61: spawn.Workflow
-	(*anypb.Any)(nil),                  // 62: google.protobuf.Any
-	(*RegistrationResponse)(nil),       // 63: spawn.RegistrationResponse
-	(*Value)(nil),                      // 64: crdtmesh.v1.Value
-	(*Data)(nil),                       // 65: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),               // 66: spawn.SpawnRequest
-	(*InvocationRequest)(nil),          // 67: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),       // 68: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),                // 69: crdtmesh.v1.KeptCallIds
-	(*CancelCallRequest)(nil),          // 70: crdtmesh.v1.CancelCallRequest
-	(*ScheduleRequest)(nil),            // 71: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 72: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 73: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 74: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 75: crdtmesh.v1.KeptCallsChanged
-	(*CancelCallResponse)(nil),         // 76: crdtmesh.v1.CancelCallResponse
-	(*ScheduleResponse)(nil),           // 77: crdtmesh.v1.ScheduleResponse
+	(*ProbeRequest)(nil),               // 2: crdtmesh.v1.ProbeRequest
+	(*ProbeResponse)(nil),              // 3: crdtmesh.v1.ProbeResponse
+	(*CallExtra)(nil),                  // 4: crdtmesh.v1.CallExtra
+	(*ReplyBatch)(nil),                 // 5: crdtmesh.v1.ReplyBatch
+	(*CallFailure)(nil),                // 6: crdtmesh.v1.CallFailure
+	(*HostBatch)(nil),                  // 7: crdtmesh.v1.HostBatch
+	(*ActionSchema)(nil),               // 8: crdtmesh.v1.ActionSchema
+	(*TurnEffects)(nil),                // 9: crdtmesh.v1.TurnEffects
+	(*EmittedEvent)(nil),               // 10: crdtmesh.v1.EmittedEvent
+	(*HistoryBeginning)(nil),           // 11: crdtmesh.v1.HistoryBeginning
+	(*TurnFailure)(nil),                // 12: crdtmesh.v1.TurnFailure
+	(*TurnBatch)(nil),                  // 13: crdtmesh.v1.TurnBatch
+	(*TurnExtra)(nil),                  // 14: crdtmesh.v1.TurnExtra
+	(*StateUpdate)(nil),                // 15: crdtmesh.v1.StateUpdate
+	(*SetChange)(nil),                  // 16: crdtmesh.v1.SetChange
+	(*StreamItem)(nil),                 // 17: crdtmesh.v1.StreamItem
+	(*CallStatus)(nil),                 // 18: crdtmesh.v1.CallStatus
+	(*RefusalInfo)(nil),                // 19: crdtmesh.v1.RefusalInfo
+	(*DeleteActorsRequest)(nil),        // 20: crdtmesh.v1.DeleteActorsRequest
+	(*DeleteActorsResponse)(nil),       // 21: crdtmesh.v1.DeleteActorsResponse
+	(*StopActorsRequest)(nil),          // 22: crdtmesh.v1.StopActorsRequest
+	(*StopActorsResponse)(nil),         // 23: crdtmesh.v1.StopActorsResponse
+	(*SubscribeRequest)(nil),           // 24: crdtmesh.v1.SubscribeRequest
+	(*ChannelMessage)(nil),             // 25: crdtmesh.v1.ChannelMessage
+	(*ListActorsRequest)(nil),          // 26: crdtmesh.v1.ListActorsRequest
+	(*ListActorsResponse)(nil),         // 27: crdtmesh.v1.ListActorsResponse
+	(*ActorInfo)(nil),                  // 28: crdtmesh.v1.ActorInfo
+	(*ActionTimes)(nil),                // 29: crdtmesh.v1.ActionTimes
+	(*JobStep)(nil),                    // 30: crdtmesh.v1.JobStep
+	(*JobRequest)(nil),                 // 31: crdtmesh.v1.JobRequest
+	(*JobState)(nil),                   // 32: crdtmesh.v1.JobState
+	(*RebuildRequest)(nil),             // 33: crdtmesh.v1.RebuildRequest
+	(*RebuildProgress)(nil),            // 34: crdtmesh.v1.RebuildProgress
+	(*HistoryRequest)(nil),             // 35: crdtmesh.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 36: crdtmesh.v1.HistoryResponse
+	(*HistoryEvent)(nil),               // 37: crdtmesh.v1.HistoryEvent
+	(*PublishRequest)(nil),             // 38: crdtmesh.v1.PublishRequest
+	(*PublishResponse)(nil),            // 39: crdtmesh.v1.PublishResponse
+	(*ConsumeBatch)(nil),               // 40: crdtmesh.v1.ConsumeBatch
+	(*Taken)(nil),                      // 41: crdtmesh.v1.Taken
+	(*KeptMessage)(nil),                // 42: crdtmesh.v1.KeptMessage
+	(*CreateSubscriptionRequest)(nil),  // 43: crdtmesh.v1.CreateSubscriptionRequest
+	(*CreateSubscriptionResponse)(nil), // 44: crdtmesh.v1.CreateSubscriptionResponse
+	(*UnsubscribeRequest)(nil),         // 45: crdtmesh.v1.UnsubscribeRequest
+	(*UnsubscribeResponse)(nil),        // 46: crdtmesh.v1.UnsubscribeResponse
+	(*ReleasePage)(nil),                // 47: crdtmesh.v1.ReleasePage
+	(*StoredItem)(nil),                 // 48: crdtmesh.v1.StoredItem
+	(*ListCallsRequest)(nil),           // 49: crdtmesh.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),          // 50: crdtmesh.v1.ListCallsResponse
+	(*OpenCall)(nil),                   // 51: crdtmesh.v1.OpenCall
+	nil,                                // 52: crdtmesh.v1.CallExtra.MetadataEntry
+	nil,                                // 53: crdtmesh.v1.TurnBatch.AliasesEntry
+	nil,                                // 54: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 55: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 56: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 57: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 58: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 59: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 60: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 61: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 62: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 63: spawn.Workflow
+	(*anypb.Any)(nil),                  // 64: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 65: spawn.RegistrationResponse
+	(*Value)(nil),                      // 66: crdtmesh.v1.Value
+	(*Data)(nil),                       // 67: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 68: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 69: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 70: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 71: crdtmesh.v1.KeptCallIds
+	(*ForgetSiteRequest)(nil),          // 72: crdtmesh.v1.ForgetSiteRequest
+	(*CancelCallRequest)(nil),          // 73: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 74: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 75: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 76: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 77: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 78: crdtmesh.v1.KeptCallsChanged
+	(*ForgetSiteResponse)(nil),         // 79: crdtmesh.v1.ForgetSiteResponse
+	(*CancelCallResponse)(nil),         // 80: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 81: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	56, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	58, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
 	0,  // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
-	2,  // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
-	50, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	56, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	4,  // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
+	52, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
+	58, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
 	0,  // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
-	4,  // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	57, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	58, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	59, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	6,  // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
+	59, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	60, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	61, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
 	0,  // 10: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
-	10, // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
-	7,  // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
-	6,  // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
-	28, // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	60, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	61, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
-	8,  // 17: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
-	9,  // 18: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	62, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	62, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	63, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	12, // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
+	9,  // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
+	8,  // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
+	30, // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
+	62, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	63, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	10, // 17: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
+	11, // 18: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	64, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	64, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	65, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
 	0,  // 22: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
-	13, // 23: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
-	12, // 24: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	51, // 25: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
-	52, // 26: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	56, // 27: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
-	64, // 28: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
-	14, // 29: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	60, // 30: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
-	65, // 31: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	65, // 32: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	62, // 33: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	62, // 34: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	53, // 35: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	54, // 36: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
-	16, // 37: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	58, // 38: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	62, // 39: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	55, // 40: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	56, // 41: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	56, // 42: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	62, // 43: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	56, // 44: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
-	26, // 45: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	56, // 46: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
-	27, // 47: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
-	6,  // 48: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	56, // 49: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	62, // 50: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
-	4,  // 51: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	56, // 52: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
-	56, // 53: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
-	35, // 54: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
-	9,  // 55: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	62, // 56: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	62, // 57: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
-	39, // 58: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	62, // 59: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	62, // 60: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	56, // 61: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
-	40, // 62: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
-	46, // 63: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
-	56, // 64: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
-	62, // 65: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
-	49, // 66: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	56, // 67: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	59, // 68: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	66, // 69: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	67, // 70: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	18, // 71: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	20, // 72: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	22, // 73: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	36, // 74: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	38, // 75: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	41, // 76: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	43, // 77: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	67, // 78: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	15, // 23: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
+	14, // 24: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
+	53, // 25: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
+	54, // 26: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	58, // 27: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	66, // 28: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	16, // 29: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
+	62, // 30: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	67, // 31: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	67, // 32: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	64, // 33: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	64, // 34: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	55, // 35: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	56, // 36: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	18, // 37: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
+	60, // 38: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	64, // 39: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	57, // 40: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	58, // 41: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	58, // 42: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	64, // 43: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	58, // 44: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	28, // 45: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
+	58, // 46: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	29, // 47: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
+	8,  // 48: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
+	58, // 49: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	64, // 50: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	6,  // 51: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
+	58, // 52: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
+	58, // 53: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	37, // 54: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
+	11, // 55: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	64, // 56: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	64, // 57: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	41, // 58: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
+	64, // 59: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	64, // 60: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	58, // 61: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	42, // 62: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
+	48, // 63: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
+	58, // 64: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
+	64, // 65: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
+	51, // 66: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	58, // 67: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	61, // 68: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	68, // 69: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	69, // 70: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	20, // 71: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	22, // 72: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	24, // 73: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	38, // 74: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	40, // 75: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	43, // 76: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	45, // 77: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	69, // 78: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
 	1,  // 79: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	24, // 80: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	33, // 81: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	31, // 82: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
-	29, // 83: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	47, // 84: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	68, // 85: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	69, // 86: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	69, // 87: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	70, // 88: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	71, // 89: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	59, // 90: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
-	5,  // 91: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	63, // 92: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	72, // 93: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	73, // 94: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	19, // 95: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	21, // 96: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	23, // 97: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	37, // 98: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	40, // 99: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	42, // 100: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	44, // 101: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	73, // 102: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	3,  // 103: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	25, // 104: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	34, // 105: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	32, // 106: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	30, // 107: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	48, // 108: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	74, // 109: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	75, // 110: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	75, // 111: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	76, // 112: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	77, // 113: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	45, // 114: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
-	11, // 115: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	92, // [92:116] is the sub-list for method output_type
-	68, // [68:92] is the sub-list for method input_type
+	2,  // 80: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
+	26, // 81: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	35, // 82: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	33, // 83: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	31, // 84: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	49, // 85: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	70, // 86: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	71, // 87: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	71, // 88: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	72, // 89: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
+	73, // 90: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	74, // 91: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	61, // 92: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	7,  // 93: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	65, // 94: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	75, // 95: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	76, // 96: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	21, // 97: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	23, // 98: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	25, // 99: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	39, // 100: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	42, // 101: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	44, // 102: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	46, // 103: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	76, // 104: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	5,  // 105: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	3,  // 106: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
+	27, // 107: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	36, // 108: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	34, // 109: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	32, // 110: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	50, // 111: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	77, // 112: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	78, // 113: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	78, // 114: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	79, // 115: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
+	80, // 116: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	81, // 117: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	47, // 118: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	13, // 119: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	94, // [94:120] is the sub-list for method output_type
+	68, // [68:94] is the sub-list for method input_type
 	68, // [68:68] is the sub-list for extension type_name
 	68, // [68:68] is the sub-list for extension extendee
 	0,  // [0:68] is the sub-list for field type_name
@@ -4467,19 +4584,19 @@ func file_crdtmesh_v1_actors_proto_init() {
 		(*Binding_Action)(nil),
 		(*Binding_TypeUrl)(nil),
 	}
-	file_crdtmesh_v1_actors_proto_msgTypes[13].OneofWrappers = []any{
+	file_crdtmesh_v1_actors_proto_msgTypes[15].OneofWrappers = []any{
 		(*StateUpdate_Value)(nil),
 		(*StateUpdate_Set)(nil),
 		(*StateUpdate_Opaque)(nil),
 	}
-	file_crdtmesh_v1_actors_proto_msgTypes[39].OneofWrappers = []any{}
+	file_crdtmesh_v1_actors_proto_msgTypes[41].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   56,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

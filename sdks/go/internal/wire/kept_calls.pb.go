@@ -413,6 +413,87 @@ func (x *KeptCallsChanged) GetFound() []bool {
 	return nil
 }
 
+type ForgetSiteRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name in the site's token or certificate, without the role; "local" for sites that needed neither.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetSiteRequest) Reset() {
+	*x = ForgetSiteRequest{}
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetSiteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetSiteRequest) ProtoMessage() {}
+
+func (x *ForgetSiteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetSiteRequest.ProtoReflect.Descriptor instead.
+func (*ForgetSiteRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ForgetSiteRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type ForgetSiteResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetSiteResponse) Reset() {
+	*x = ForgetSiteResponse{}
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetSiteResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetSiteResponse) ProtoMessage() {}
+
+func (x *ForgetSiteResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetSiteResponse.ProtoReflect.Descriptor instead.
+func (*ForgetSiteResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{6}
+}
+
 type CancelCallRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The system of the call's actor; empty for the node's default.
@@ -424,7 +505,7 @@ type CancelCallRequest struct {
 
 func (x *CancelCallRequest) Reset() {
 	*x = CancelCallRequest{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +517,7 @@ func (x *CancelCallRequest) String() string {
 func (*CancelCallRequest) ProtoMessage() {}
 
 func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +530,7 @@ func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallRequest.ProtoReflect.Descriptor instead.
 func (*CancelCallRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{5}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CancelCallRequest) GetSystem() string {
@@ -476,7 +557,7 @@ type CancelCallResponse struct {
 
 func (x *CancelCallResponse) Reset() {
 	*x = CancelCallResponse{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -488,7 +569,7 @@ func (x *CancelCallResponse) String() string {
 func (*CancelCallResponse) ProtoMessage() {}
 
 func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -501,7 +582,7 @@ func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallResponse.ProtoReflect.Descriptor instead.
 func (*CancelCallResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{6}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CancelCallResponse) GetCancelled() bool {
@@ -525,7 +606,7 @@ type ScheduleRequest struct {
 
 func (x *ScheduleRequest) Reset() {
 	*x = ScheduleRequest{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -537,7 +618,7 @@ func (x *ScheduleRequest) String() string {
 func (*ScheduleRequest) ProtoMessage() {}
 
 func (x *ScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -550,7 +631,7 @@ func (x *ScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{7}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ScheduleRequest) GetCall() *InvocationRequest {
@@ -588,7 +669,7 @@ type ScheduleResponse struct {
 
 func (x *ScheduleResponse) Reset() {
 	*x = ScheduleResponse{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -600,7 +681,7 @@ func (x *ScheduleResponse) String() string {
 func (*ScheduleResponse) ProtoMessage() {}
 
 func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -613,7 +694,7 @@ func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{8}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ScheduleResponse) GetNextMs() int64 {
@@ -672,7 +753,10 @@ const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	"\vKeptCallIds\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\"(\n" +
 	"\x10KeptCallsChanged\x12\x14\n" +
-	"\x05found\x18\x01 \x03(\bR\x05found\"D\n" +
+	"\x05found\x18\x01 \x03(\bR\x05found\"'\n" +
+	"\x11ForgetSiteRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x14\n" +
+	"\x12ForgetSiteResponse\"D\n" +
 	"\x11CancelCallRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x17\n" +
 	"\acall_id\x18\x02 \x01(\tR\x06callId\"2\n" +
@@ -699,26 +783,28 @@ func file_crdtmesh_v1_kept_calls_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_kept_calls_proto_rawDescData
 }
 
-var file_crdtmesh_v1_kept_calls_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_crdtmesh_v1_kept_calls_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_crdtmesh_v1_kept_calls_proto_goTypes = []any{
 	(*ListKeptCallsRequest)(nil),  // 0: crdtmesh.v1.ListKeptCallsRequest
 	(*ListKeptCallsResponse)(nil), // 1: crdtmesh.v1.ListKeptCallsResponse
 	(*KeptCall)(nil),              // 2: crdtmesh.v1.KeptCall
 	(*KeptCallIds)(nil),           // 3: crdtmesh.v1.KeptCallIds
 	(*KeptCallsChanged)(nil),      // 4: crdtmesh.v1.KeptCallsChanged
-	(*CancelCallRequest)(nil),     // 5: crdtmesh.v1.CancelCallRequest
-	(*CancelCallResponse)(nil),    // 6: crdtmesh.v1.CancelCallResponse
-	(*ScheduleRequest)(nil),       // 7: crdtmesh.v1.ScheduleRequest
-	(*ScheduleResponse)(nil),      // 8: crdtmesh.v1.ScheduleResponse
-	(*ActorId)(nil),               // 9: spawn.actors.ActorId
-	(*anypb.Any)(nil),             // 10: google.protobuf.Any
-	(*InvocationRequest)(nil),     // 11: spawn.InvocationRequest
+	(*ForgetSiteRequest)(nil),     // 5: crdtmesh.v1.ForgetSiteRequest
+	(*ForgetSiteResponse)(nil),    // 6: crdtmesh.v1.ForgetSiteResponse
+	(*CancelCallRequest)(nil),     // 7: crdtmesh.v1.CancelCallRequest
+	(*CancelCallResponse)(nil),    // 8: crdtmesh.v1.CancelCallResponse
+	(*ScheduleRequest)(nil),       // 9: crdtmesh.v1.ScheduleRequest
+	(*ScheduleResponse)(nil),      // 10: crdtmesh.v1.ScheduleResponse
+	(*ActorId)(nil),               // 11: spawn.actors.ActorId
+	(*anypb.Any)(nil),             // 12: google.protobuf.Any
+	(*InvocationRequest)(nil),     // 13: spawn.InvocationRequest
 }
 var file_crdtmesh_v1_kept_calls_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.ListKeptCallsResponse.calls:type_name -> crdtmesh.v1.KeptCall
-	9,  // 1: crdtmesh.v1.KeptCall.actor:type_name -> spawn.actors.ActorId
-	10, // 2: crdtmesh.v1.KeptCall.argument:type_name -> google.protobuf.Any
-	11, // 3: crdtmesh.v1.ScheduleRequest.call:type_name -> spawn.InvocationRequest
+	11, // 1: crdtmesh.v1.KeptCall.actor:type_name -> spawn.actors.ActorId
+	12, // 2: crdtmesh.v1.KeptCall.argument:type_name -> google.protobuf.Any
+	13, // 3: crdtmesh.v1.ScheduleRequest.call:type_name -> spawn.InvocationRequest
 	4,  // [4:4] is the sub-list for method output_type
 	4,  // [4:4] is the sub-list for method input_type
 	4,  // [4:4] is the sub-list for extension type_name
@@ -739,7 +825,7 @@ func file_crdtmesh_v1_kept_calls_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_kept_calls_proto_rawDesc), len(file_crdtmesh_v1_kept_calls_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -24,7 +24,7 @@ class Binding(_message.Message):
     def __init__(self, handle: _Optional[int] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., type_url: _Optional[str] = ...) -> None: ...
 
 class CallBatch(_message.Message):
-    __slots__ = ("bindings", "id", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled")
+    __slots__ = ("bindings", "id", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "part", "has_more_parts")
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
@@ -34,6 +34,8 @@ class CallBatch(_message.Message):
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     EXTRAS_FIELD_NUMBER: _ClassVar[int]
     CANCELLED_FIELD_NUMBER: _ClassVar[int]
+    PART_FIELD_NUMBER: _ClassVar[int]
+    HAS_MORE_PARTS_FIELD_NUMBER: _ClassVar[int]
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
     id: _containers.RepeatedScalarFieldContainer[int]
     actor: _containers.RepeatedScalarFieldContainer[int]
@@ -43,7 +45,19 @@ class CallBatch(_message.Message):
     timeout_ms: _containers.RepeatedScalarFieldContainer[int]
     extras: _containers.RepeatedCompositeFieldContainer[CallExtra]
     cancelled: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[CallExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ...) -> None: ...
+    part: bytes
+    has_more_parts: bool
+    def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[CallExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., part: _Optional[bytes] = ..., has_more_parts: _Optional[bool] = ...) -> None: ...
+
+class ProbeRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ProbeResponse(_message.Message):
+    __slots__ = ("problem",)
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    problem: str
+    def __init__(self, problem: _Optional[str] = ...) -> None: ...
 
 class CallExtra(_message.Message):
     __slots__ = ("id", "metadata", "caller")

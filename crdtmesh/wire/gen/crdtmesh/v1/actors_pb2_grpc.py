@@ -96,6 +96,11 @@ class ActorsStub:
                 request_serializer=crdtmesh_dot_v1_dot_actors__pb2.CallBatch.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_actors__pb2.ReplyBatch.FromString,
                 _registered_method=True)
+        self.Probe = channel.unary_unary(
+                '/crdtmesh.v1.Actors/Probe',
+                request_serializer=crdtmesh_dot_v1_dot_actors__pb2.ProbeRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_actors__pb2.ProbeResponse.FromString,
+                _registered_method=True)
         self.List = channel.unary_unary(
                 '/crdtmesh.v1.Actors/List',
                 request_serializer=crdtmesh_dot_v1_dot_actors__pb2.ListActorsRequest.SerializeToString,
@@ -135,6 +140,11 @@ class ActorsStub:
                 '/crdtmesh.v1.Actors/DropCalls',
                 request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallIds.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallsChanged.FromString,
+                _registered_method=True)
+        self.ForgetSite = channel.unary_unary(
+                '/crdtmesh.v1.Actors/ForgetSite',
+                request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.ForgetSiteRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.ForgetSiteResponse.FromString,
                 _registered_method=True)
         self.CancelCall = channel.unary_unary(
                 '/crdtmesh.v1.Actors/CancelCall',
@@ -258,6 +268,13 @@ class ActorsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Probe(self, request, context):
+        """Reports whether this node can do the work of calls. Other meshes use it to choose a node, and to measure the line.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def List(self, request, context):
         """Lists the actors that some live node hosts.
         """
@@ -316,6 +333,13 @@ class ActorsServicer:
     def DropCalls(self, request, context):
         """Removes waiting calls, dead letters and schedules. A schedule that an actor declares cannot be dropped; it ends
         when its declaration is removed.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ForgetSite(self, request, context):
+        """Makes single-writer actors forget the unconfirmed durable calls of another mesh that is permanently gone.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -406,6 +430,11 @@ def add_ActorsServicer_to_server(servicer, server):
                     request_deserializer=crdtmesh_dot_v1_dot_actors__pb2.CallBatch.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_actors__pb2.ReplyBatch.SerializeToString,
             ),
+            'Probe': grpc.unary_unary_rpc_method_handler(
+                    servicer.Probe,
+                    request_deserializer=crdtmesh_dot_v1_dot_actors__pb2.ProbeRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_actors__pb2.ProbeResponse.SerializeToString,
+            ),
             'List': grpc.unary_unary_rpc_method_handler(
                     servicer.List,
                     request_deserializer=crdtmesh_dot_v1_dot_actors__pb2.ListActorsRequest.FromString,
@@ -445,6 +474,11 @@ def add_ActorsServicer_to_server(servicer, server):
                     servicer.DropCalls,
                     request_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallIds.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallsChanged.SerializeToString,
+            ),
+            'ForgetSite': grpc.unary_unary_rpc_method_handler(
+                    servicer.ForgetSite,
+                    request_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.ForgetSiteRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.ForgetSiteResponse.SerializeToString,
             ),
             'CancelCall': grpc.unary_unary_rpc_method_handler(
                     servicer.CancelCall,
@@ -797,6 +831,33 @@ class Actors:
             _registered_method=True)
 
     @staticmethod
+    def Probe(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Actors/Probe',
+            crdtmesh_dot_v1_dot_actors__pb2.ProbeRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_actors__pb2.ProbeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
     def List(request,
             target,
             options=(),
@@ -1002,6 +1063,33 @@ class Actors:
             '/crdtmesh.v1.Actors/DropCalls',
             crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallIds.SerializeToString,
             crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallsChanged.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ForgetSite(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Actors/ForgetSite',
+            crdtmesh_dot_v1_dot_kept__calls__pb2.ForgetSiteRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_kept__calls__pb2.ForgetSiteResponse.FromString,
             options,
             channel_credentials,
             insecure,

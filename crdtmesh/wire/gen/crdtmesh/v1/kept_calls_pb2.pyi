@@ -77,6 +77,16 @@ class KeptCallsChanged(_message.Message):
     found: _containers.RepeatedScalarFieldContainer[bool]
     def __init__(self, found: _Optional[_Iterable[bool]] = ...) -> None: ...
 
+class ForgetSiteRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class ForgetSiteResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class CancelCallRequest(_message.Message):
     __slots__ = ("system", "call_id")
     SYSTEM_FIELD_NUMBER: _ClassVar[int]

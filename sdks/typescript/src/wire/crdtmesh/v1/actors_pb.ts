@@ -10,7 +10,7 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { CancelCallRequestSchema, CancelCallResponseSchema, KeptCallIdsSchema, KeptCallsChangedSchema, ListKeptCallsRequestSchema, ListKeptCallsResponseSchema, ScheduleRequestSchema, ScheduleResponseSchema } from "./kept_calls_pb.js";
+import type { CancelCallRequestSchema, CancelCallResponseSchema, ForgetSiteRequestSchema, ForgetSiteResponseSchema, KeptCallIdsSchema, KeptCallsChangedSchema, ListKeptCallsRequestSchema, ListKeptCallsResponseSchema, ScheduleRequestSchema, ScheduleResponseSchema } from "./kept_calls_pb.js";
 import { file_crdtmesh_v1_kept_calls } from "./kept_calls_pb.js";
 import type { Data, ErrorCode, Outcome, Value } from "./values_pb.js";
 import { file_crdtmesh_v1_values } from "./values_pb.js";
@@ -26,7 +26,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/actors.proto.
  */
 export const file_crdtmesh_v1_actors: GenFile = /*@__PURE__*/
-  fileDesc("ChhjcmR0bWVzaC92MS9hY3RvcnMucHJvdG8SC2NyZHRtZXNoLnYxInEKB0JpbmRpbmcSDgoGaGFuZGxlGAEgASgNEiYKBWFjdG9yGAIgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWRIABIQCgZhY3Rpb24YAyABKAlIABISCgh0eXBlX3VybBgEIAEoCUgAQggKBnRhcmdldCLQAQoJQ2FsbEJhdGNoEiYKCGJpbmRpbmdzGAEgAygLMhQuY3JkdG1lc2gudjEuQmluZGluZxIKCgJpZBgCIAMoBBINCgVhY3RvchgDIAMoDRIOCgZhY3Rpb24YBCADKA0SEAoIdHlwZV91cmwYBSADKA0SDwoHcGF5bG9hZBgGIAMoDBISCgp0aW1lb3V0X21zGAcgAygNEiYKBmV4dHJhcxgIIAMoCzIWLmNyZHRtZXNoLnYxLkNhbGxFeHRyYRIRCgljYW5jZWxsZWQYCSADKAQipwEKCUNhbGxFeHRyYRIKCgJpZBgBIAEoBBI2CghtZXRhZGF0YRgCIAMoCzIkLmNyZHRtZXNoLnYxLkNhbGxFeHRyYS5NZXRhZGF0YUVudHJ5EiUKBmNhbGxlchgDIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKPAQoKUmVwbHlCYXRjaBImCghiaW5kaW5ncxgBIAMoCzIULmNyZHRtZXNoLnYxLkJpbmRpbmcSCgoCaWQYAiADKAQSEAoIdHlwZV91cmwYAyADKA0SDwoHcGF5bG9hZBgEIAMoDBIqCghmYWlsdXJlcxgFIAMoCzIYLmNyZHRtZXNoLnYxLkNhbGxGYWlsdXJlIogBCgtDYWxsRmFpbHVyZRIKCgJpZBgBIAEoBBIkCgRjb2RlGAIgASgOMhYuY3JkdG1lc2gudjEuRXJyb3JDb2RlEiUKB291dGNvbWUYAyABKA4yFC5jcmR0bWVzaC52MS5PdXRjb21lEg8KB21lc3NhZ2UYBCABKAkSDwoHcmVmdXNhbBgFIAEoCSKaAwoJSG9zdEJhdGNoEiwKCHJlZ2lzdGVyGAEgASgLMhouc3Bhd24uUmVnaXN0cmF0aW9uUmVxdWVzdBImCghiaW5kaW5ncxgCIAMoCzIULmNyZHRtZXNoLnYxLkJpbmRpbmcSDAoEdHVybhgDIAMoBBIQCgh0eXBlX3VybBgEIAMoDRIPCgdwYXlsb2FkGAUgAygMEhEKCW11dGF0aW9ucxgGIAMoDBIqCghmYWlsdXJlcxgHIAMoCzIYLmNyZHRtZXNoLnYxLlR1cm5GYWlsdXJlEikKB2VmZmVjdHMYCCADKAsyGC5jcmR0bWVzaC52MS5UdXJuRWZmZWN0cxIPCgdsZWF2aW5nGAkgASgIEioKB3NjaGVtYXMYCiADKAsyGS5jcmR0bWVzaC52MS5BY3Rpb25TY2hlbWESIwoFc3RlcHMYCyADKAsyFC5jcmR0bWVzaC52MS5Kb2JTdGVwEhEKCWZpbmlzaGluZxgMIAEoCBIQCghub2RlX3BpZBgUIAEoDRIVCg1yZXR1cm5zX3R1cm5zGA0gASgIIngKDEFjdGlvblNjaGVtYRINCgVhY3RvchgBIAEoCRIOCgZhY3Rpb24YAiABKAkSEAoIYXJndW1lbnQYAyABKAkSDgoGYW5zd2VyGAQgASgJEg8KB3N1bW1hcnkYBSABKAkSFgoOcmVhZHNfcmVxdWVzdHMYBiABKAgi7gEKC1R1cm5FZmZlY3RzEgwKBHR1cm4YASABKAQSJwoFc3RhdGUYAiABKAsyGC5zcGF3bi5hY3RvcnMuQWN0b3JTdGF0ZRIhCgh3b3JrZmxvdxgDIAEoCzIPLnNwYXduLldvcmtmbG93EikKBmV2ZW50cxgEIAMoCzIZLmNyZHRtZXNoLnYxLkVtaXR0ZWRFdmVudBIwCgliZWdpbm5pbmcYBSABKAsyHS5jcmR0bWVzaC52MS5IaXN0b3J5QmVnaW5uaW5nEhcKD2tlZXBzX2Jyb2FkY2FzdBgGIAEoCBIPCgdhbnN3ZXJzGAcgASgJIkEKDEVtaXR0ZWRFdmVudBIMCgRuYW1lGAEgASgJEiMKBXZhbHVlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueSJGChBIaXN0b3J5QmVnaW5uaW5nEg0KBXBsYWNlGAEgASgEEiMKBXN0YXRlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueSKmAQoLVHVybkZhaWx1cmUSDAoEdHVybhgBIAEoBBIPCgdtZXNzYWdlGAIgASgJEhYKDnVua25vd25fYWN0aW9uGAMgASgIEg8KB3JlZnVzYWwYBCABKAkSEQoJdHJhY2ViYWNrGAUgASgJEhAKCGlzX2ZpbmFsGAYgASgIEhMKC2lzX3JldHVybmVkGAwgASgIEhUKDWlzX3VucmVhZGFibGUYByABKAgipwQKCVR1cm5CYXRjaBIvCgpyZWdpc3RlcmVkGAEgASgLMhsuc3Bhd24uUmVnaXN0cmF0aW9uUmVzcG9uc2USJgoIYmluZGluZ3MYAiADKAsyFC5jcmR0bWVzaC52MS5CaW5kaW5nEigKBnN0YXRlcxgDIAMoCzIYLmNyZHRtZXNoLnYxLlN0YXRlVXBkYXRlEgwKBHR1cm4YBCADKAQSDQoFYWN0b3IYBSADKA0SDgoGYWN0aW9uGAYgAygNEhAKCHR5cGVfdXJsGAcgAygNEg8KB3BheWxvYWQYCCADKAwSEgoKdGltZW91dF9tcxgJIAMoDRImCgZleHRyYXMYCiADKAsyFi5jcmR0bWVzaC52MS5UdXJuRXh0cmESEQoJY2FuY2VsbGVkGAsgAygEEhAKCHJlbGVhc2VkGAwgAygNEhMKC2lzX2NvbmZsaWN0GA0gASgIEg8KB25vdGljZXMYDiADKAkSDAoEbGVmdBgPIAEoCBIMCgRub2RlGBAgASgJEhUKDXNodXR0aW5nX2Rvd24YESABKAgSEAoIcmVjYWxsZWQYEiADKAQSFQoNa25vd3NfcmVuYW1lcxgUIAEoCBI0CgdhbGlhc2VzGBUgAygLMiMuY3JkdG1lc2gudjEuVHVybkJhdGNoLkFsaWFzZXNFbnRyeRouCgxBbGlhc2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASK8AQoJVHVybkV4dHJhEgwKBHR1cm4YASABKAQSNgoIbWV0YWRhdGEYAiADKAsyJC5jcmR0bWVzaC52MS5UdXJuRXh0cmEuTWV0YWRhdGFFbnRyeRIlCgZjYWxsZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBIRCglpc19xdWV1ZWQYBCABKAgaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIp4BCgtTdGF0ZVVwZGF0ZRINCgVhY3RvchgBIAEoDRIjCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlSAASJQoDc2V0GAMgASgLMhYuY3JkdG1lc2gudjEuU2V0Q2hhbmdlSAASKgoGb3BhcXVlGAQgASgLMhguc3Bhd24uYWN0b3JzLkFjdG9yU3RhdGVIAEIICgZ1cGRhdGUiUQoJU2V0Q2hhbmdlEiAKBWFkZGVkGAEgAygLMhEuY3JkdG1lc2gudjEuRGF0YRIiCgdyZW1vdmVkGAIgAygLMhEuY3JkdG1lc2gudjEuRGF0YSK1AwoKU3RyZWFtSXRlbRIOCgZpc19lbmQYASABKAgSIwoFdmFsdWUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EiIKBG1vcmUYAyADKAsyFC5nb29nbGUucHJvdG9idWYuQW55EjUKB2hlYWRlcnMYBCADKAsyJC5jcmR0bWVzaC52MS5TdHJlYW1JdGVtLkhlYWRlcnNFbnRyeRI3Cgh0cmFpbGVycxgFIAMoCzIlLmNyZHRtZXNoLnYxLlN0cmVhbUl0ZW0uVHJhaWxlcnNFbnRyeRInCgZzdGF0dXMYBiABKAsyFy5jcmR0bWVzaC52MS5DYWxsU3RhdHVzEiUKB291dGNvbWUYByABKA4yFC5jcmR0bWVzaC52MS5PdXRjb21lEhYKDnJlYWRzX3JlcXVlc3RzGAggASgIEhUKDXdhbnRzX3JlcXVlc3QYCSABKAgaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaLwoNVHJhaWxlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlIKCkNhbGxTdGF0dXMSDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEiUKB2RldGFpbHMYAyADKAsyFC5nb29nbGUucHJvdG9idWYuQW55IpgBCgtSZWZ1c2FsSW5mbxIOCgZyZWFzb24YASABKAkSDgoGZG9tYWluGAIgASgJEjgKCG1ldGFkYXRhGAMgAygLMiYuY3JkdG1lc2gudjEuUmVmdXNhbEluZm8uTWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiPAoTRGVsZXRlQWN0b3JzUmVxdWVzdBIlCgZhY3RvcnMYASADKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZCIlChREZWxldGVBY3RvcnNSZXNwb25zZRINCgVmb3VuZBgBIAMoCCI6ChFTdG9wQWN0b3JzUmVxdWVzdBIlCgZhY3RvcnMYASADKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZCIlChJTdG9wQWN0b3JzUmVzcG9uc2USDwoHc3RvcHBlZBgBIAMoCCIxChBTdWJzY3JpYmVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgV0b3BpYxgCIAEoCSJvCg5DaGFubmVsTWVzc2FnZRIOCgZsYWdnZWQYASABKAQSIwoFdmFsdWUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EigKCXB1Ymxpc2hlchgDIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkIiMKEUxpc3RBY3RvcnNSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCSI8ChJMaXN0QWN0b3JzUmVzcG9uc2USJgoGYWN0b3JzGAEgAygLMhYuY3JkdG1lc2gudjEuQWN0b3JJbmZvIvABCglBY3RvckluZm8SIQoCaWQYASABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBISCgpzdGF0ZV90eXBlGAIgASgJEg8KB2FjdGlvbnMYAyADKAkSDQoFbm9kZXMYBCADKAkSJwoFdGltZXMYBSADKAsyGC5jcmR0bWVzaC52MS5BY3Rpb25UaW1lcxIqCgdzY2hlbWFzGAYgAygLMhkuY3JkdG1lc2gudjEuQWN0aW9uU2NoZW1hEgwKBGxvc3QYByADKAkSFAoMc3RhdGVfZmllbGRzGAwgAygJEhMKC290aGVyX25hbWVzGBQgAygJIk0KC0FjdGlvblRpbWVzEg4KBmFjdGlvbhgBIAEoCRINCgVjYWxscxgCIAEoBBIOCgZmYWlsZWQYAyABKAQSDwoHc2Vjb25kcxgEIAEoASI3CgdKb2JTdGVwEgwKBHR1cm4YASABKAQSEAoIZnJhY3Rpb24YAiABKAESDAoEdGV4dBgDIAEoCSJrCgpKb2JSZXF1ZXN0EgoKAmlkGAEgASgJEgwKBHNlZW4YAiABKAkSDwoHd2FpdF9tcxgDIAEoDRIOCgZjYW5jZWwYBCABKAgSEQoJdW50aWxfZW5kGAUgASgIEg8KB2F0X29uY2UYBiABKAgijwIKCEpvYlN0YXRlEgoKAmlkGAEgASgJEiQKBWFjdG9yGAIgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAMgASgJEg0KBXBoYXNlGAQgASgJEgwKBG5vZGUYBSABKAkSEAoIZnJhY3Rpb24YBiABKAESDAoEdGV4dBgHIAEoCRIPCgd2ZXJzaW9uGAggASgJEiQKBmFuc3dlchgJIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSKQoHZmFpbHVyZRgKIAEoCzIYLmNyZHRtZXNoLnYxLkNhbGxGYWlsdXJlEg8KB2F0dGVtcHQYCyABKA0SEQoJdHJhY2ViYWNrGAwgASgJIlcKDlJlYnVpbGRSZXF1ZXN0EiQKBWFjdG9yGAEgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDQoFZm9yY2UYAiABKAgSEAoIdW50aWxfbXMYAyABKAMiSwoPUmVidWlsZFByb2dyZXNzEhUKDWlzX3Byb2plY3Rpb24YASABKAgSEAoIdW50aWxfbXMYAiABKAMSDwoHcGVuZGluZxgDIAEoBCJ1Cg5IaXN0b3J5UmVxdWVzdBIkCgVhY3RvchgBIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg0KBWFmdGVyGAIgASgEEg0KBWxpbWl0GAMgASgNEg8KB3dhaXRfbXMYBCABKA0SDgoGaXNfb3duGAUgASgIIooBCg9IaXN0b3J5UmVzcG9uc2USKQoGZXZlbnRzGAEgAygLMhkuY3JkdG1lc2gudjEuSGlzdG9yeUV2ZW50EgwKBGxpZmUYAiABKAQSDAoEbGFzdBgDIAEoBBIwCgliZWdpbm5pbmcYBCABKAsyHS5jcmR0bWVzaC52MS5IaXN0b3J5QmVnaW5uaW5nIn8KDEhpc3RvcnlFdmVudBINCgVwbGFjZRgBIAEoBBINCgVhdF9tcxgCIAEoAxIOCgZjYWxsZXIYAyABKAkSDgoGYWN0aW9uGAQgASgJEgwKBG5hbWUYBSABKAkSIwoFdmFsdWUYBiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55IocBCg5QdWJsaXNoUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkSIwoFdmFsdWUYAyABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EgwKBGtlZXAYBCABKAgSFAoMb3BlcmF0aW9uX2lkGAUgASgJEg0KBXdyaXRlGAYgASgJIiAKD1B1Ymxpc2hSZXNwb25zZRINCgV3cml0ZRgBIAEoCSLfAQoMQ29uc3VtZUJhdGNoEg4KBnN5c3RlbRgBIAEoCRINCgV0b3BpYxgCIAEoCRIMCgRuYW1lGAMgASgJEiEKBXRha2VuGAQgAygLMhIuY3JkdG1lc2gudjEuVGFrZW4SFQoNdGFrZXNfYmF0Y2hlcxgFIAEoCBIQCghpbl9vcmRlchgGIAEoCBIYChBoYXNfYW5zd2VyZWRfYWxsGAcgASgIEhAKCHByZWZldGNoGAggASgNEhgKEHJldHVybnNfbWVzc2FnZXMYCSABKAgSEAoIcmV0dXJuZWQYCiADKAQiXQoFVGFrZW4SCgoCaWQYASABKAQSFQoIcmVqZWN0ZWQYAiABKAlIAIgBARIkCgZhbnN3ZXIYAyABKAsyFC5nb29nbGUucHJvdG9idWYuQW55QgsKCV9yZWplY3RlZCK4AQoLS2VwdE1lc3NhZ2USCgoCaWQYASABKAQSIwoFdmFsdWUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EigKCXB1Ymxpc2hlchgDIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEhQKDG9wZXJhdGlvbl9pZBgEIAEoCRImCgRtb3JlGAUgAygLMhguY3JkdG1lc2gudjEuS2VwdE1lc3NhZ2USEAoIcmVjYWxsZWQYBiADKAQiSAoZQ3JlYXRlU3Vic2NyaXB0aW9uUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkSDAoEbmFtZRgDIAEoCSItChpDcmVhdGVTdWJzY3JpcHRpb25SZXNwb25zZRIPCgdjcmVhdGVkGAEgASgIIkEKElVuc3Vic2NyaWJlUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkSDAoEbmFtZRgDIAEoCSIkChNVbnN1YnNjcmliZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIIkcKC1JlbGVhc2VQYWdlEhAKCHJlZnVzYWxzGAEgAygJEiYKBWl0ZW1zGAIgAygLMhcuY3JkdG1lc2gudjEuU3RvcmVkSXRlbSKIAQoKU3RvcmVkSXRlbRIMCgRraW5kGAEgASgJEiQKBWFjdG9yGAIgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAMgASgJEiMKBXZhbHVlGAQgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIRCglkYXRhX3R5cGUYBSABKAkiIQoQTGlzdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDSJIChFMaXN0Q2FsbHNSZXNwb25zZRIkCgVjYWxscxgBIAMoCzIVLmNyZHRtZXNoLnYxLk9wZW5DYWxsEg0KBWNvdW50GAIgASgEIn4KCE9wZW5DYWxsEiQKBWFjdG9yGAEgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAIgASgJEg0KBXBoYXNlGAMgASgJEgwKBG5vZGUYBCABKAkSDgoGY2FsbGVyGAUgASgJEg8KB2xlZnRfbXMYBiABKAMyig0KBkFjdG9ycxJDCghSZWdpc3RlchIaLnNwYXduLlJlZ2lzdHJhdGlvblJlcXVlc3QaGy5zcGF3bi5SZWdpc3RyYXRpb25SZXNwb25zZRIyCgVTcGF3bhITLnNwYXduLlNwYXduUmVxdWVzdBoULnNwYXduLlNwYXduUmVzcG9uc2USPgoFV2F0Y2gSGC5zcGF3bi5JbnZvY2F0aW9uUmVxdWVzdBoZLnNwYXduLkludm9jYXRpb25SZXNwb25zZTABEk0KBkRlbGV0ZRIgLmNyZHRtZXNoLnYxLkRlbGV0ZUFjdG9yc1JlcXVlc3QaIS5jcmR0bWVzaC52MS5EZWxldGVBY3RvcnNSZXNwb25zZRJHCgRTdG9wEh4uY3JkdG1lc2gudjEuU3RvcEFjdG9yc1JlcXVlc3QaHy5jcmR0bWVzaC52MS5TdG9wQWN0b3JzUmVzcG9uc2USSQoJU3Vic2NyaWJlEh0uY3JkdG1lc2gudjEuU3Vic2NyaWJlUmVxdWVzdBobLmNyZHRtZXNoLnYxLkNoYW5uZWxNZXNzYWdlMAESRAoHUHVibGlzaBIbLmNyZHRtZXNoLnYxLlB1Ymxpc2hSZXF1ZXN0GhwuY3JkdG1lc2gudjEuUHVibGlzaFJlc3BvbnNlEkIKB0NvbnN1bWUSGS5jcmR0bWVzaC52MS5Db25zdW1lQmF0Y2gaGC5jcmR0bWVzaC52MS5LZXB0TWVzc2FnZSgBMAESZQoSQ3JlYXRlU3Vic2NyaXB0aW9uEiYuY3JkdG1lc2gudjEuQ3JlYXRlU3Vic2NyaXB0aW9uUmVxdWVzdBonLmNyZHRtZXNoLnYxLkNyZWF0ZVN1YnNjcmlwdGlvblJlc3BvbnNlElAKC1Vuc3Vic2NyaWJlEh8uY3JkdG1lc2gudjEuVW5zdWJzY3JpYmVSZXF1ZXN0GiAuY3JkdG1lc2gudjEuVW5zdWJzY3JpYmVSZXNwb25zZRI9CgZJbnZva2USGC5zcGF3bi5JbnZvY2F0aW9uUmVxdWVzdBoZLnNwYXduLkludm9jYXRpb25SZXNwb25zZRJDCgxJbnZva2VTdHJlYW0SFi5jcmR0bWVzaC52MS5DYWxsQmF0Y2gaFy5jcmR0bWVzaC52MS5SZXBseUJhdGNoKAEwARJHCgRMaXN0Eh4uY3JkdG1lc2gudjEuTGlzdEFjdG9yc1JlcXVlc3QaHy5jcmR0bWVzaC52MS5MaXN0QWN0b3JzUmVzcG9uc2USRAoHSGlzdG9yeRIbLmNyZHRtZXNoLnYxLkhpc3RvcnlSZXF1ZXN0GhwuY3JkdG1lc2gudjEuSGlzdG9yeVJlc3BvbnNlEk4KEVJlYnVpbGRQcm9qZWN0aW9uEhsuY3JkdG1lc2gudjEuUmVidWlsZFJlcXVlc3QaHC5jcmR0bWVzaC52MS5SZWJ1aWxkUHJvZ3Jlc3MSNQoDSm9iEhcuY3JkdG1lc2gudjEuSm9iUmVxdWVzdBoVLmNyZHRtZXNoLnYxLkpvYlN0YXRlEkYKBUNhbGxzEh0uY3JkdG1lc2gudjEuTGlzdENhbGxzUmVxdWVzdBoeLmNyZHRtZXNoLnYxLkxpc3RDYWxsc1Jlc3BvbnNlElIKCUtlcHRDYWxscxIhLmNyZHRtZXNoLnYxLkxpc3RLZXB0Q2FsbHNSZXF1ZXN0GiIuY3JkdG1lc2gudjEuTGlzdEtlcHRDYWxsc1Jlc3BvbnNlEkUKClJldHJ5Q2FsbHMSGC5jcmR0bWVzaC52MS5LZXB0Q2FsbElkcxodLmNyZHRtZXNoLnYxLktlcHRDYWxsc0NoYW5nZWQSRAoJRHJvcENhbGxzEhguY3JkdG1lc2gudjEuS2VwdENhbGxJZHMaHS5jcmR0bWVzaC52MS5LZXB0Q2FsbHNDaGFuZ2VkEk0KCkNhbmNlbENhbGwSHi5jcmR0bWVzaC52MS5DYW5jZWxDYWxsUmVxdWVzdBofLmNyZHRtZXNoLnYxLkNhbmNlbENhbGxSZXNwb25zZRJHCghTY2hlZHVsZRIcLmNyZHRtZXNoLnYxLlNjaGVkdWxlUmVxdWVzdBodLmNyZHRtZXNoLnYxLlNjaGVkdWxlUmVzcG9uc2USRgoMQ2hlY2tSZWxlYXNlEhouc3Bhd24uUmVnaXN0cmF0aW9uUmVxdWVzdBoYLmNyZHRtZXNoLnYxLlJlbGVhc2VQYWdlMAEySgoJQWN0b3JIb3N0Ej0KB0Nvbm5lY3QSFi5jcmR0bWVzaC52MS5Ib3N0QmF0Y2gaFi5jcmR0bWVzaC52MS5UdXJuQmF0Y2goATABYgZwcm90bzM", [file_crdtmesh_v1_kept_calls, file_crdtmesh_v1_values, file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
+  fileDesc("ChhjcmR0bWVzaC92MS9hY3RvcnMucHJvdG8SC2NyZHRtZXNoLnYxInEKB0JpbmRpbmcSDgoGaGFuZGxlGAEgASgNEiYKBWFjdG9yGAIgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWRIABIQCgZhY3Rpb24YAyABKAlIABISCgh0eXBlX3VybBgEIAEoCUgAQggKBnRhcmdldCL2AQoJQ2FsbEJhdGNoEiYKCGJpbmRpbmdzGAEgAygLMhQuY3JkdG1lc2gudjEuQmluZGluZxIKCgJpZBgCIAMoBBINCgVhY3RvchgDIAMoDRIOCgZhY3Rpb24YBCADKA0SEAoIdHlwZV91cmwYBSADKA0SDwoHcGF5bG9hZBgGIAMoDBISCgp0aW1lb3V0X21zGAcgAygNEiYKBmV4dHJhcxgIIAMoCzIWLmNyZHRtZXNoLnYxLkNhbGxFeHRyYRIRCgljYW5jZWxsZWQYCSADKAQSDAoEcGFydBgKIAEoDBIWCg5oYXNfbW9yZV9wYXJ0cxgLIAEoCCIOCgxQcm9iZVJlcXVlc3QiIAoNUHJvYmVSZXNwb25zZRIPCgdwcm9ibGVtGAEgASgJIqcBCglDYWxsRXh0cmESCgoCaWQYASABKAQSNgoIbWV0YWRhdGEYAiADKAsyJC5jcmR0bWVzaC52MS5DYWxsRXh0cmEuTWV0YWRhdGFFbnRyeRIlCgZjYWxsZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEijwEKClJlcGx5QmF0Y2gSJgoIYmluZGluZ3MYASADKAsyFC5jcmR0bWVzaC52MS5CaW5kaW5nEgoKAmlkGAIgAygEEhAKCHR5cGVfdXJsGAMgAygNEg8KB3BheWxvYWQYBCADKAwSKgoIZmFpbHVyZXMYBSADKAsyGC5jcmR0bWVzaC52MS5DYWxsRmFpbHVyZSKIAQoLQ2FsbEZhaWx1cmUSCgoCaWQYASABKAQSJAoEY29kZRgCIAEoDjIWLmNyZHRtZXNoLnYxLkVycm9yQ29kZRIlCgdvdXRjb21lGAMgASgOMhQuY3JkdG1lc2gudjEuT3V0Y29tZRIPCgdtZXNzYWdlGAQgASgJEg8KB3JlZnVzYWwYBSABKAkimgMKCUhvc3RCYXRjaBIsCghyZWdpc3RlchgBIAEoCzIaLnNwYXduLlJlZ2lzdHJhdGlvblJlcXVlc3QSJgoIYmluZGluZ3MYAiADKAsyFC5jcmR0bWVzaC52MS5CaW5kaW5nEgwKBHR1cm4YAyADKAQSEAoIdHlwZV91cmwYBCADKA0SDwoHcGF5bG9hZBgFIAMoDBIRCgltdXRhdGlvbnMYBiADKAwSKgoIZmFpbHVyZXMYByADKAsyGC5jcmR0bWVzaC52MS5UdXJuRmFpbHVyZRIpCgdlZmZlY3RzGAggAygLMhguY3JkdG1lc2gudjEuVHVybkVmZmVjdHMSDwoHbGVhdmluZxgJIAEoCBIqCgdzY2hlbWFzGAogAygLMhkuY3JkdG1lc2gudjEuQWN0aW9uU2NoZW1hEiMKBXN0ZXBzGAsgAygLMhQuY3JkdG1lc2gudjEuSm9iU3RlcBIRCglmaW5pc2hpbmcYDCABKAgSEAoIbm9kZV9waWQYFCABKA0SFQoNcmV0dXJuc190dXJucxgNIAEoCCJ4CgxBY3Rpb25TY2hlbWESDQoFYWN0b3IYASABKAkSDgoGYWN0aW9uGAIgASgJEhAKCGFyZ3VtZW50GAMgASgJEg4KBmFuc3dlchgEIAEoCRIPCgdzdW1tYXJ5GAUgASgJEhYKDnJlYWRzX3JlcXVlc3RzGAYgASgIIu4BCgtUdXJuRWZmZWN0cxIMCgR0dXJuGAEgASgEEicKBXN0YXRlGAIgASgLMhguc3Bhd24uYWN0b3JzLkFjdG9yU3RhdGUSIQoId29ya2Zsb3cYAyABKAsyDy5zcGF3bi5Xb3JrZmxvdxIpCgZldmVudHMYBCADKAsyGS5jcmR0bWVzaC52MS5FbWl0dGVkRXZlbnQSMAoJYmVnaW5uaW5nGAUgASgLMh0uY3JkdG1lc2gudjEuSGlzdG9yeUJlZ2lubmluZxIXCg9rZWVwc19icm9hZGNhc3QYBiABKAgSDwoHYW5zd2VycxgHIAEoCSJBCgxFbWl0dGVkRXZlbnQSDAoEbmFtZRgBIAEoCRIjCgV2YWx1ZRgCIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkiRgoQSGlzdG9yeUJlZ2lubmluZxINCgVwbGFjZRgBIAEoBBIjCgVzdGF0ZRgCIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkipgEKC1R1cm5GYWlsdXJlEgwKBHR1cm4YASABKAQSDwoHbWVzc2FnZRgCIAEoCRIWCg51bmtub3duX2FjdGlvbhgDIAEoCBIPCgdyZWZ1c2FsGAQgASgJEhEKCXRyYWNlYmFjaxgFIAEoCRIQCghpc19maW5hbBgGIAEoCBITCgtpc19yZXR1cm5lZBgMIAEoCBIVCg1pc191bnJlYWRhYmxlGAcgASgIIqcECglUdXJuQmF0Y2gSLwoKcmVnaXN0ZXJlZBgBIAEoCzIbLnNwYXduLlJlZ2lzdHJhdGlvblJlc3BvbnNlEiYKCGJpbmRpbmdzGAIgAygLMhQuY3JkdG1lc2gudjEuQmluZGluZxIoCgZzdGF0ZXMYAyADKAsyGC5jcmR0bWVzaC52MS5TdGF0ZVVwZGF0ZRIMCgR0dXJuGAQgAygEEg0KBWFjdG9yGAUgAygNEg4KBmFjdGlvbhgGIAMoDRIQCgh0eXBlX3VybBgHIAMoDRIPCgdwYXlsb2FkGAggAygMEhIKCnRpbWVvdXRfbXMYCSADKA0SJgoGZXh0cmFzGAogAygLMhYuY3JkdG1lc2gudjEuVHVybkV4dHJhEhEKCWNhbmNlbGxlZBgLIAMoBBIQCghyZWxlYXNlZBgMIAMoDRITCgtpc19jb25mbGljdBgNIAEoCBIPCgdub3RpY2VzGA4gAygJEgwKBGxlZnQYDyABKAgSDAoEbm9kZRgQIAEoCRIVCg1zaHV0dGluZ19kb3duGBEgASgIEhAKCHJlY2FsbGVkGBIgAygEEhUKDWtub3dzX3JlbmFtZXMYFCABKAgSNAoHYWxpYXNlcxgVIAMoCzIjLmNyZHRtZXNoLnYxLlR1cm5CYXRjaC5BbGlhc2VzRW50cnkaLgoMQWxpYXNlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEivAEKCVR1cm5FeHRyYRIMCgR0dXJuGAEgASgEEjYKCG1ldGFkYXRhGAIgAygLMiQuY3JkdG1lc2gudjEuVHVybkV4dHJhLk1ldGFkYXRhRW50cnkSJQoGY2FsbGVyGAMgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSEQoJaXNfcXVldWVkGAQgASgIGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKeAQoLU3RhdGVVcGRhdGUSDQoFYWN0b3IYASABKA0SIwoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZUgAEiUKA3NldBgDIAEoCzIWLmNyZHRtZXNoLnYxLlNldENoYW5nZUgAEioKBm9wYXF1ZRgEIAEoCzIYLnNwYXduLmFjdG9ycy5BY3RvclN0YXRlSABCCAoGdXBkYXRlIlEKCVNldENoYW5nZRIgCgVhZGRlZBgBIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGESIgoHcmVtb3ZlZBgCIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGEitQMKClN0cmVhbUl0ZW0SDgoGaXNfZW5kGAEgASgIEiMKBXZhbHVlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIiCgRtb3JlGAMgAygLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRI1CgdoZWFkZXJzGAQgAygLMiQuY3JkdG1lc2gudjEuU3RyZWFtSXRlbS5IZWFkZXJzRW50cnkSNwoIdHJhaWxlcnMYBSADKAsyJS5jcmR0bWVzaC52MS5TdHJlYW1JdGVtLlRyYWlsZXJzRW50cnkSJwoGc3RhdHVzGAYgASgLMhcuY3JkdG1lc2gudjEuQ2FsbFN0YXR1cxIlCgdvdXRjb21lGAcgASgOMhQuY3JkdG1lc2gudjEuT3V0Y29tZRIWCg5yZWFkc19yZXF1ZXN0cxgIIAEoCBIVCg13YW50c19yZXF1ZXN0GAkgASgIGi4KDEhlYWRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBGi8KDVRyYWlsZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJSCgpDYWxsU3RhdHVzEgwKBGNvZGUYASABKAUSDwoHbWVzc2FnZRgCIAEoCRIlCgdkZXRhaWxzGAMgAygLMhQuZ29vZ2xlLnByb3RvYnVmLkFueSKYAQoLUmVmdXNhbEluZm8SDgoGcmVhc29uGAEgASgJEg4KBmRvbWFpbhgCIAEoCRI4CghtZXRhZGF0YRgDIAMoCzImLmNyZHRtZXNoLnYxLlJlZnVzYWxJbmZvLk1ldGFkYXRhRW50cnkaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIjwKE0RlbGV0ZUFjdG9yc1JlcXVlc3QSJQoGYWN0b3JzGAEgAygLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQiJQoURGVsZXRlQWN0b3JzUmVzcG9uc2USDQoFZm91bmQYASADKAgiOgoRU3RvcEFjdG9yc1JlcXVlc3QSJQoGYWN0b3JzGAEgAygLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQiJQoSU3RvcEFjdG9yc1Jlc3BvbnNlEg8KB3N0b3BwZWQYASADKAgiMQoQU3Vic2NyaWJlUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkibwoOQ2hhbm5lbE1lc3NhZ2USDgoGbGFnZ2VkGAEgASgEEiMKBXZhbHVlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIoCglwdWJsaXNoZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZCIjChFMaXN0QWN0b3JzUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkiPAoSTGlzdEFjdG9yc1Jlc3BvbnNlEiYKBmFjdG9ycxgBIAMoCzIWLmNyZHRtZXNoLnYxLkFjdG9ySW5mbyLwAQoJQWN0b3JJbmZvEiEKAmlkGAEgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSEgoKc3RhdGVfdHlwZRgCIAEoCRIPCgdhY3Rpb25zGAMgAygJEg0KBW5vZGVzGAQgAygJEicKBXRpbWVzGAUgAygLMhguY3JkdG1lc2gudjEuQWN0aW9uVGltZXMSKgoHc2NoZW1hcxgGIAMoCzIZLmNyZHRtZXNoLnYxLkFjdGlvblNjaGVtYRIMCgRsb3N0GAcgAygJEhQKDHN0YXRlX2ZpZWxkcxgMIAMoCRITCgtvdGhlcl9uYW1lcxgUIAMoCSJNCgtBY3Rpb25UaW1lcxIOCgZhY3Rpb24YASABKAkSDQoFY2FsbHMYAiABKAQSDgoGZmFpbGVkGAMgASgEEg8KB3NlY29uZHMYBCABKAEiNwoHSm9iU3RlcBIMCgR0dXJuGAEgASgEEhAKCGZyYWN0aW9uGAIgASgBEgwKBHRleHQYAyABKAkiawoKSm9iUmVxdWVzdBIKCgJpZBgBIAEoCRIMCgRzZWVuGAIgASgJEg8KB3dhaXRfbXMYAyABKA0SDgoGY2FuY2VsGAQgASgIEhEKCXVudGlsX2VuZBgFIAEoCBIPCgdhdF9vbmNlGAYgASgIIo8CCghKb2JTdGF0ZRIKCgJpZBgBIAEoCRIkCgVhY3RvchgCIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgDIAEoCRINCgVwaGFzZRgEIAEoCRIMCgRub2RlGAUgASgJEhAKCGZyYWN0aW9uGAYgASgBEgwKBHRleHQYByABKAkSDwoHdmVyc2lvbhgIIAEoCRIkCgZhbnN3ZXIYCSABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EikKB2ZhaWx1cmUYCiABKAsyGC5jcmR0bWVzaC52MS5DYWxsRmFpbHVyZRIPCgdhdHRlbXB0GAsgASgNEhEKCXRyYWNlYmFjaxgMIAEoCSJXCg5SZWJ1aWxkUmVxdWVzdBIkCgVhY3RvchgBIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg0KBWZvcmNlGAIgASgIEhAKCHVudGlsX21zGAMgASgDIksKD1JlYnVpbGRQcm9ncmVzcxIVCg1pc19wcm9qZWN0aW9uGAEgASgIEhAKCHVudGlsX21zGAIgASgDEg8KB3BlbmRpbmcYAyABKAQidQoOSGlzdG9yeVJlcXVlc3QSJAoFYWN0b3IYASABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBINCgVhZnRlchgCIAEoBBINCgVsaW1pdBgDIAEoDRIPCgd3YWl0X21zGAQgASgNEg4KBmlzX293bhgFIAEoCCKKAQoPSGlzdG9yeVJlc3BvbnNlEikKBmV2ZW50cxgBIAMoCzIZLmNyZHRtZXNoLnYxLkhpc3RvcnlFdmVudBIMCgRsaWZlGAIgASgEEgwKBGxhc3QYAyABKAQSMAoJYmVnaW5uaW5nGAQgASgLMh0uY3JkdG1lc2gudjEuSGlzdG9yeUJlZ2lubmluZyJ/CgxIaXN0b3J5RXZlbnQSDQoFcGxhY2UYASABKAQSDQoFYXRfbXMYAiABKAMSDgoGY2FsbGVyGAMgASgJEg4KBmFjdGlvbhgEIAEoCRIMCgRuYW1lGAUgASgJEiMKBXZhbHVlGAYgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueSKHAQoOUHVibGlzaFJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJEiMKBXZhbHVlGAMgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIMCgRrZWVwGAQgASgIEhQKDG9wZXJhdGlvbl9pZBgFIAEoCRINCgV3cml0ZRgGIAEoCSIgCg9QdWJsaXNoUmVzcG9uc2USDQoFd3JpdGUYASABKAki3wEKDENvbnN1bWVCYXRjaBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkSDAoEbmFtZRgDIAEoCRIhCgV0YWtlbhgEIAMoCzISLmNyZHRtZXNoLnYxLlRha2VuEhUKDXRha2VzX2JhdGNoZXMYBSABKAgSEAoIaW5fb3JkZXIYBiABKAgSGAoQaGFzX2Fuc3dlcmVkX2FsbBgHIAEoCBIQCghwcmVmZXRjaBgIIAEoDRIYChByZXR1cm5zX21lc3NhZ2VzGAkgASgIEhAKCHJldHVybmVkGAogAygEIl0KBVRha2VuEgoKAmlkGAEgASgEEhUKCHJlamVjdGVkGAIgASgJSACIAQESJAoGYW5zd2VyGAMgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueUILCglfcmVqZWN0ZWQiuAEKC0tlcHRNZXNzYWdlEgoKAmlkGAEgASgEEiMKBXZhbHVlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIoCglwdWJsaXNoZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBIUCgxvcGVyYXRpb25faWQYBCABKAkSJgoEbW9yZRgFIAMoCzIYLmNyZHRtZXNoLnYxLktlcHRNZXNzYWdlEhAKCHJlY2FsbGVkGAYgAygEIkgKGUNyZWF0ZVN1YnNjcmlwdGlvblJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJEgwKBG5hbWUYAyABKAkiLQoaQ3JlYXRlU3Vic2NyaXB0aW9uUmVzcG9uc2USDwoHY3JlYXRlZBgBIAEoCCJBChJVbnN1YnNjcmliZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJEgwKBG5hbWUYAyABKAkiJAoTVW5zdWJzY3JpYmVSZXNwb25zZRINCgVmb3VuZBgBIAEoCCJHCgtSZWxlYXNlUGFnZRIQCghyZWZ1c2FscxgBIAMoCRImCgVpdGVtcxgCIAMoCzIXLmNyZHRtZXNoLnYxLlN0b3JlZEl0ZW0iiAEKClN0b3JlZEl0ZW0SDAoEa2luZBgBIAEoCRIkCgVhY3RvchgCIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgDIAEoCRIjCgV2YWx1ZRgEIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSEQoJZGF0YV90eXBlGAUgASgJIiEKEExpc3RDYWxsc1JlcXVlc3QSDQoFbGltaXQYASABKA0iSAoRTGlzdENhbGxzUmVzcG9uc2USJAoFY2FsbHMYASADKAsyFS5jcmR0bWVzaC52MS5PcGVuQ2FsbBINCgVjb3VudBgCIAEoBCJ+CghPcGVuQ2FsbBIkCgVhY3RvchgBIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgCIAEoCRINCgVwaGFzZRgDIAEoCRIMCgRub2RlGAQgASgJEg4KBmNhbGxlchgFIAEoCRIPCgdsZWZ0X21zGAYgASgDMpkOCgZBY3RvcnMSQwoIUmVnaXN0ZXISGi5zcGF3bi5SZWdpc3RyYXRpb25SZXF1ZXN0Ghsuc3Bhd24uUmVnaXN0cmF0aW9uUmVzcG9uc2USMgoFU3Bhd24SEy5zcGF3bi5TcGF3blJlcXVlc3QaFC5zcGF3bi5TcGF3blJlc3BvbnNlEj4KBVdhdGNoEhguc3Bhd24uSW52b2NhdGlvblJlcXVlc3QaGS5zcGF3bi5JbnZvY2F0aW9uUmVzcG9uc2UwARJNCgZEZWxldGUSIC5jcmR0bWVzaC52MS5EZWxldGVBY3RvcnNSZXF1ZXN0GiEuY3JkdG1lc2gudjEuRGVsZXRlQWN0b3JzUmVzcG9uc2USRwoEU3RvcBIeLmNyZHRtZXNoLnYxLlN0b3BBY3RvcnNSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuU3RvcEFjdG9yc1Jlc3BvbnNlEkkKCVN1YnNjcmliZRIdLmNyZHRtZXNoLnYxLlN1YnNjcmliZVJlcXVlc3QaGy5jcmR0bWVzaC52MS5DaGFubmVsTWVzc2FnZTABEkQKB1B1Ymxpc2gSGy5jcmR0bWVzaC52MS5QdWJsaXNoUmVxdWVzdBocLmNyZHRtZXNoLnYxLlB1Ymxpc2hSZXNwb25zZRJCCgdDb25zdW1lEhkuY3JkdG1lc2gudjEuQ29uc3VtZUJhdGNoGhguY3JkdG1lc2gudjEuS2VwdE1lc3NhZ2UoATABEmUKEkNyZWF0ZVN1YnNjcmlwdGlvbhImLmNyZHRtZXNoLnYxLkNyZWF0ZVN1YnNjcmlwdGlvblJlcXVlc3QaJy5jcmR0bWVzaC52MS5DcmVhdGVTdWJzY3JpcHRpb25SZXNwb25zZRJQCgtVbnN1YnNjcmliZRIfLmNyZHRtZXNoLnYxLlVuc3Vic2NyaWJlUmVxdWVzdBogLmNyZHRtZXNoLnYxLlVuc3Vic2NyaWJlUmVzcG9uc2USPQoGSW52b2tlEhguc3Bhd24uSW52b2NhdGlvblJlcXVlc3QaGS5zcGF3bi5JbnZvY2F0aW9uUmVzcG9uc2USQwoMSW52b2tlU3RyZWFtEhYuY3JkdG1lc2gudjEuQ2FsbEJhdGNoGhcuY3JkdG1lc2gudjEuUmVwbHlCYXRjaCgBMAESPgoFUHJvYmUSGS5jcmR0bWVzaC52MS5Qcm9iZVJlcXVlc3QaGi5jcmR0bWVzaC52MS5Qcm9iZVJlc3BvbnNlEkcKBExpc3QSHi5jcmR0bWVzaC52MS5MaXN0QWN0b3JzUmVxdWVzdBofLmNyZHRtZXNoLnYxLkxpc3RBY3RvcnNSZXNwb25zZRJECgdIaXN0b3J5EhsuY3JkdG1lc2gudjEuSGlzdG9yeVJlcXVlc3QaHC5jcmR0bWVzaC52MS5IaXN0b3J5UmVzcG9uc2USTgoRUmVidWlsZFByb2plY3Rpb24SGy5jcmR0bWVzaC52MS5SZWJ1aWxkUmVxdWVzdBocLmNyZHRtZXNoLnYxLlJlYnVpbGRQcm9ncmVzcxI1CgNKb2ISFy5jcmR0bWVzaC52MS5Kb2JSZXF1ZXN0GhUuY3JkdG1lc2gudjEuSm9iU3RhdGUSRgoFQ2FsbHMSHS5jcmR0bWVzaC52MS5MaXN0Q2FsbHNSZXF1ZXN0Gh4uY3JkdG1lc2gudjEuTGlzdENhbGxzUmVzcG9uc2USUgoJS2VwdENhbGxzEiEuY3JkdG1lc2gudjEuTGlzdEtlcHRDYWxsc1JlcXVlc3QaIi5jcmR0bWVzaC52MS5MaXN0S2VwdENhbGxzUmVzcG9uc2USRQoKUmV0cnlDYWxscxIYLmNyZHRtZXNoLnYxLktlcHRDYWxsSWRzGh0uY3JkdG1lc2gudjEuS2VwdENhbGxzQ2hhbmdlZBJECglEcm9wQ2FsbHMSGC5jcmR0bWVzaC52MS5LZXB0Q2FsbElkcxodLmNyZHRtZXNoLnYxLktlcHRDYWxsc0NoYW5nZWQSTQoKRm9yZ2V0U2l0ZRIeLmNyZHRtZXNoLnYxLkZvcmdldFNpdGVSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuRm9yZ2V0U2l0ZVJlc3BvbnNlEk0KCkNhbmNlbENhbGwSHi5jcmR0bWVzaC52MS5DYW5jZWxDYWxsUmVxdWVzdBofLmNyZHRtZXNoLnYxLkNhbmNlbENhbGxSZXNwb25zZRJHCghTY2hlZHVsZRIcLmNyZHRtZXNoLnYxLlNjaGVkdWxlUmVxdWVzdBodLmNyZHRtZXNoLnYxLlNjaGVkdWxlUmVzcG9uc2USRgoMQ2hlY2tSZWxlYXNlEhouc3Bhd24uUmVnaXN0cmF0aW9uUmVxdWVzdBoYLmNyZHRtZXNoLnYxLlJlbGVhc2VQYWdlMAEySgoJQWN0b3JIb3N0Ej0KB0Nvbm5lY3QSFi5jcmR0bWVzaC52MS5Ib3N0QmF0Y2gaFi5jcmR0bWVzaC52MS5UdXJuQmF0Y2goATABYgZwcm90bzM", [file_crdtmesh_v1_kept_calls, file_crdtmesh_v1_values, file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
 
 /**
  * Binds a name to a numeric handle on this stream, in this direction. Binding a handle again replaces its name.
@@ -131,6 +131,21 @@ export type CallBatch = Message<"crdtmesh.v1.CallBatch"> & {
    * @generated from field: repeated uint64 cancelled = 9;
    */
   cancelled: bigint[];
+
+  /**
+   * A piece of a serialized CallBatch, instead of the other fields. On a slow line, a large message would delay the
+   * connection's pings until they time out. Only nodes that implement `Probe` accept it.
+   *
+   * @generated from field: bytes part = 10;
+   */
+  part: Uint8Array;
+
+  /**
+   * The next message has another piece of the same batch.
+   *
+   * @generated from field: bool has_more_parts = 11;
+   */
+  hasMoreParts: boolean;
 };
 
 /**
@@ -139,6 +154,38 @@ export type CallBatch = Message<"crdtmesh.v1.CallBatch"> & {
  */
 export const CallBatchSchema: GenMessage<CallBatch> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_actors, 1);
+
+/**
+ * @generated from message crdtmesh.v1.ProbeRequest
+ */
+export type ProbeRequest = Message<"crdtmesh.v1.ProbeRequest"> & {
+};
+
+/**
+ * Describes the message crdtmesh.v1.ProbeRequest.
+ * Use `create(ProbeRequestSchema)` to create a new message.
+ */
+export const ProbeRequestSchema: GenMessage<ProbeRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_actors, 2);
+
+/**
+ * @generated from message crdtmesh.v1.ProbeResponse
+ */
+export type ProbeResponse = Message<"crdtmesh.v1.ProbeResponse"> & {
+  /**
+   * Why another node would serve calls better, such as that this node has no majority; empty if there is no reason.
+   *
+   * @generated from field: string problem = 1;
+   */
+  problem: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.ProbeResponse.
+ * Use `create(ProbeResponseSchema)` to create a new message.
+ */
+export const ProbeResponseSchema: GenMessage<ProbeResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_actors, 3);
 
 /**
  * @generated from message crdtmesh.v1.CallExtra
@@ -165,7 +212,7 @@ export type CallExtra = Message<"crdtmesh.v1.CallExtra"> & {
  * Use `create(CallExtraSchema)` to create a new message.
  */
 export const CallExtraSchema: GenMessage<CallExtra> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 2);
+  messageDesc(file_crdtmesh_v1_actors, 4);
 
 /**
  * @generated from message crdtmesh.v1.ReplyBatch
@@ -204,7 +251,7 @@ export type ReplyBatch = Message<"crdtmesh.v1.ReplyBatch"> & {
  * Use `create(ReplyBatchSchema)` to create a new message.
  */
 export const ReplyBatchSchema: GenMessage<ReplyBatch> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 3);
+  messageDesc(file_crdtmesh_v1_actors, 5);
 
 /**
  * @generated from message crdtmesh.v1.CallFailure
@@ -243,7 +290,7 @@ export type CallFailure = Message<"crdtmesh.v1.CallFailure"> & {
  * Use `create(CallFailureSchema)` to create a new message.
  */
 export const CallFailureSchema: GenMessage<CallFailure> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 4);
+  messageDesc(file_crdtmesh_v1_actors, 6);
 
 /**
  * From host to node.
@@ -351,7 +398,7 @@ export type HostBatch = Message<"crdtmesh.v1.HostBatch"> & {
  * Use `create(HostBatchSchema)` to create a new message.
  */
 export const HostBatchSchema: GenMessage<HostBatch> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 5);
+  messageDesc(file_crdtmesh_v1_actors, 7);
 
 /**
  * The argument and result of one action, each as a JSON Schema (draft 2020-12); empty if there is none or it is
@@ -400,7 +447,7 @@ export type ActionSchema = Message<"crdtmesh.v1.ActionSchema"> & {
  * Use `create(ActionSchemaSchema)` to create a new message.
  */
 export const ActionSchemaSchema: GenMessage<ActionSchema> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 6);
+  messageDesc(file_crdtmesh_v1_actors, 8);
 
 /**
  * @generated from message crdtmesh.v1.TurnEffects
@@ -462,7 +509,7 @@ export type TurnEffects = Message<"crdtmesh.v1.TurnEffects"> & {
  * Use `create(TurnEffectsSchema)` to create a new message.
  */
 export const TurnEffectsSchema: GenMessage<TurnEffects> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 7);
+  messageDesc(file_crdtmesh_v1_actors, 9);
 
 /**
  * @generated from message crdtmesh.v1.EmittedEvent
@@ -486,7 +533,7 @@ export type EmittedEvent = Message<"crdtmesh.v1.EmittedEvent"> & {
  * Use `create(EmittedEventSchema)` to create a new message.
  */
 export const EmittedEventSchema: GenMessage<EmittedEvent> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 8);
+  messageDesc(file_crdtmesh_v1_actors, 10);
 
 /**
  * A base snapshot: the state of an actor after an event, to which later events are applied.
@@ -514,7 +561,7 @@ export type HistoryBeginning = Message<"crdtmesh.v1.HistoryBeginning"> & {
  * Use `create(HistoryBeginningSchema)` to create a new message.
  */
 export const HistoryBeginningSchema: GenMessage<HistoryBeginning> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 9);
+  messageDesc(file_crdtmesh_v1_actors, 11);
 
 /**
  * @generated from message crdtmesh.v1.TurnFailure
@@ -582,7 +629,7 @@ export type TurnFailure = Message<"crdtmesh.v1.TurnFailure"> & {
  * Use `create(TurnFailureSchema)` to create a new message.
  */
 export const TurnFailureSchema: GenMessage<TurnFailure> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 10);
+  messageDesc(file_crdtmesh_v1_actors, 12);
 
 /**
  * From node to host. Within a batch releases come first, then states, then turns.
@@ -723,7 +770,7 @@ export type TurnBatch = Message<"crdtmesh.v1.TurnBatch"> & {
  * Use `create(TurnBatchSchema)` to create a new message.
  */
 export const TurnBatchSchema: GenMessage<TurnBatch> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 11);
+  messageDesc(file_crdtmesh_v1_actors, 13);
 
 /**
  * @generated from message crdtmesh.v1.TurnExtra
@@ -757,7 +804,7 @@ export type TurnExtra = Message<"crdtmesh.v1.TurnExtra"> & {
  * Use `create(TurnExtraSchema)` to create a new message.
  */
 export const TurnExtraSchema: GenMessage<TurnExtra> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 12);
+  messageDesc(file_crdtmesh_v1_actors, 14);
 
 /**
  * Brings the host's copy of one actor's state up to date. The host applies the mutations of its own turns itself.
@@ -805,7 +852,7 @@ export type StateUpdate = Message<"crdtmesh.v1.StateUpdate"> & {
  * Use `create(StateUpdateSchema)` to create a new message.
  */
 export const StateUpdateSchema: GenMessage<StateUpdate> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 13);
+  messageDesc(file_crdtmesh_v1_actors, 15);
 
 /**
  * @generated from message crdtmesh.v1.SetChange
@@ -827,7 +874,7 @@ export type SetChange = Message<"crdtmesh.v1.SetChange"> & {
  * Use `create(SetChangeSchema)` to create a new message.
  */
 export const SetChangeSchema: GenMessage<SetChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 14);
+  messageDesc(file_crdtmesh_v1_actors, 16);
 
 /**
  * The result of one turn of a streaming action. The action is called once per item, with the metadata
@@ -906,7 +953,7 @@ export type StreamItem = Message<"crdtmesh.v1.StreamItem"> & {
  * Use `create(StreamItemSchema)` to create a new message.
  */
 export const StreamItemSchema: GenMessage<StreamItem> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 15);
+  messageDesc(file_crdtmesh_v1_actors, 17);
 
 /**
  * The status with which an action failed a call. Wire-compatible with google.rpc.Status.
@@ -937,7 +984,7 @@ export type CallStatus = Message<"crdtmesh.v1.CallStatus"> & {
  * Use `create(CallStatusSchema)` to create a new message.
  */
 export const CallStatusSchema: GenMessage<CallStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 16);
+  messageDesc(file_crdtmesh_v1_actors, 18);
 
 /**
  * Why an action refused a call, as one of the details of its status. Wire-compatible with google.rpc.ErrorInfo.
@@ -970,7 +1017,7 @@ export type RefusalInfo = Message<"crdtmesh.v1.RefusalInfo"> & {
  * Use `create(RefusalInfoSchema)` to create a new message.
  */
 export const RefusalInfoSchema: GenMessage<RefusalInfo> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 17);
+  messageDesc(file_crdtmesh_v1_actors, 19);
 
 /**
  * @generated from message crdtmesh.v1.DeleteActorsRequest
@@ -989,7 +1036,7 @@ export type DeleteActorsRequest = Message<"crdtmesh.v1.DeleteActorsRequest"> & {
  * Use `create(DeleteActorsRequestSchema)` to create a new message.
  */
 export const DeleteActorsRequestSchema: GenMessage<DeleteActorsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 18);
+  messageDesc(file_crdtmesh_v1_actors, 20);
 
 /**
  * @generated from message crdtmesh.v1.DeleteActorsResponse
@@ -1008,7 +1055,7 @@ export type DeleteActorsResponse = Message<"crdtmesh.v1.DeleteActorsResponse"> &
  * Use `create(DeleteActorsResponseSchema)` to create a new message.
  */
 export const DeleteActorsResponseSchema: GenMessage<DeleteActorsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 19);
+  messageDesc(file_crdtmesh_v1_actors, 21);
 
 /**
  * @generated from message crdtmesh.v1.StopActorsRequest
@@ -1027,7 +1074,7 @@ export type StopActorsRequest = Message<"crdtmesh.v1.StopActorsRequest"> & {
  * Use `create(StopActorsRequestSchema)` to create a new message.
  */
 export const StopActorsRequestSchema: GenMessage<StopActorsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 20);
+  messageDesc(file_crdtmesh_v1_actors, 22);
 
 /**
  * @generated from message crdtmesh.v1.StopActorsResponse
@@ -1046,7 +1093,7 @@ export type StopActorsResponse = Message<"crdtmesh.v1.StopActorsResponse"> & {
  * Use `create(StopActorsResponseSchema)` to create a new message.
  */
 export const StopActorsResponseSchema: GenMessage<StopActorsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 21);
+  messageDesc(file_crdtmesh_v1_actors, 23);
 
 /**
  * @generated from message crdtmesh.v1.SubscribeRequest
@@ -1070,7 +1117,7 @@ export type SubscribeRequest = Message<"crdtmesh.v1.SubscribeRequest"> & {
  * Use `create(SubscribeRequestSchema)` to create a new message.
  */
 export const SubscribeRequestSchema: GenMessage<SubscribeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 22);
+  messageDesc(file_crdtmesh_v1_actors, 24);
 
 /**
  * @generated from message crdtmesh.v1.ChannelMessage
@@ -1103,7 +1150,7 @@ export type ChannelMessage = Message<"crdtmesh.v1.ChannelMessage"> & {
  * Use `create(ChannelMessageSchema)` to create a new message.
  */
 export const ChannelMessageSchema: GenMessage<ChannelMessage> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 23);
+  messageDesc(file_crdtmesh_v1_actors, 25);
 
 /**
  * @generated from message crdtmesh.v1.ListActorsRequest
@@ -1122,7 +1169,7 @@ export type ListActorsRequest = Message<"crdtmesh.v1.ListActorsRequest"> & {
  * Use `create(ListActorsRequestSchema)` to create a new message.
  */
 export const ListActorsRequestSchema: GenMessage<ListActorsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 24);
+  messageDesc(file_crdtmesh_v1_actors, 26);
 
 /**
  * @generated from message crdtmesh.v1.ListActorsResponse
@@ -1139,7 +1186,7 @@ export type ListActorsResponse = Message<"crdtmesh.v1.ListActorsResponse"> & {
  * Use `create(ListActorsResponseSchema)` to create a new message.
  */
 export const ListActorsResponseSchema: GenMessage<ListActorsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 25);
+  messageDesc(file_crdtmesh_v1_actors, 27);
 
 /**
  * @generated from message crdtmesh.v1.ActorInfo
@@ -1209,7 +1256,7 @@ export type ActorInfo = Message<"crdtmesh.v1.ActorInfo"> & {
  * Use `create(ActorInfoSchema)` to create a new message.
  */
 export const ActorInfoSchema: GenMessage<ActorInfo> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 26);
+  messageDesc(file_crdtmesh_v1_actors, 28);
 
 /**
  * Statistics of one action. The numbers are cumulative, so two responses give a rate.
@@ -1245,7 +1292,7 @@ export type ActionTimes = Message<"crdtmesh.v1.ActionTimes"> & {
  * Use `create(ActionTimesSchema)` to create a new message.
  */
 export const ActionTimesSchema: GenMessage<ActionTimes> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 27);
+  messageDesc(file_crdtmesh_v1_actors, 29);
 
 /**
  * @generated from message crdtmesh.v1.JobStep
@@ -1276,7 +1323,7 @@ export type JobStep = Message<"crdtmesh.v1.JobStep"> & {
  * Use `create(JobStepSchema)` to create a new message.
  */
 export const JobStepSchema: GenMessage<JobStep> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 28);
+  messageDesc(file_crdtmesh_v1_actors, 30);
 
 /**
  * @generated from message crdtmesh.v1.JobRequest
@@ -1326,7 +1373,7 @@ export type JobRequest = Message<"crdtmesh.v1.JobRequest"> & {
  * Use `create(JobRequestSchema)` to create a new message.
  */
 export const JobRequestSchema: GenMessage<JobRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 29);
+  messageDesc(file_crdtmesh_v1_actors, 31);
 
 /**
  * @generated from message crdtmesh.v1.JobState
@@ -1412,7 +1459,7 @@ export type JobState = Message<"crdtmesh.v1.JobState"> & {
  * Use `create(JobStateSchema)` to create a new message.
  */
 export const JobStateSchema: GenMessage<JobState> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 30);
+  messageDesc(file_crdtmesh_v1_actors, 32);
 
 /**
  * @generated from message crdtmesh.v1.RebuildRequest
@@ -1443,7 +1490,7 @@ export type RebuildRequest = Message<"crdtmesh.v1.RebuildRequest"> & {
  * Use `create(RebuildRequestSchema)` to create a new message.
  */
 export const RebuildRequestSchema: GenMessage<RebuildRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 31);
+  messageDesc(file_crdtmesh_v1_actors, 33);
 
 /**
  * @generated from message crdtmesh.v1.RebuildProgress
@@ -1476,7 +1523,7 @@ export type RebuildProgress = Message<"crdtmesh.v1.RebuildProgress"> & {
  * Use `create(RebuildProgressSchema)` to create a new message.
  */
 export const RebuildProgressSchema: GenMessage<RebuildProgress> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 32);
+  messageDesc(file_crdtmesh_v1_actors, 34);
 
 /**
  * @generated from message crdtmesh.v1.HistoryRequest
@@ -1522,7 +1569,7 @@ export type HistoryRequest = Message<"crdtmesh.v1.HistoryRequest"> & {
  * Use `create(HistoryRequestSchema)` to create a new message.
  */
 export const HistoryRequestSchema: GenMessage<HistoryRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 33);
+  messageDesc(file_crdtmesh_v1_actors, 35);
 
 /**
  * @generated from message crdtmesh.v1.HistoryResponse
@@ -1561,7 +1608,7 @@ export type HistoryResponse = Message<"crdtmesh.v1.HistoryResponse"> & {
  * Use `create(HistoryResponseSchema)` to create a new message.
  */
 export const HistoryResponseSchema: GenMessage<HistoryResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 34);
+  messageDesc(file_crdtmesh_v1_actors, 36);
 
 /**
  * @generated from message crdtmesh.v1.HistoryEvent
@@ -1613,7 +1660,7 @@ export type HistoryEvent = Message<"crdtmesh.v1.HistoryEvent"> & {
  * Use `create(HistoryEventSchema)` to create a new message.
  */
 export const HistoryEventSchema: GenMessage<HistoryEvent> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 35);
+  messageDesc(file_crdtmesh_v1_actors, 37);
 
 /**
  * @generated from message crdtmesh.v1.PublishRequest
@@ -1661,7 +1708,7 @@ export type PublishRequest = Message<"crdtmesh.v1.PublishRequest"> & {
  * Use `create(PublishRequestSchema)` to create a new message.
  */
 export const PublishRequestSchema: GenMessage<PublishRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 36);
+  messageDesc(file_crdtmesh_v1_actors, 38);
 
 /**
  * @generated from message crdtmesh.v1.PublishResponse
@@ -1680,7 +1727,7 @@ export type PublishResponse = Message<"crdtmesh.v1.PublishResponse"> & {
  * Use `create(PublishResponseSchema)` to create a new message.
  */
 export const PublishResponseSchema: GenMessage<PublishResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 37);
+  messageDesc(file_crdtmesh_v1_actors, 39);
 
 /**
  * @generated from message crdtmesh.v1.ConsumeBatch
@@ -1759,7 +1806,7 @@ export type ConsumeBatch = Message<"crdtmesh.v1.ConsumeBatch"> & {
  * Use `create(ConsumeBatchSchema)` to create a new message.
  */
 export const ConsumeBatchSchema: GenMessage<ConsumeBatch> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 38);
+  messageDesc(file_crdtmesh_v1_actors, 40);
 
 /**
  * @generated from message crdtmesh.v1.Taken
@@ -1790,7 +1837,7 @@ export type Taken = Message<"crdtmesh.v1.Taken"> & {
  * Use `create(TakenSchema)` to create a new message.
  */
 export const TakenSchema: GenMessage<Taken> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 39);
+  messageDesc(file_crdtmesh_v1_actors, 41);
 
 /**
  * @generated from message crdtmesh.v1.KeptMessage
@@ -1842,7 +1889,7 @@ export type KeptMessage = Message<"crdtmesh.v1.KeptMessage"> & {
  * Use `create(KeptMessageSchema)` to create a new message.
  */
 export const KeptMessageSchema: GenMessage<KeptMessage> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 40);
+  messageDesc(file_crdtmesh_v1_actors, 42);
 
 /**
  * @generated from message crdtmesh.v1.CreateSubscriptionRequest
@@ -1871,7 +1918,7 @@ export type CreateSubscriptionRequest = Message<"crdtmesh.v1.CreateSubscriptionR
  * Use `create(CreateSubscriptionRequestSchema)` to create a new message.
  */
 export const CreateSubscriptionRequestSchema: GenMessage<CreateSubscriptionRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 41);
+  messageDesc(file_crdtmesh_v1_actors, 43);
 
 /**
  * @generated from message crdtmesh.v1.CreateSubscriptionResponse
@@ -1890,7 +1937,7 @@ export type CreateSubscriptionResponse = Message<"crdtmesh.v1.CreateSubscription
  * Use `create(CreateSubscriptionResponseSchema)` to create a new message.
  */
 export const CreateSubscriptionResponseSchema: GenMessage<CreateSubscriptionResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 42);
+  messageDesc(file_crdtmesh_v1_actors, 44);
 
 /**
  * @generated from message crdtmesh.v1.UnsubscribeRequest
@@ -1917,7 +1964,7 @@ export type UnsubscribeRequest = Message<"crdtmesh.v1.UnsubscribeRequest"> & {
  * Use `create(UnsubscribeRequestSchema)` to create a new message.
  */
 export const UnsubscribeRequestSchema: GenMessage<UnsubscribeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 43);
+  messageDesc(file_crdtmesh_v1_actors, 45);
 
 /**
  * @generated from message crdtmesh.v1.UnsubscribeResponse
@@ -1936,7 +1983,7 @@ export type UnsubscribeResponse = Message<"crdtmesh.v1.UnsubscribeResponse"> & {
  * Use `create(UnsubscribeResponseSchema)` to create a new message.
  */
 export const UnsubscribeResponseSchema: GenMessage<UnsubscribeResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 44);
+  messageDesc(file_crdtmesh_v1_actors, 46);
 
 /**
  * @generated from message crdtmesh.v1.ReleasePage
@@ -1960,7 +2007,7 @@ export type ReleasePage = Message<"crdtmesh.v1.ReleasePage"> & {
  * Use `create(ReleasePageSchema)` to create a new message.
  */
 export const ReleasePageSchema: GenMessage<ReleasePage> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 45);
+  messageDesc(file_crdtmesh_v1_actors, 47);
 
 /**
  * A state or an item of queued work. Its actor and action have the names that the release uses.
@@ -2005,7 +2052,7 @@ export type StoredItem = Message<"crdtmesh.v1.StoredItem"> & {
  * Use `create(StoredItemSchema)` to create a new message.
  */
 export const StoredItemSchema: GenMessage<StoredItem> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 46);
+  messageDesc(file_crdtmesh_v1_actors, 48);
 
 /**
  * @generated from message crdtmesh.v1.ListCallsRequest
@@ -2024,7 +2071,7 @@ export type ListCallsRequest = Message<"crdtmesh.v1.ListCallsRequest"> & {
  * Use `create(ListCallsRequestSchema)` to create a new message.
  */
 export const ListCallsRequestSchema: GenMessage<ListCallsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 47);
+  messageDesc(file_crdtmesh_v1_actors, 49);
 
 /**
  * @generated from message crdtmesh.v1.ListCallsResponse
@@ -2048,7 +2095,7 @@ export type ListCallsResponse = Message<"crdtmesh.v1.ListCallsResponse"> & {
  * Use `create(ListCallsResponseSchema)` to create a new message.
  */
 export const ListCallsResponseSchema: GenMessage<ListCallsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 48);
+  messageDesc(file_crdtmesh_v1_actors, 50);
 
 /**
  * @generated from message crdtmesh.v1.OpenCall
@@ -2099,7 +2146,7 @@ export type OpenCall = Message<"crdtmesh.v1.OpenCall"> & {
  * Use `create(OpenCallSchema)` to create a new message.
  */
 export const OpenCallSchema: GenMessage<OpenCall> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 49);
+  messageDesc(file_crdtmesh_v1_actors, 51);
 
 /**
  * @generated from service crdtmesh.v1.Actors
@@ -2244,6 +2291,16 @@ export const Actors: GenService<{
     output: typeof ReplyBatchSchema;
   },
   /**
+   * Reports whether this node can do the work of calls. Other meshes use it to choose a node, and to measure the line.
+   *
+   * @generated from rpc crdtmesh.v1.Actors.Probe
+   */
+  probe: {
+    methodKind: "unary";
+    input: typeof ProbeRequestSchema;
+    output: typeof ProbeResponseSchema;
+  },
+  /**
    * Lists the actors that some live node hosts.
    *
    * @generated from rpc crdtmesh.v1.Actors.List
@@ -2329,6 +2386,16 @@ export const Actors: GenService<{
     methodKind: "unary";
     input: typeof KeptCallIdsSchema;
     output: typeof KeptCallsChangedSchema;
+  },
+  /**
+   * Makes single-writer actors forget the unconfirmed durable calls of another mesh that is permanently gone.
+   *
+   * @generated from rpc crdtmesh.v1.Actors.ForgetSite
+   */
+  forgetSite: {
+    methodKind: "unary";
+    input: typeof ForgetSiteRequestSchema;
+    output: typeof ForgetSiteResponseSchema;
   },
   /**
    * Cancels a waiting durable call by the id in its metadata `crdtmesh.call-id`. Best effort during a partition.

@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/kept_calls.proto.
  */
 export const file_crdtmesh_v1_kept_calls: GenFile = /*@__PURE__*/
-  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSJxChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRINCgVwaGFzZRgCIAEoCRIMCgRraW5kGAMgASgJEg0KBWFjdG9yGAQgASgJEg4KBmFjdGlvbhgFIAEoCRIOCgZvZmZzZXQYBiABKA0iYAoVTGlzdEtlcHRDYWxsc1Jlc3BvbnNlEiQKBWNhbGxzGAEgAygLMhUuY3JkdG1lc2gudjEuS2VwdENhbGwSDQoFY291bnQYAiABKAQSEgoKbWF5X2NoYW5nZRgDIAEoCCKDAgoIS2VwdENhbGwSCgoCaWQYASABKAkSDAoEa2luZBgCIAEoCRINCgVwaGFzZRgDIAEoCRIkCgVhY3RvchgEIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgFIAEoCRINCgVhdF9tcxgGIAEoAxINCgV0aW1lcxgHIAEoCRIOCgZyZWFzb24YCCABKAkSCgoCYnkYCSABKAkSJgoIYXJndW1lbnQYCiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EhAKCGZyYWN0aW9uGAsgASgBEgwKBHRleHQYDCABKAkSFgoOYXJndW1lbnRfYnl0ZXMYDSABKAQiGgoLS2VwdENhbGxJZHMSCwoDaWRzGAEgAygJIiEKEEtlcHRDYWxsc0NoYW5nZWQSDQoFZm91bmQYASADKAgiNAoRQ2FuY2VsQ2FsbFJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg8KB2NhbGxfaWQYAiABKAkiJwoSQ2FuY2VsQ2FsbFJlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoCCJVCg9TY2hlZHVsZVJlcXVlc3QSJgoEY2FsbBgBIAEoCzIYLnNwYXduLkludm9jYXRpb25SZXF1ZXN0EgwKBGNyb24YAiABKAkSDAoEem9uZRgDIAEoCSJHChBTY2hlZHVsZVJlc3BvbnNlEg8KB25leHRfbXMYASABKAMSEAoIcmVwbGFjZWQYAiABKAgSEAoId2FybmluZ3MYAyADKAliBnByb3RvMw", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
+  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSJxChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRINCgVwaGFzZRgCIAEoCRIMCgRraW5kGAMgASgJEg0KBWFjdG9yGAQgASgJEg4KBmFjdGlvbhgFIAEoCRIOCgZvZmZzZXQYBiABKA0iYAoVTGlzdEtlcHRDYWxsc1Jlc3BvbnNlEiQKBWNhbGxzGAEgAygLMhUuY3JkdG1lc2gudjEuS2VwdENhbGwSDQoFY291bnQYAiABKAQSEgoKbWF5X2NoYW5nZRgDIAEoCCKDAgoIS2VwdENhbGwSCgoCaWQYASABKAkSDAoEa2luZBgCIAEoCRINCgVwaGFzZRgDIAEoCRIkCgVhY3RvchgEIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgFIAEoCRINCgVhdF9tcxgGIAEoAxINCgV0aW1lcxgHIAEoCRIOCgZyZWFzb24YCCABKAkSCgoCYnkYCSABKAkSJgoIYXJndW1lbnQYCiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EhAKCGZyYWN0aW9uGAsgASgBEgwKBHRleHQYDCABKAkSFgoOYXJndW1lbnRfYnl0ZXMYDSABKAQiGgoLS2VwdENhbGxJZHMSCwoDaWRzGAEgAygJIiEKEEtlcHRDYWxsc0NoYW5nZWQSDQoFZm91bmQYASADKAgiIQoRRm9yZ2V0U2l0ZVJlcXVlc3QSDAoEbmFtZRgBIAEoCSIUChJGb3JnZXRTaXRlUmVzcG9uc2UiNAoRQ2FuY2VsQ2FsbFJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg8KB2NhbGxfaWQYAiABKAkiJwoSQ2FuY2VsQ2FsbFJlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoCCJVCg9TY2hlZHVsZVJlcXVlc3QSJgoEY2FsbBgBIAEoCzIYLnNwYXduLkludm9jYXRpb25SZXF1ZXN0EgwKBGNyb24YAiABKAkSDAoEem9uZRgDIAEoCSJHChBTY2hlZHVsZVJlc3BvbnNlEg8KB25leHRfbXMYASABKAMSEAoIcmVwbGFjZWQYAiABKAgSEAoId2FybmluZ3MYAyADKAliBnByb3RvMw", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
 
 /**
  * @generated from message crdtmesh.v1.ListKeptCallsRequest
@@ -235,6 +235,38 @@ export const KeptCallsChangedSchema: GenMessage<KeptCallsChanged> = /*@__PURE__*
   messageDesc(file_crdtmesh_v1_kept_calls, 4);
 
 /**
+ * @generated from message crdtmesh.v1.ForgetSiteRequest
+ */
+export type ForgetSiteRequest = Message<"crdtmesh.v1.ForgetSiteRequest"> & {
+  /**
+   * The name in the site's token or certificate, without the role; "local" for sites that needed neither.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.ForgetSiteRequest.
+ * Use `create(ForgetSiteRequestSchema)` to create a new message.
+ */
+export const ForgetSiteRequestSchema: GenMessage<ForgetSiteRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_kept_calls, 5);
+
+/**
+ * @generated from message crdtmesh.v1.ForgetSiteResponse
+ */
+export type ForgetSiteResponse = Message<"crdtmesh.v1.ForgetSiteResponse"> & {
+};
+
+/**
+ * Describes the message crdtmesh.v1.ForgetSiteResponse.
+ * Use `create(ForgetSiteResponseSchema)` to create a new message.
+ */
+export const ForgetSiteResponseSchema: GenMessage<ForgetSiteResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_kept_calls, 6);
+
+/**
  * @generated from message crdtmesh.v1.CancelCallRequest
  */
 export type CancelCallRequest = Message<"crdtmesh.v1.CancelCallRequest"> & {
@@ -256,7 +288,7 @@ export type CancelCallRequest = Message<"crdtmesh.v1.CancelCallRequest"> & {
  * Use `create(CancelCallRequestSchema)` to create a new message.
  */
 export const CancelCallRequestSchema: GenMessage<CancelCallRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 5);
+  messageDesc(file_crdtmesh_v1_kept_calls, 7);
 
 /**
  * @generated from message crdtmesh.v1.CancelCallResponse
@@ -275,7 +307,7 @@ export type CancelCallResponse = Message<"crdtmesh.v1.CancelCallResponse"> & {
  * Use `create(CancelCallResponseSchema)` to create a new message.
  */
 export const CancelCallResponseSchema: GenMessage<CancelCallResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 6);
+  messageDesc(file_crdtmesh_v1_kept_calls, 8);
 
 /**
  * @generated from message crdtmesh.v1.ScheduleRequest
@@ -308,7 +340,7 @@ export type ScheduleRequest = Message<"crdtmesh.v1.ScheduleRequest"> & {
  * Use `create(ScheduleRequestSchema)` to create a new message.
  */
 export const ScheduleRequestSchema: GenMessage<ScheduleRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 7);
+  messageDesc(file_crdtmesh_v1_kept_calls, 9);
 
 /**
  * @generated from message crdtmesh.v1.ScheduleResponse
@@ -341,5 +373,5 @@ export type ScheduleResponse = Message<"crdtmesh.v1.ScheduleResponse"> & {
  * Use `create(ScheduleResponseSchema)` to create a new message.
  */
 export const ScheduleResponseSchema: GenMessage<ScheduleResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 8);
+  messageDesc(file_crdtmesh_v1_kept_calls, 10);
 

@@ -1,0 +1,139 @@
+"""The receiving side of other meshes' durable calls: checks and stores receipts, and reports retry policies.
+
+`state.receipts` has the rules. The sending mesh retries, so a failure tells it what it needs in its machine-readable
+part (`refusals`).
+"""
+
+import json
+from typing import Final, NamedTuple
+
+from crdtmesh.common.call_metadata import RECEIPT_METADATA
+from crdtmesh.common.retry_policy import RetryPolicy, checked_policy
+from crdtmesh.common.sites import caller_of, short_hash, site_in
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.definition import MESH_SYSTEM
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.refusals import for_caller, with_refusal
+from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.state import receipts
+from crdtmesh.runtime.state.receipts import Attempt, Record
+
+_FORGOTTEN: Final = EntryKey(MESH_SYSTEM, "remote\x1fforgotten", "LWWMap")
+
+_UNCONFIRMED: Final = "unconfirmed_calls"
+_RETRY: Final = "retry_policy"
+
+# The errors whose retries an action's policy decides (`durable.retry`).
+_RETRIED_BY_POLICY: Final = (ErrorCode.HANDLER_ERROR, ErrorCode.TIMEOUT, ErrorCode.HOST_LOST)
+
+
+class SiteCall(NamedTuple):
+    """An attempt of a site's durable call, and what its target's state has recorded for that site."""
+
+    site: str
+    attempt: Attempt
+    record: Record
+    is_crowded: bool
+
+    @property
+    def is_applied(self) -> bool:
+        """Whether the state has the call's receipt."""
+        return self.record.has_applied(self.attempt)
+
+    def refusal(self) -> tuple[ErrorCode, str] | None:
+        """Returns why the call, which has no receipt, must wait; None if it may run."""
+        count = len(self.record.after(self.attempt).receipts)
+        count_max = receipts.CROWDED_RECEIPTS_MAX if self.is_crowded else receipts.RECEIPTS_MAX
+        if self.record.is_outdated(self.attempt):
+            code = ErrorCode.UNDONE
+            message = "the calling node must catch up with a majority of its mesh, which may have delivered this call"
+        elif count > max(count_max, len(self.record.receipts)):
+            code = ErrorCode.LIMIT_REACHED
+            message = f"the calling mesh has not confirmed {count - 1} earlier calls; it needs its majority for that"
+        else:
+            return None
+        return code, _with_values(message, _UNCONFIRMED, {"listing": self.record.listing(self.attempt)})
+
+
+def site_call(replica: Replica, turn: Turn, stored: str) -> SiteCall | None:
+    """Returns None unless a turn runs a site's durable call, and its state, whose receipts are `stored`, records it."""
+    *_, extra = turn.call
+    if extra is None or not (site := site_in(extra.metadata)):
+        return None
+    attempt = receipts.parse_attempt(extra.metadata.get(RECEIPT_METADATA, ""))
+    stored = receipts.without_forgotten(stored, _generations(replica))
+    record = receipts.record_in(stored, site)
+    if attempt is None or record is None:
+        return None
+    return SiteCall(site, attempt, record, len(stored) > receipts.CROWDED_CHARS)
+
+
+def receipts_after(replica: Replica, turn: Turn, stored: str) -> str:
+    """Returns a state's receipts for the write of a turn."""
+    call = site_call(replica, turn, stored)
+    if call is None and not stored:
+        return stored
+    generations = _generations(replica)
+    stored = receipts.without_forgotten(stored, generations)
+    if call is None:
+        return stored
+    generation = generations.get(caller_of(call.site), 0)
+    return receipts.with_record(stored, call.site, call.record.after(call.attempt), generation)
+
+
+def forget_site(replica: Replica, name: str, *, wall_ms: int) -> None:
+    """Voids the receipts of the sites with this name. Each state drops them with its next turn that writes.
+
+    Raises:
+        ReplicationError: nothing was changed.
+    """
+    caller = short_hash(name)
+    put = Operation("put", (caller, _generations(replica).get(caller, 0) + 1))
+    replica.update(_FORGOTTEN, [put], ticket=None, wall_ms=wall_ms)
+
+
+def _generations(replica: Replica) -> dict[str, int]:
+    view = replica.read(_FORGOTTEN)
+    value = None if view is None else view.value()
+    if not isinstance(value, dict):
+        return {}
+    return {caller: count for caller, count in value.items() if caller.isalnum() and isinstance(count, int)}
+
+
+def with_policy(turn: Turn, code: ErrorCode, message: str) -> str:
+    """Returns the error message of a turn, with its action's retry policy if a site is to retry it by that policy."""
+    _, _, action, *_, extra = turn.call
+    if extra is None or RECEIPT_METADATA not in extra.metadata or turn.activation is None:
+        return message
+    policy = dict(turn.activation.definition.retries).get(action)
+    is_deliberate = for_caller(CallFailure(0, code, Outcome.UNKNOWN, message)).message != message
+    if policy is None or is_deliberate or code not in _RETRIED_BY_POLICY:
+        return message
+    return _with_values(message, _RETRY, {"policy": [policy.attempts, policy.backoff_ms, policy.max_backoff_ms]})
+
+
+def policy_in(failure: CallFailure) -> RetryPolicy | None:
+    """Returns the policy that `with_policy` has added to a failure, or None."""
+    values = _value_in(failure, _RETRY, "policy")
+    try:
+        return checked_policy(*values) if isinstance(values, list) and len(values) == 3 else None
+    except ValueError:
+        return None
+
+
+def listing_in(failure: CallFailure) -> Record | None:
+    """Returns the mark and the receipts of a `SiteCall.refusal`; None for any other failure."""
+    return receipts.parse_listing(_value_in(failure, _UNCONFIRMED, "listing"))
+
+
+def _with_values(message: str, reason: str, values: dict[str, object]) -> str:
+    return with_refusal(message, json.dumps({"reason": reason, "values": values}))
+
+
+def _value_in(failure: CallFailure, reason: str, name: str) -> object:
+    refusal = for_caller(failure).refusal
+    document = json.loads(refusal) if refusal else {}
+    return document["values"].get(name) if document.get("reason") == reason else None
