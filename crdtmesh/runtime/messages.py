@@ -242,6 +242,7 @@ class TurnColumns:
         cancelled: turns whose caller no longer waits.
         recalled: turns that the host should give back unless they have started.
         released: actors whose cached state the host may drop; their next turn comes with a whole state.
+        wants_report: further turns wait until the host reports which turns it has started.
     """
 
     __slots__ = (
@@ -256,6 +257,7 @@ class TurnColumns:
         "timeouts_ms",
         "turns",
         "type_urls",
+        "wants_report",
     )
 
     def __init__(self) -> None:
@@ -270,6 +272,7 @@ class TurnColumns:
         self.cancelled: list[int] = []
         self.recalled: list[int] = []
         self.released: list[ActorAddress] = []
+        self.wants_report = False
 
 
 class ReplyColumns:

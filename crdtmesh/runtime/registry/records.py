@@ -26,6 +26,7 @@ from crdtmesh.runtime.definition import ActorDefinition, StateKind
 from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, HostId, Operations, ReplyColumns, TurnColumns
 from crdtmesh.runtime.registry.claims import Claim
 from crdtmesh.runtime.registry.phases import TRANSITIONS, LifecycleEvent, Phase, TurnKind, TurnPhase
+from crdtmesh.runtime.registry.start_window import ActionPaces, StartWindow
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress, UnconfirmedEvents
 from crdtmesh.runtime.state.history.offsets import OffsetProgress, UnconfirmedOffsets
@@ -75,6 +76,7 @@ class Turn:
         id: the caller's id for the call.
         call: the fields of `messages.Call`.
         activation: the local activation at which it runs or waits, if any.
+        queued_ns: when it reached that activation.
         peer: the peer to which it was routed, if any.
         is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.
         is_existing_only: it is refused if its instance does not exist.
@@ -108,6 +110,7 @@ class Turn:
     kind = TurnKind.HANDLER
     phase = TurnPhase.QUEUED
     activation: "Activation | None" = None
+    queued_ns = 0
     peer: "Peer | None" = None
     is_one_way = False
     is_existing_only = False
@@ -213,7 +216,9 @@ class Activation:
         seen_version: the entry version up to which all changes are in the host's copy or listed in `touched`.
         touched: the elements that other writers have changed since the host's copy was updated. None means that the
             whole state must be sent.
-        is_blocked: it waits because its host has `host_turns_max` turns in flight.
+        is_blocked: it waits because its host has `host_turns_max` turns in flight, or too many unstarted turns.
+        window_max: the most turns that it may have in flight. It is below its host's limit if its turns are slow.
+        paces: how fast its turns end, while `turns.backlogs` watches it; otherwise None.
         is_provisional: its actor's record, timers and subscriptions wait for a call. Either the instance does not exist
             yet, or the activation only serves to truncate a history.
         needs_init: its init action is postponed until a call is accepted.
@@ -256,6 +261,7 @@ class Activation:
         "memory",
         "needs_init",
         "offsets",
+        "paces",
         "phase",
         "resolved_version",
         "resolves",
@@ -268,6 +274,7 @@ class Activation:
         "unconfirmed",
         "used_ns",
         "view",
+        "window_max",
         "write_level",
     )
 
@@ -286,6 +293,8 @@ class Activation:
         self.seen_version = STALE
         self.touched: set[bytes] | None = None
         self.is_blocked = False
+        self.window_max = host.window_max
+        self.paces: ActionPaces | None = None
         self.is_provisional = False
         self.needs_init = False
         self.deferred_init: Operations | None = None
@@ -398,7 +407,9 @@ class Host:
         activations: the activations that are bound to it.
         turn_count: number of turns that it has not answered.
         concurrent: a temporary activation for each concurrent turn, by actor and action (`Turns.dispatch_concurrent`).
-        blocked: the activations that wait until `turn_count` is below its limit.
+        blocked: the activations that wait until it can take a turn, in the order of service. One may be listed for each
+            of its calls.
+        starts: its flow control; None if it does not report which turns it has started.
         out: the turns and state updates for this host that have not been collected for sending yet.
         keeps_state: it caches a copy of each actor's state. Otherwise it gets the whole state with each turn, and only
             one turn per actor at a time.
@@ -416,6 +427,7 @@ class Host:
         "is_finishing",
         "keeps_state",
         "out",
+        "starts",
         "takes_tasks",
         "turn_count",
         "window_max",
@@ -432,6 +444,7 @@ class Host:
         self.turn_count = 0
         self.concurrent: dict[tuple[ActorAddress, str], list[Activation]] = {}
         self.blocked: deque[Activation] = deque()
+        self.starts: StartWindow | None = None
         self.out: TurnColumns | None = None
 
     def definition(self, address: ActorAddress) -> ActorDefinition:

@@ -18,6 +18,8 @@
 8. A turn with an operation id waits until no turn with the same id is in flight. If the state is opaque, it waits until
    no turn at all is in flight. Any earlier attempt has then been applied, and an operation that is already recorded is
    not dispatched again. The id is recorded in the same replication event as the turn's changes.
+9. A host that reports its starts gets only a little more than it can start (`registry.start_window`). The rest waits in
+   the mailboxes, which `backlogs` bounds by time.
 
 `runtime.Runtime` drives this module, and `routing` handles placement and expired deadlines.
 """
@@ -47,6 +49,7 @@ from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TurnKind, Tu
 from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
+from crdtmesh.runtime.turns.backlogs import Backlogs
 from crdtmesh.runtime.turns.deadlines import Deadlines
 from crdtmesh.runtime.turns.first_calls import FirstCalls
 from crdtmesh.runtime.turns.host_copies import bring_up_to_date
@@ -84,6 +87,7 @@ class Turns:
         overdue: deadlines for turns whose reply nobody awaits. `Lifecycle` abandons a turn that is still running by
             then.
         state_access: the reads, updates and loads that the node performs itself.
+        backlogs: orders the waiting calls fairly, and refuses those that cannot meet their deadline.
     """
 
     def __init__(
@@ -103,6 +107,7 @@ class Turns:
         self._replies = replies
         self._live = live
         self.results = Results(kernel, replies, outbox)
+        self.backlogs = Backlogs(kernel, replies)
         self.first_calls = FirstCalls(kernel, instances, self.results)
         self.state_access = StateAccess(kernel, replies, self.results, encode_state)
         # For each kind of turn, the function that starts or ends the first turn of a mailbox. It returns False if the
@@ -123,6 +128,7 @@ class Turns:
     def offer(self, activation: Activation, turn: Turn, *, now_ns: int) -> None:
         """Dispatches a turn at once if nothing holds it up. Otherwise queues it in the actor's mailbox."""
         turn.activation = activation
+        turn.queued_ns = now_ns
         mailbox = activation.mailbox
         is_plain = turn.kind is TurnKind.HANDLER and not (turn.operation_id or turn.is_one_way or turn.is_existing_only)
         is_starting = activation.needs_init or activation.deferred_init is not None
@@ -132,6 +138,8 @@ class Turns:
             self.pump(activation, now_ns=now_ns)
         elif activation.key is None or self._prepare(activation, turn):
             self._dispatch(activation, turn, now_ns)
+        if activation.paces is None and (mailbox or len(activation.in_flight) > 1):
+            self.backlogs.watch(activation)
 
     def pump(self, activation: Activation, *, now_ns: int) -> None:
         """Starts turns from an actor's mailbox, in order, until one has to wait."""
@@ -206,6 +214,7 @@ class Turns:
             self.dispatch_concurrent(definition, host, turn, now_ns=now_ns)
             assert turn.activation is not None
             turn.activation.is_provisional = activation.is_provisional
+            turn.activation.paces = activation.paces
             return True
         # One-way calls that nobody retries are not pipelined, because all in flight would be lost with the host.
         if activation.in_flight and (
@@ -293,6 +302,7 @@ class Turns:
         call = (number, definition.address, action, payload.type_url or NOOP_URL, payload.data, 0, extra)
         turn = Turn(number, None, call, now_ns + self._timeout_ns)
         turn.kind = TurnKind.OWN
+        turn.queued_ns = now_ns
         self._live[number] = turn
         self.watch(turn)
         return turn
@@ -311,12 +321,13 @@ class Turns:
         is full, the activation is queued for `unblock`.
         """
         host = activation.host
-        if activation.phase is not Phase.ACTIVE or len(activation.in_flight) >= host.window_max:
+        if activation.phase is not Phase.ACTIVE or len(activation.in_flight) >= activation.window_max:
             return False
-        if host.turn_count >= self._host_turns_max:
+        if self._is_full(host):
             if not activation.is_blocked:
                 activation.is_blocked = True
                 host.blocked.append(activation)
+                self._ask_for_report(host)
             return False
         view = activation.view
         if view is None:  # `is_fresh`, inlined because this runs for every call
@@ -324,6 +335,19 @@ class Turns:
         if activation.archive is not None and activation.archive.is_large and activation.in_flight:
             return False
         return not view.is_detached and activation.copy_version != STALE
+
+    def _is_full(self, host: Host) -> bool:
+        starts = host.starts
+        if starts is not None and len(starts.unstarted) >= (starts.share or starts.size):
+            return True
+        return host.turn_count >= self._host_turns_max
+
+    def _ask_for_report(self, host: Host) -> None:
+        """Asks a host with a full window to report its starts. It may have no result to send a report with."""
+        starts = host.starts
+        if starts is not None and not starts.is_asked and len(starts.unstarted) >= starts.size:
+            starts.is_asked = True
+            self.columns(host).wants_report = True
 
     def _prepare(self, activation: Activation, turn: Turn) -> bool:
         """Opens a snapshot of the state for a turn, and updates the host's cached copy if that differs.
@@ -350,6 +374,8 @@ class Turns:
         turn.phase = TurnPhase.DISPATCHED
         activation.in_flight.append(turn)
         host.turn_count += 1
+        if host.starts is not None:
+            host.starts.unstarted.append(turn.call)
         out = host.out
         if out is None:
             out = self.columns(host)
@@ -442,15 +468,19 @@ class Turns:
             activation.mailbox.append(turn)
 
     def unblock(self, host: Host, *, now_ns: int) -> None:
-        """Resumes the activations that waited because the host had too many turns in flight."""
-        blocked = host.blocked
-        for _ in range(len(blocked)):
-            if host.turn_count >= self._host_turns_max:
-                break
+        """Resumes the activations that waited for their host. If it reports its starts, each gets one turn a round."""
+        blocked, starts = host.blocked, host.starts
+        while blocked and not self._is_full(host):
             activation = blocked.popleft()
             activation.is_blocked = False
             if activation.host is host and activation.phase is Phase.ACTIVE:
+                if starts is not None and blocked:
+                    starts.share = len(starts.unstarted) + 1
                 self.pump(activation, now_ns=now_ns)
+                if starts is not None:
+                    starts.share = 0
+        if blocked:
+            self._ask_for_report(host)
 
     def close_view(self, activation: Activation) -> None:
         """Closes the snapshot on which the last turns ran, and records which version of the state the host now has."""

@@ -79,7 +79,7 @@ class Responses:
                     self._state_access.load(activation, now_ns=now_ns)
                 activation.late_answers += ((number, type_url, payload, operations),)
                 continue
-            self._leave(activation, turn)
+            self._leave(activation, turn, has_run=True)
             if turn.is_void or (activation.is_provisional and self._first_calls.defer(activation, turn, changes)):
                 self._end(turn)
                 self._advance(activation, now_ns)
@@ -107,6 +107,13 @@ class Responses:
                     activation, turn, mark + type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms
                 )
             self._advance(activation, now_ns)
+
+    def started(self, host: Host, count: int, busy_ns: int, *, now_ns: int) -> None:
+        """Handles a host's report that it has started `count` turns in `busy_ns`, and sends it further turns."""
+        if host.starts is not None:
+            host.starts.started(count, busy_ns, is_awaited=bool(host.blocked), now_ns=now_ns)
+            if host.blocked:
+                self._turns.unblock(host, now_ns=now_ns)
 
     def _write_init_before(self, activation: Activation, turn: Turn, changes: Operations, now_ns: int) -> None:
         if self._first_calls.is_accepted(activation, turn, changes, now_ns):
@@ -204,7 +211,7 @@ class Responses:
         self._kernel.unreadable.add(Unreadable(actor, action, host.id, cause, self._kernel.now_ns))
         return ErrorCode.UNKNOWN_ACTION, message
 
-    def _leave(self, activation: Activation, turn: Turn) -> None:
+    def _leave(self, activation: Activation, turn: Turn, *, has_run: bool = False) -> None:
         """Removes a turn that the host has answered from the turns in flight."""
         in_flight = activation.in_flight
         if in_flight[0] is turn:
@@ -212,6 +219,12 @@ class Responses:
         else:
             in_flight.remove(turn)
         activation.host.turn_count -= 1
+        paces = activation.paces
+        if paces is not None and paces.since_ns:
+            now_ns = self._kernel.now_ns
+            if has_run and not activation.host.blocked:  # the wait for a busy host is predicted separately
+                paces.record(turn.call, 1, now_ns - max(paces.since_ns, turn.queued_ns))
+            paces.since_ns = now_ns
 
     def _end(self, turn: Turn) -> None:
         """Ends a turn that has no caller."""

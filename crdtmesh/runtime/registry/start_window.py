@@ -1,0 +1,104 @@
+"""Flow control between a node and a host: limits the turns that the host has received and not started.
+
+Only the node can refuse a waiting call as `not_applied`, or let another call pass it. A backlog must therefore build up
+in the node, and not in the host. The host reports how many turns it has started and how long that took, and the node
+keeps about `AHEAD_NS` of such work ahead of it. A handler that blocks the host closes the window. A handler that
+suspends does not, so the number of running turns is not limited.
+"""
+
+from collections import deque
+from typing import Final, TypeAlias
+
+from crdtmesh.runtime.address import ActorAddress, declared_as
+from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.registry.queue_times import Pace
+
+CallTuple: TypeAlias = tuple[int, ActorAddress, str, str, bytes, int, CallExtra | None]
+"""As `records.CallTuple`, which cannot be imported here, because a host's record holds its window."""
+
+AHEAD_NS: Final = 50_000_000
+"""The unstarted work that a host may have. It hides the round trip to the node, and is what any other call waits."""
+
+SIZE_INITIAL: Final = 8
+"""The window before the host has reported. It is small because the first turns of a burst may all be slow."""
+
+# While calls wait for the window, each started turn widens it by this many, so it quadruples with each round trip.
+_GROWTH: Final = 3
+
+
+class ActionPaces:
+    """The pace of one queue for each action, because a slow action says nothing about a quick one.
+
+    Attributes:
+        since_ns: when the queue last made progress; 0 while it is not being measured.
+    """
+
+    def __init__(self) -> None:
+        self.since_ns = 0
+        self._paces: dict[tuple[ActorAddress, str], Pace] = {}
+
+    def record(self, call: CallTuple, count: int, elapsed_ns: int) -> None:
+        """Records that `count` calls were served, the last of which was `call`."""
+        _, actor, action, _, _, _, _ = call
+        key = declared_as(actor), action
+        if key not in self._paces:
+            self._paces[key] = Pace()
+        self._paces[key].record(count, elapsed_ns)
+
+    def cost_ns(self, call: CallTuple) -> int:
+        """Returns how long a call is expected to occupy the queue's server; 0 if that is unknown."""
+        _, actor, action, _, _, _, _ = call
+        pace = self._paces.get((declared_as(actor), action))
+        return 0 if pace is None else pace.item_ns
+
+    def remaining_ns(self, calls: list[CallTuple], now_ns: int) -> int:
+        """Returns how long the server still needs for the calls that it has. It is working on the first of them."""
+        costs = [self.cost_ns(call) for call in calls]
+        return sum(costs) - min(costs[0], now_ns - self.since_ns) if costs else 0
+
+
+class StartWindow:
+    """The window of one host.
+
+    Attributes:
+        unstarted: the calls whose turns were sent and not reported as started, in order.
+        size: the limit of `unstarted`.
+        share: a lower limit while one of several waiting actors is served; otherwise 0.
+        is_asked: the host was asked for a report, and has not sent one since.
+        paces: how fast the host starts turns while calls wait for it.
+    """
+
+    def __init__(self) -> None:
+        self.unstarted: deque[CallTuple] = deque()
+        self.size = SIZE_INITIAL
+        self.share = 0
+        self.is_asked = False
+        self.paces = ActionPaces()
+        self._used_max = 0
+
+    def started(self, count: int, busy_ns: int, *, is_awaited: bool, now_ns: int) -> None:
+        """Handles a host's report that it has started `count` turns in `busy_ns`. `is_awaited`: calls wait for it."""
+        unstarted, paces = self.unstarted, self.paces
+        self.is_asked = False
+        used = len(unstarted)
+        if used > self._used_max:  # noqa: PLR1730 - `max` is slower, and this runs for every batch
+            self._used_max = used
+        if count > used:  # noqa: PLR1730 - as above; only a faulty host reports too many
+            count = used
+        if not count:
+            return
+        if is_awaited and paces.since_ns:
+            paces.record(unstarted[count - 1], count, now_ns - paces.since_ns)
+        paces.since_ns = now_ns if is_awaited else 0
+        for _ in range(count):
+            unstarted.popleft()
+        if is_awaited:
+            self.size += _GROWTH * count
+        if self.size * busy_ns > AHEAD_NS * count:
+            self.size = max(1, AHEAD_NS * count // busy_ns)
+
+    def rest(self) -> None:
+        """Forgets a backlog that has ended, and narrows the window to its recent use, as TCP does after a pause."""
+        self.size = min(self.size, max(SIZE_INITIAL, 2 * self._used_max))
+        self._used_max = 0
+        self.paces = ActionPaces()

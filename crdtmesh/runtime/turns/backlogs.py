@@ -1,0 +1,217 @@
+"""Bounds the mailboxes of a host by time, and shares the host fairly among them.
+
+An ordinary call passes this module by. Once calls have waited for `CHECK_NS`, a periodic check puts them in a fair
+order (`fair_order`), predicts when each will end, and refuses those that cannot meet their deadline. A call waits for
+two things, and the slower decides: for its host to start turns (`start_window`), and for its actor's earlier turns.
+
+Only a call in a mailbox is refused, so no turn of it has started. Hosts that do not report their starts are left alone,
+because their backlog is in the host, where the node cannot measure it.
+"""
+
+from collections import deque
+from itertools import islice, takewhile
+from typing import Final
+
+from crdtmesh.common.call_metadata import STREAM_METADATA
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TimedTask, TurnKind
+from crdtmesh.runtime.registry.queue_times import CALM_NS, CHECK_NS, QueueStats, Shedder, refusal_message
+from crdtmesh.runtime.registry.records import Activation, Host, Turn
+from crdtmesh.runtime.registry.start_window import SIZE_INITIAL, ActionPaces, StartWindow
+from crdtmesh.runtime.registry.unreadable_work import is_queued
+from crdtmesh.runtime.turns.fair_order import FairOrder
+from crdtmesh.runtime.turns.replies import Replies
+
+# A check takes a few microseconds for each waiting call. This pause for each keeps it at a few percent of the loop.
+_PAUSE_PER_CALL_NS: Final = 200_000
+
+# An actor's turns in flight may take this fraction of a call's timeout. Further calls wait where they can be refused.
+_PIPELINE_DIVISOR: Final = 4
+
+# How much of a full mailbox is searched for a call to push out. In a fair order, the busiest caller's calls are last.
+_SEARCHED_MAX: Final = 32
+
+_REQUESTS: Final = (TurnKind.HANDLER, TurnKind.READ, TurnKind.UPDATE)
+
+
+class _Backlog:
+    """The actors of one host that have more than one call, and the state of the checks."""
+
+    def __init__(self, stats: QueueStats, now_ns: int) -> None:
+        self.activations: dict[Activation, None] = {}
+        self.order = FairOrder()
+        self.shedder = Shedder(stats)
+        self.rests_ns = now_ns + CALM_NS
+
+
+class Backlogs:
+    """The backlogs of a node's hosts.
+
+    Attributes:
+        stats: the queue delay and the refusals of the node.
+    """
+
+    def __init__(self, kernel: Kernel, replies: Replies) -> None:
+        self._kernel = kernel
+        self._replies = replies
+        self._by_host: dict[Host, _Backlog] = {}
+        self._next_ns = 0
+        self.stats = QueueStats()
+
+    def watch(self, activation: Activation) -> None:
+        """Includes an activation in the checks, until it has no backlog."""
+        host, now_ns = activation.host, self._kernel.now_ns
+        if host.starts is None:
+            return
+        if host not in self._by_host:
+            self._by_host[host] = _Backlog(self.stats, now_ns)
+        self._by_host[host].activations[activation] = None
+        activation.paces = ActionPaces()
+        self._kernel.timers.arm_by(TimedTask.SHED, max(self._next_ns, now_ns + CHECK_NS))
+
+    def make_room(self, activation: Activation, turn: Turn) -> bool:
+        """Frees a place in a full mailbox by refusing the last call of a far busier caller. Returns whether it did."""
+        backlog, mailbox = self._by_host.get(activation.host), activation.mailbox
+        busier = len(mailbox) if turn.caller is None else 2 * len(turn.caller.calls)
+        if backlog is None or busier >= len(mailbox):
+            return False
+        for other in list(islice(reversed(mailbox), _SEARCHED_MAX)):
+            if other.caller is not None and len(other.caller.calls) > busier and _is_refusable(other):
+                mailbox.remove(other)
+                message = f"{len(mailbox)} calls wait for actor {other.call[1]} (mailbox_max); call later"
+                self._refuse(backlog, other, message)
+                return True
+        return False
+
+    def check(self, *, now_ns: int) -> None:
+        """Orders and bounds the backlog of each host."""
+        count = 0
+        for host, backlog in list(self._by_host.items()):
+            starts = host.starts
+            assert starts is not None
+            count += self._check_host(host, starts, backlog, now_ns)
+            if now_ns >= backlog.rests_ns:
+                backlog.rests_ns = now_ns + CALM_NS
+                starts.rest()
+                if not backlog.activations and starts.size <= SIZE_INITIAL:
+                    del self._by_host[host]
+        self._next_ns = now_ns + max(CHECK_NS, min(count * _PAUSE_PER_CALL_NS, CALM_NS // 2))
+
+    def next_ns(self) -> int | None:
+        """Returns when `check` should be called; None if no host has had a backlog recently."""
+        backlogs = self._by_host.values()
+        return min([self._next_ns if each.activations else each.rests_ns for each in backlogs], default=None)
+
+    def _check_host(self, host: Host, starts: StartWindow, backlog: _Backlog, now_ns: int) -> int:
+        """Checks one host. Returns the number of waiting calls."""
+        delay_ns = 0
+        for activation in list(backlog.activations):
+            calls = activation.in_flight or activation.mailbox
+            if not activation.mailbox and len(calls) < 2:
+                del backlog.activations[activation]
+                activation.paces = None
+                activation.window_max = host.window_max
+            elif activation.paces is not None and now_ns - calls[0].queued_ns >= CHECK_NS:
+                delay_ns = max(delay_ns, _delay_ns(activation, now_ns))
+                activation.paces.since_ns = activation.paces.since_ns or now_ns
+                _limit_pipeline(activation, activation.paces)
+        if delay_ns < CHECK_NS:
+            backlog.order = FairOrder()
+            return len(backlog.activations)
+        backlog.rests_ns = now_ns + CALM_NS
+        self.stats.record_delay(delay_ns, now_ns)
+        waiting = [turn for activation in backlog.activations for turn in activation.mailbox]
+        self._shed(host, starts, backlog, _arranged(backlog.order.sorted(waiting, now_ns)), now_ns)
+        return len(waiting)
+
+    def _shed(self, host: Host, starts: StartWindow, backlog: _Backlog, turns: list[Turn], now_ns: int) -> None:
+        """Refuses the turns that would end too late, and rebuilds the mailboxes and the host's queue from the rest."""
+        blocked = dict.fromkeys(host.blocked)
+        host.blocked = deque([each for each in blocked if each not in backlog.activations])
+        host_ns = starts.paces.remaining_ns(list(starts.unstarted), now_ns)
+        actors_ns: dict[Activation, int] = {}
+        for turn in turns:
+            activation = turn.activation
+            assert activation is not None
+            paces = activation.paces
+            assert paces is not None
+            if activation not in actors_ns:
+                actors_ns[activation] = paces.remaining_ns([each.call for each in _running(activation)], now_ns)
+                activation.mailbox.clear()
+            host_ends_ns = host_ns + starts.paces.cost_ns(turn.call) if activation in blocked else 0
+            actor_ends_ns = actors_ns[activation] + paces.cost_ns(turn.call)
+            wait_ns, left_ns = max(host_ends_ns, actor_ends_ns), turn.deadline_ns - now_ns
+            timeout_ns = turn.deadline_ns - turn.queued_ns
+            is_late = backlog.shedder.is_too_late(wait_ns, left_ns=left_ns, timeout_ns=timeout_ns, now_ns=now_ns)
+            if is_late and _is_refusable(turn):
+                what = f"actor {turn.call[1]}" if actor_ends_ns > host_ends_ns else f"the host of actor {turn.call[1]}"
+                self._refuse(backlog, turn, refusal_message(what, wait_ns, left_ns))
+                continue
+            activation.mailbox.append(turn)
+            actors_ns[activation] = actor_ends_ns
+            if activation in blocked:
+                host_ns = host_ends_ns
+                host.blocked.append(activation)
+        for activation in blocked:
+            activation.is_blocked = bool(activation.mailbox)
+
+    def _refuse(self, backlog: _Backlog, turn: Turn, message: str) -> None:
+        backlog.order.forget(turn)
+        backlog.shedder.record_refusals(1, self._kernel.now_ns)
+        self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
+
+
+def _running(activation: Activation) -> list[Turn]:
+    """Returns an actor's turns in flight, including those that run concurrently."""
+    if not activation.runs_concurrently:
+        return list(activation.in_flight)
+    _, actor, action, _, _, _, _ = activation.mailbox[0].call
+    return [turn for own in activation.host.concurrent.get((actor, action), ()) for turn in own.in_flight]
+
+
+def _delay_ns(activation: Activation, now_ns: int) -> int:
+    """Returns how long the actor's next call has waited, at its host or in the mailbox."""
+    in_flight = activation.in_flight
+    return now_ns - (in_flight[1] if len(in_flight) > 1 else activation.mailbox[0]).queued_ns
+
+
+def _limit_pipeline(activation: Activation, paces: ActionPaces) -> None:
+    """Limits the turns in flight of a slow actor, by the pace and the timeout of its latest call."""
+    latest = (activation.mailbox or activation.in_flight)[-1]
+    cost_ns = paces.cost_ns(latest.call)
+    activation.window_max = activation.host.window_max
+    if cost_ns and _is_refusable(latest):
+        fitting = (latest.deadline_ns - latest.queued_ns) // (_PIPELINE_DIVISOR * cost_ns)
+        activation.window_max = max(1, min(activation.window_max, fitting))
+
+
+def _arranged(turns: list[Turn]) -> list[Turn]:
+    """Corrects a fair order where a mailbox must keep its own.
+
+    Calls of different callers may pass each other, because none of them has a reply yet. A one-way call has been
+    acknowledged, and a command refers to the calls before it. From the first of these on, a mailbox keeps its order.
+    """
+    by_activation: dict[Activation, list[Turn]] = {}
+    for turn in turns:
+        assert turn.activation is not None
+        by_activation.setdefault(turn.activation, []).append(turn)
+    mailboxes: dict[Activation | None, deque[Turn]] = {}
+    for activation, fair in by_activation.items():
+        movable = set(takewhile(lambda turn: turn.kind in _REQUESTS and not turn.is_one_way, activation.mailbox))
+        fixed = [turn for turn in activation.mailbox if turn not in movable]
+        mailboxes[activation] = deque([turn for turn in fair if turn in movable] + fixed)
+    return [mailboxes[turn.activation].popleft() for turn in turns]
+
+
+def _is_refusable(turn: Turn) -> bool:
+    """Whether a caller waits for this call and can retry it, and nothing of the call has run.
+
+    That excludes durable work, the node's own calls, a pipe or forward, and the later items of a stream.
+    """
+    caller, extra = turn.caller, turn.call[6]
+    if caller is None or caller.is_node or turn.is_one_way or turn.kind not in _REQUESTS:
+        return False
+    if extra is None:
+        return True
+    return not (extra.hops or is_queued(extra)) and extra.metadata.get(STREAM_METADATA, "open:").startswith("open:")
