@@ -175,12 +175,6 @@ def loopback_remedy(host: str) -> str:
 # --- this process
 
 
-def after_fork(callback: Callable[[], object]) -> None:
-    """Registers a function that runs in each forked child. Windows has no fork."""
-    if sys.platform != "win32":
-        os.register_at_fork(after_in_child=callback)
-
-
 def termination_signals() -> list[int]:
     """Returns the signals that ask this process to end, except for Ctrl-C and those that it ignores, as under nohup."""
     numbers = [signal.SIGTERM]

@@ -27,7 +27,7 @@ from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.errors import NotConnected
 from crdtmesh.sdk.modes import Blocking, Runner
 from crdtmesh.sdk.state import StateEntry, StateMethods
-from crdtmesh.sdk.transport.connection import check_process, is_forked_after_connect
+from crdtmesh.sdk.transport.connection import claim_process, is_forked_after_connect
 from crdtmesh.sdk.transport.refs import ActorRef
 
 __all__ = ["ActorProxy", "Client", "StateClient"]
@@ -74,14 +74,16 @@ class Client(ClientMethods[Blocking]):
 
     def close(self) -> None:
         """Closes the connection, so that calls of other threads raise an error. Closing twice does nothing."""
+        if is_forked_after_connect():
+            return  # the connection belongs to the parent
         with self._lock:
             is_open, self._is_open, self._is_closed = self._is_open, False, True
-        if is_open and not is_forked_after_connect():
+        if is_open:
             with contextlib.suppress(NotConnected):  # the program is exiting, which has closed the connection
                 run_in_background(self._stream.close())
 
     def _open(self) -> None:
-        check_process()
+        claim_process()  # here, because the program may fork before the background loop has connected
         with self._lock:
             if self._is_closed:
                 raise NotConnected("the client was closed; make another one", outcome="not_applied")

@@ -16,6 +16,7 @@ from crdtmesh.sdk.actors.typed_proxy import proxy_of
 from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.modes import Awaited
 from crdtmesh.sdk.state import StateClient
+from crdtmesh.sdk.transport.connection import is_forked_after_connect
 
 A = TypeVar("A")
 
@@ -111,7 +112,8 @@ class Client(ClientMethods[Awaited]):
 
     async def close(self) -> None:
         """Closes the connection, so that calls in flight raise an error. Closing twice does nothing."""
-        await self._stream.close()
+        if not is_forked_after_connect():  # otherwise the connection belongs to the parent
+            await self._stream.close()
 
     def _state_and_runner(self) -> tuple[StateClient, None]:
         return self.state, None

@@ -18,7 +18,6 @@ from typing import Any, Final
 import grpc
 import grpc.aio
 
-from crdtmesh.common.operating_system import after_fork
 from crdtmesh.common.pem_files import openssl_path, pem
 from crdtmesh.common.text_files import UnreadableText, decode, saved_path, saved_value
 from crdtmesh.identity.names import SERVER_NAME
@@ -57,21 +56,13 @@ _IN_NO_HEADER: Final = re.compile(r"[^!-~]")
 class _Process:
     """Tracks whether this process was forked after it had used gRPC, which makes gRPC unusable.
 
-    A fork hook keeps it current, because calling `getpid` for each call would add a tenth to the call's cost.
+    It compares process ids, because a server such as uWSGI forks in C, without running Python's fork hooks. A child
+    that used its parent's sockets would read the responses of other processes.
     """
 
-    has_opened = False
-    """This process, or a process from which it was forked, has opened a channel."""
-    is_forked_after_connect = False
-    """This process was forked after a channel was opened, so it lacks gRPC's threads."""
+    connected_pid = 0
+    """The process that has connected: this one, or one from which it was forked. 0 if none has."""
 
-    @classmethod
-    def forked(cls) -> None:
-        """Runs in the child after a fork."""
-        cls.is_forked_after_connect = cls.has_opened
-
-
-after_fork(_Process.forked)
 
 _NAME: Final = re.compile(r"(?![\d.]*$)[^:\[\]/\s]+")
 """Matches a host name, but not an IP address or a path."""
@@ -210,7 +201,7 @@ def _unreadable(path: Path, error: OSError) -> NotTrusted:
 
 def is_forked_after_connect() -> bool:
     """Whether this process was forked after its parent had connected. Such a process cannot connect."""
-    return _Process.is_forked_after_connect
+    return _Process.connected_pid not in (0, os.getpid())
 
 
 def check_process() -> None:
@@ -229,9 +220,15 @@ def check_process() -> None:
     if is_forked_after_connect():
         message = (
             "this process was forked from one that had a connection, and gRPC does not work after a fork; "
-            "use multiprocessing's start method 'spawn', or connect only after the fork"
+            "use multiprocessing's start method 'spawn', or connect only after the fork, as with uWSGI's --lazy-apps"
         )
         raise ClientUnusable(message, outcome="not_applied")
+
+
+def claim_process() -> None:
+    """Like `check_process`, and records that this process connects, so that its later forks are refused."""
+    check_process()
+    _Process.connected_pid = os.getpid()
 
 
 async def open_channel(address: str, *, timeout_s: float, credentials: Credentials | None = None) -> Any:
@@ -248,8 +245,7 @@ async def open_channel(address: str, *, timeout_s: float, credentials: Credentia
     """
     if (channel := in_process.channel_to(address)) is not None:
         return channel
-    check_process()
-    _Process.has_opened = True
+    claim_process()
     # gRPC reads this at startup. Its fork handlers do not work with its asyncio API, and crash some forked processes.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
     if address.startswith(_TLS):

@@ -71,13 +71,15 @@ Client(sys.argv[1]).spawn("shops", "joe", parent="cart")
     assert ["mary"] * 3 + ["joe"] == [request.actors[0].name for request in node.unary]
 
 
-async def test_process_forked_too_late_gets_an_error_at_once(node: Node) -> None:
-    script = """
-import os, sys
+@pytest.mark.parametrize("fork", ["os.fork()", "ctypes.PyDLL(None).fork()"], ids=["in Python", "in C, as uWSGI"])
+async def test_process_forked_too_late_gets_an_error_at_once(node: Node, fork: str) -> None:
+    script = f"""
+import ctypes, os, sys, time
 from crdtmesh.sdk.sync import Client
 client = Client(sys.argv[1])
 client.spawn("shops", "mary", parent="cart")
-child = os.fork()
+time.sleep(0.05)  # a fork in C inherits other threads' requests for the GIL, so let them finish
+child = {fork}
 if child:
     sys.exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
 for tried in (client, Client(sys.argv[1], timeout=60)):
@@ -86,6 +88,9 @@ for tried in (client, Client(sys.argv[1], timeout=60)):
     except ConnectionError as error:
         print(error)
     tried.close()
+if "ctypes" in {fork!r}:
+    sys.stdout.flush()
+    os._exit(0)  # the interpreter would wait for its parent's threads
 """
     command = (sys.executable, "-W", "ignore", "-c", script, node.address)
     pipe = asyncio.subprocess.PIPE
