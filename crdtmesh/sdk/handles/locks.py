@@ -90,6 +90,7 @@ class Lock:
         self._ttl, self._wait = ttl, None if wait is None else seconds("wait", wait)
         self._me = f"{place or f'{socket.gethostname()}/{os.getpid()}'}/{rng.getrandbits(64):016x}"
         self._watch = watch
+        self._is_taking = False
         self._leaving_queue: asyncio.Task[None] | None = None
         # The end of the lease on the event loop's clock, and on the monotonic clock. The second is for `check`, because
         # uvloop's clock stands still while a task blocks the loop.
@@ -133,9 +134,7 @@ class Lock:
     # --- context manager
 
     async def __aenter__(self) -> int:
-        self._holder = asyncio.current_task()
-        self._cancelled = 0 if self._holder is None else self._holder.cancelling()
-        return await self._take()
+        return await self._take(asyncio.current_task())
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
@@ -162,15 +161,29 @@ class Lock:
 
     # --- acquiring
 
-    async def _take(self) -> int:
+    async def _take(self, holder: asyncio.Task[object] | None = None) -> int:
         """Waits until the lock is free, acquires it, and returns the fencing token.
 
+        Args:
+            holder: the task to cancel if the lock is lost.
+
         Raises:
+            RuntimeError: this object has acquired the lock before, or another thread or task is waiting in it.
             LockTaken: the lock did not become free in time.
             CallError: a node refused the request, or the mesh could not be reached within the waiting time.
         """
-        if self.token:
-            raise RuntimeError("a lock can be acquired only once; create a new one with client.lock")
+        # All users of this object write the same name into the register, so each would take the lock for its own.
+        if self.token or self._is_taking:
+            raise RuntimeError("a lock can be acquired only once; call client.lock for each use, thread and task")
+        self._is_taking = True
+        self._holder = holder
+        self._cancelled = 0 if holder is None else holder.cancelling()
+        try:
+            return await self._queue_and_try()
+        finally:
+            self._is_taking = False
+
+    async def _queue_and_try(self) -> int:
         queue = LockQueue(self._state, (self._system, self._name), self._me, self._watch)
         try:
             token = await self._try(queue)

@@ -66,6 +66,7 @@ class Handles(abc.ABC, Generic[Mode]):
         Raises:
             LockTaken: raised by the `with` if the lock was not free in time.
             CallError: raised by the `with` if a node refused the request, or none was reachable within `wait`.
+            RuntimeError: raised by the `with` if this object was acquired before, or another thread or task uses it.
             ValueError: the ttl is too short.
         """
         state, _ = self._state_and_runner()

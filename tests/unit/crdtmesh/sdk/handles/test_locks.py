@@ -467,3 +467,56 @@ def test_dead_waiter_blocks_only_one_attempt_of_an_impatient_program(run: Callab
         return False
 
     assert [False, True] == [run(attempt()), run(attempt())]
+
+
+def test_tasks_that_share_a_lock_object_do_not_hold_it_together(run: Callable[[Any], Any]) -> None:
+    register, tokens = Register(), []
+    shared = register.lock()
+
+    async def hold() -> None:
+        async with shared as token:
+            tokens.append(token)
+            await asyncio.sleep(1)
+
+    async def story() -> list[Any]:
+        async with register.lock():
+            waiting = asyncio.gather(hold(), hold(), hold(), return_exceptions=True)
+            await asyncio.sleep(1)
+        return await waiting
+
+    assert [type(None), RuntimeError, RuntimeError] == [type(each) for each in run(story())]
+    assert 1 == len(tokens)
+
+
+def test_lost_lock_cancels_its_holder_and_not_a_refused_task(run: Callable[[Any], Any]) -> None:
+    register = Register()
+    shared = register.lock()
+
+    async def hold() -> None:
+        with pytest.raises(LockLost):
+            async with shared:
+                await asyncio.sleep(10_000)
+
+    async def story() -> None:
+        holder = asyncio.create_task(hold())
+        await asyncio.sleep(1)
+        with pytest.raises(RuntimeError, match="only once"):
+            await shared.__aenter__()
+        register.is_cut = True
+        await holder
+
+    run(story())
+
+
+def test_lock_object_can_be_tried_again_after_it_was_taken(run: Callable[[Any], Any]) -> None:
+    register = Register()
+    second = register.lock(wait=0)
+
+    async def story() -> int:
+        async with register.lock():
+            with pytest.raises(LockTaken):
+                await second.__aenter__()
+        async with second as token:
+            return token
+
+    assert 0 < run(story())
