@@ -31,12 +31,13 @@ from crdtmesh.runtime.messaging.workflow_runner import HOPS_MAX
 from crdtmesh.runtime.refusals import for_caller, with_refusal
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.sdk.actors.call_options import answer_as
-from crdtmesh.sdk.actors.context import AnswerT
+from crdtmesh.sdk.actors.context import AnswerT, utc_now
 from crdtmesh.sdk.actors.proxy import ActorProxy
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.actors.typed_proxy import proxy_of
 from crdtmesh.sdk.errors import CallError, CallTimeout, error_for
 from crdtmesh.sdk.host.calls import HostCalls
+from crdtmesh.sdk.host.surroundings import Surroundings
 from crdtmesh.sdk.host.turns import TIMEOUT_DEFAULT_S, Turns
 from crdtmesh.sdk.modes import ANY_CLASS
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -461,6 +462,10 @@ class _Calls(HostCalls):
         super().__init__("127.0.0.1:1")
         self.run = "kit"
         self._kit = kit
+
+    def surroundings(self) -> Surroundings:
+        """Returns the real clock, and no clients."""
+        return Surroundings(None, utc_now)
 
     @property
     def stream(self) -> Any:

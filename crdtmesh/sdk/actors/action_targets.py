@@ -108,6 +108,10 @@ def _target_of(method: Any, wanted: ActorRef, own: ActorRef | None) -> tuple[Act
     found = named or instances
     if len(found) == 1:
         return found.popitem()
+    if own is not None and not own.name and owners and not wanted.name and not wanted.parent:
+        # The context of a unit test may name no actor. On a node, such a call would go to the running actor.
+        system, name, is_template = owners[0].declaration
+        return ActorRef(system, name, name if is_template else ""), owners[0]
     declared = sorted({f"{each.declaration.system}/{each.declaration.name}" for each in _owners_of(method)})
     problem = f"{method.__qualname__} is an action of {', '.join(declared):.200}, and {len(found) or 'no'} actors match"
     raise DefinitionError(f"{problem}; choose an actor or instance with name=, and if necessary parent= or system=")

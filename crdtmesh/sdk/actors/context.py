@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import datetime
+from datetime import UTC, datetime
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
 
 from crdtmesh.common.call_metadata import (
     ATTEMPT_METADATA,
@@ -42,6 +42,20 @@ _NO_METADATA: Final[Mapping[str, str]] = MappingProxyType({})
 
 _NOBODY: Final = ActorRef("", "")
 
+_UNNAMED: Final = "self"
+"""The target of an effect to the running actor, if a test has created the context without `ref`."""
+
+
+def utc_now() -> datetime:
+    """Returns this machine's time."""
+    return datetime.now(UTC)
+
+
+class _Surroundings(Protocol):
+    """The clock and the clients of a host."""
+
+    def now(self) -> datetime: ...
+
 
 class Context(Generic[StateT]):
     """The context of a turn, which is one execution of an action.
@@ -62,10 +76,12 @@ class Context(Generic[StateT]):
         steps: used by the host: receives the reports of `progress`; None unless the call is a job.
         shutdown: set when the host or its node begins to shut down; None outside of a host.
         journal: used by the host: the events that the turn emits; None for an actor without a history.
+        surroundings: used by the host: provides `now` and the clients; None outside of a host.
     """
 
     __slots__ = (
         "_headers",
+        "_now",
         "action",
         "asks",
         "caller",
@@ -77,6 +93,7 @@ class Context(Generic[StateT]):
         "shutdown",
         "state",
         "steps",
+        "surroundings",
         "tags",
     )
 
@@ -90,7 +107,11 @@ class Context(Generic[StateT]):
         caller: ActorRef | None = None,
         tags: Mapping[str, str] = _NO_METADATA,
         headers: Mapping[str, str] | str = _NO_METADATA,
+        now: datetime | None = None,
     ) -> None:
+        if now is not None and not (isinstance(now, datetime) and now.tzinfo):
+            raise ValueError(f"now: expected a datetime with a time zone, got {now!r:.64}")
+        self._now = now
         self.state = state
         self.ref = ref
         self.action = action
@@ -104,6 +125,17 @@ class Context(Generic[StateT]):
         self.journal: Journal | None = None
         self.steps: Progress | None = None
         self.shutdown: Event | None = None
+        self.surroundings: _Surroundings | None = None
+
+    @property
+    def now(self) -> datetime:
+        """The current time in UTC. Use it in place of `datetime.now`, so that a test can control it.
+
+        In `ActorTestKit.running` it is the kit's time. A test of one action sets it by `Context(state, now=...)`.
+        """
+        if self._now is not None:
+            return self._now.astimezone(UTC)
+        return utc_now() if self.surroundings is None else self.surroundings.now()
 
     @property
     def headers(self) -> Mapping[str, str]:
@@ -267,6 +299,8 @@ class Context(Generic[StateT]):
             metadata = with_terms(metadata, None, operation_id, existing=existing)
         if system in ("", self.system):
             parent = self._template_of(actor, parent)
+        if isinstance(actor, OwnName) and not actor:
+            actor = _UNNAMED
         target = ActorRef(system or self.system, actor, parent)
         self._asked().effect(target, action, payload, at=at, delay=delay, call_id=call_id, metadata=metadata)
 

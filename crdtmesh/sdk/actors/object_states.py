@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, Final, get_args, get_origin
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.actors.evolution import upcasters_of
 from crdtmesh.sdk.actors.opaque import LoadedState, OpaqueType
 from crdtmesh.sdk.actors.unknown_fields import UnknownFields
@@ -41,8 +42,8 @@ class _Objects(Snapshot[Any]):
 class _TrackedObjects(_Objects):
     """Remembers the objects that a turn has read or written, and stores those that it has changed in place."""
 
-    def __init__(self, *initial: Any) -> None:
-        super().__init__(*initial)
+    def __init__(self, *initial: Any, **named: Any) -> None:
+        super().__init__(*initial, **named)
         self._tracked: dict[str, LoadedState] = {}
 
     @property
@@ -169,3 +170,10 @@ def object_state(state: Any) -> type[LiveState]:
         raise DefinitionError(f"state: {of.__name__} has an upcaster, but the values in a CRDT have no version")
     base = _CLASSES[get_origin(state)]
     return type(base.type_name, (base,), {"of": OpaqueType(of)})
+
+
+def new_state(state: Any, initial: tuple[Any, ...], named: dict[str, Any]) -> Any:
+    """Returns the result of a call such as `LWWMap[Product]({"tea": Product()})`, which a test of a handler makes."""
+    if holds_objects(state):
+        return object_state(state)(*json_value(initial), **json_value(named))
+    return state.__origin__(*initial, **named)

@@ -12,7 +12,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
+from datetime import datetime
 from functools import partial
 from types import SimpleNamespace
 from typing import Any, Final
@@ -22,11 +23,12 @@ from crdtmesh.common.call_metadata import EXISTING_METADATA, RAISED_METADATA, WA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.call_options import answer_as, needs_newer_node
-from crdtmesh.sdk.actors.context import AnswerT, Context
+from crdtmesh.sdk.actors.context import AnswerT, Context, utc_now
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.typed_proxy import commands_of, proxy_of
 from crdtmesh.sdk.entries.history import history_pages
 from crdtmesh.sdk.host.call_ids import CallIds
+from crdtmesh.sdk.host.surroundings import Surroundings
 from crdtmesh.sdk.modes import ANY_CLASS
 from crdtmesh.sdk.transport.node_stream import NodeStream
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -62,6 +64,7 @@ class HostCalls:
 
     Args:
         endpoint: the address of the host's node.
+        now: the clock that handlers read.
 
     Attributes:
         run: identifies the node's current process, received at registration; empty if an older node sends none.
@@ -69,13 +72,21 @@ class HostCalls:
         is_node_older: the node has version 0.2.0, which ignores the options that came later.
     """
 
-    def __init__(self, endpoint: str) -> None:
+    def __init__(self, endpoint: str, now: Callable[[], datetime] = utc_now) -> None:
         self.run = ""
         self.is_node_older = False
         self.aliases: dict[str, str] = {}
         self._endpoint = endpoint
         self._warned: set[tuple[str, str, str]] = set()
         self._stream: NodeStream | None = None
+        self._now = now
+        self._surroundings: Surroundings | None = None
+
+    def surroundings(self) -> Surroundings:
+        """Returns the handlers' clock and clients. Call it on the host's event loop."""
+        if self._surroundings is None:
+            self._surroundings = Surroundings(self._endpoint, self._now)
+        return self._surroundings
 
     @property
     def stream(self) -> NodeStream:
@@ -95,9 +106,11 @@ class HostCalls:
             )
 
     async def close(self) -> None:
-        """Ends the connection, if there is one."""
+        """Ends the connections that were opened."""
         if self._stream is not None:
             await self._stream.close()
+        if self._surroundings is not None:
+            await self._surroundings.close()
 
 
 class TurnCalls:

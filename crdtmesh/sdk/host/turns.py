@@ -95,6 +95,7 @@ class Turns:
         self._results = TurnResults(self.answers, calls)
         self._table = ActorTable(system, users)
         self._calls = calls
+        self._surroundings = calls.surroundings()
         self._answered = answered
         self._columns: Iterator[tuple[int, int, int, int, bytes, int]] = iter(())
         self._part = self._columns
@@ -327,6 +328,7 @@ class Turns:
                 state.roll_back()
             context = Context(state, ref=record.ref, action=route.action.name)
             context.shutdown = self.shutdown
+            context.surroundings = self._surroundings
             if record.opaque is not None:
                 context.state, context.tags = record.opaque.begin()
                 context.journal = record.journal()

@@ -44,8 +44,8 @@ class SystemKit(Client):
 
     @property
     def now(self) -> datetime:
-        """The node's time, in UTC. It does not affect `time.time`, `datetime.now` or `asyncio.sleep`."""
-        return datetime.fromtimestamp(self._clock.wall_ms() / 1_000, UTC)
+        """The node's time and `ctx.now`, in UTC. It does not affect `time.time`, `datetime.now` or `asyncio.sleep`."""
+        return _time_of(self._clock)
 
     async def settle(self) -> None:
         """Waits until all work that is due has ended, including the work that it causes. The clock does not move.
@@ -113,18 +113,18 @@ async def running(
         stack.callback(node.engine.close)
         address = stack.enter_context(in_process.listening(node.connect))
         for system in systems:
-            await stack.enter_async_context(_hosting(repeating(system) if deliver_twice else system, node, address))
+            calls = HostCalls(address, lambda: _time_of(clock))
+            await stack.enter_async_context(_hosting(repeating(system) if deliver_twice else system, node, calls))
         kit = await stack.enter_async_context(SystemKit(address, node, clock, timeout_s))
         await kit.settle()
         yield kit
 
 
 @contextlib.asynccontextmanager
-async def _hosting(system: System, node: MemoryNode, address: str) -> AsyncIterator[None]:
+async def _hosting(system: System, node: MemoryNode, calls: HostCalls) -> AsyncIterator[None]:
     """Runs a host, and enters once the node has accepted its actors."""
     users = {name: spec.actor_class() for name, spec in system.actors.items() if not spec.is_template}
     channel = node.connect()
-    calls = HostCalls(address)
     registered: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     session = HostSession(channel, system, users, calls=calls, on_registered=lambda: registered.set_result(None))
     task = asyncio.create_task(session.run())
@@ -138,6 +138,10 @@ async def _hosting(system: System, node: MemoryNode, address: str) -> AsyncItera
         await calls.close()
         await channel.close()
         task.result()  # raises if the node refused the actors
+
+
+def _time_of(clock: Clock) -> datetime:
+    return datetime.fromtimestamp(clock.wall_ms() / 1_000, UTC)
 
 
 def _length_ms(duration: str | float | timedelta) -> int:
