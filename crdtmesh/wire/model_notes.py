@@ -20,10 +20,6 @@ from typing import Any, Final
 SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 
 
-class WrongClass(ValueError):
-    """A model was read as its base class, which lacks some of its fields, or as another member of its union."""
-
-
 def is_model(kind: Any) -> bool:
     """Whether a class is a model of Pydantic 2."""
     return isinstance(kind, type) and hasattr(kind, "model_validate_json") and hasattr(kind, "model_fields")
@@ -76,28 +72,26 @@ def notes_on(value: Any, alternatives: tuple[Any, ...] = ()) -> dict[str, Any]:
     return notes
 
 
-def apply_notes(notes: Any, value: Any, *, allows_base: bool = False) -> None:
+def apply_notes(notes: Any, value: Any, *, allows_base: bool = False) -> list[str]:
     """Marks the fields that the sender left unset as unset in a received value. Malformed notes are ignored.
 
-    Raises:
-        WrongClass: a model has arrived as another class, unless `allows_base`.
+    Returns a warning for each model that has arrived as another class than it was sent, unless `allows_base`.
     """
     if not isinstance(notes, dict):
-        return
-    kind = type(value)
+        return []
+    kind, warnings = type(value), []
     if is_model(kind):
+        name = kind.__name__
         accepts_subclass = allows_base or value.model_extra or value.model_config.get("extra") == "ignore"
-        if not accepts_subclass and kind.__name__ in _names(notes.get("extends")):
-            raise WrongClass(
-                f"expected {kind.__name__}, got a subclass whose further fields would be lost; "
-                "name the subclass in the annotation, in a union"
-            )
-        if not allows_base and kind.__name__ in _names(notes.get("is_not")):
-            raise WrongClass(f"another class has the same fields as {kind.__name__}; give them a Literal field")
+        if not accepts_subclass and name in _names(notes.get("extends")):
+            warnings.append(f"a subclass of {name} was read as {name}, without its further fields; name it in a union")
+        if not allows_base and name in _names(notes.get("is_not")):
+            warnings.append(f"another class with the same fields was read as {name}; give them a Literal field")
         value.model_fields_set.difference_update(_names(notes.get("unset")))
     if isinstance(inner := notes.get("in"), dict):
         for step, child in children_of(value).items():
-            apply_notes(inner.get(step), child, allows_base=allows_base)
+            warnings += apply_notes(inner.get(step), child, allows_base=allows_base)
+    return warnings
 
 
 def _models_in(annotation: Any) -> tuple[Any, ...]:

@@ -14,11 +14,14 @@ from __future__ import annotations
 
 import difflib
 import inspect
+import re
 import typing
-from collections.abc import AsyncIterable, AsyncIterator, Callable
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from crdtmesh.common.field_paths import has_path
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for, is_record, takes_objects
 from crdtmesh.sdk.actors.method_hints import hints_of
 from crdtmesh.sdk.actors.method_signature import signature_of
@@ -26,7 +29,7 @@ from crdtmesh.sdk.actors.mismatch import Invalid
 from crdtmesh.sdk.actors.type_hints import bare, members_of
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire import payloads
-from crdtmesh.wire.model_notes import WrongClass, apply_notes
+from crdtmesh.wire.model_notes import apply_notes
 
 MISSING: Final = inspect.Parameter.empty
 """Marks a call without a payload, or a parameter without a default."""
@@ -47,6 +50,23 @@ def binding_error(place: str, mismatch: Mismatch) -> BindingError:
     """Returns the error for a value that failed its check."""
     kind = BindingError if isinstance(mismatch, Invalid) else ArgumentUnreadable
     return kind(f"{place}: {mismatch}")
+
+
+def may_ignore_unknown(value: Any, other_fields: Sequence[str] | None) -> bool:
+    """Whether a Pydantic model may ignore the unknown fields of queued work, as it does in a direct call.
+
+    Args:
+        value: the argument's JSON.
+        other_fields: the `field_paths` that only other releases of the action have declared. Work with such a field
+            waits for them. None if the node cannot tell, so that any field may be one of them.
+    """
+    return other_fields is not None and not any(has_path(value, path) for path in other_fields)
+
+
+def warn_of_ignored(action: str, error: Exception) -> None:
+    """Warns that queued work runs without a field. `error` is that of the strict check, and names the field."""
+    problem = re.sub(r"\[\d+\]", "[]", str(error).removeprefix(f"{action}: ").partition(";")[0])
+    warn_once(f'{action}: {problem}, so queued work runs without it; declare the field, or set extra="ignore"')
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,8 +128,14 @@ class Signature:
             raise DefinitionError(f"action {action!r}: a stream of requests is its only parameter")
         return cls(action, parameters)
 
-    def read(self, type_url: str, payload: bytes, *, is_queued: bool = False) -> tuple[Any, ...]:
-        """Decodes a payload and returns its arguments, as `bind` does. See `Purpose` for the effect of `is_queued`.
+    def read(
+        self, type_url: str, payload: bytes, *, is_queued: bool = False, other_fields: Sequence[str] | None = None
+    ) -> tuple[Any, ...]:
+        """Decodes a payload and returns its arguments, as `bind` does.
+
+        Args:
+            is_queued: it is the argument of queued work, which waits if it has unknown fields.
+            other_fields: see `may_ignore_unknown`.
 
         Raises:
             PayloadError: the payload is malformed.
@@ -121,22 +147,27 @@ class Signature:
         if type(value) not in (dict, list):
             return self.bind(value)
         signature = self._for_queued_work() if is_queued else self
-        arguments = signature.bind(value)
+        try:
+            arguments = signature.bind(value)
+        except ArgumentUnreadable as error:
+            if not (is_queued and may_ignore_unknown(value, other_fields)):
+                raise
+            signature = self
+            arguments = self.bind(value)  # only a Pydantic model ignores a field here
+            warn_of_ignored(self.action, error)
         if (notes := payloads.notes_in(type_url, payload)) is not None:
             named = dict(zip(self._by_name, arguments, strict=True))
-            try:
-                apply_notes(notes, arguments[0] if signature._is_one_argument(value) else named)
-            except WrongClass as error:
-                raise ArgumentUnreadable(f"{self.action}: {error}") from None
+            for warning in apply_notes(notes, arguments[0] if signature._is_one_argument(value) else named):
+                warn_once(f"the argument of {self.action}: {warning}")
         return arguments
 
-    def read_outcome(self, type_url: str, payload: bytes) -> tuple[Any, ...]:
+    def read_outcome(self, type_url: str, payload: bytes, other_fields: Sequence[str] | None = None) -> tuple[Any, ...]:
         """Like `read`, for a job's reply action, which may ignore the result.
 
         Without a result, required parameters get None whatever their annotation, so that a failure always arrives.
         """
         if self.parameters and not payloads.is_nothing(type_url):
-            return self.read(type_url, payload, is_queued=True)
+            return self.read(type_url, payload, is_queued=True, other_fields=other_fields)
         return tuple(None if each.default is MISSING else each.default for each in self.parameters)
 
     def _for_queued_work(self) -> Signature:

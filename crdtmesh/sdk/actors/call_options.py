@@ -9,6 +9,7 @@ from typing import Any, cast
 
 from crdtmesh.common.call_metadata import EXISTING_METADATA, STORE_METADATA
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVEL_METADATA, LevelInvalid, parse_level
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for
 from crdtmesh.sdk.actors.type_variables import AnswerT
 from crdtmesh.sdk.errors import CallError, InvalidRequest, error_for
@@ -86,5 +87,6 @@ def answer_as(type_url: str, payload: bytes, kind: type[AnswerT], action: str, *
     except (Mismatch, payloads.PayloadError) as problem:
         raise payloads.UnreadableAnswer(f"{action}: the answer: {problem}") from None
     if kind is not Any:
-        apply_notes(payloads.notes_in(type_url, payload), answer, allows_base=True)
+        for warning in apply_notes(payloads.notes_in(type_url, payload), answer):
+            warn_once(f"the result of {action}: {warning}")
     return answer

@@ -12,13 +12,14 @@ from __future__ import annotations
 import dataclasses
 import enum
 import typing
+from collections.abc import Callable
 from typing import Any, Final, Literal, NamedTuple
 
 from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, conversion_for
 from crdtmesh.sdk.actors.mismatch import Check, Invalid, Mismatch
 from crdtmesh.sdk.actors.mismatch import mismatch as _mismatch
 from crdtmesh.sdk.actors.models import constrained, model_check
-from crdtmesh.sdk.actors.type_hints import bare, is_typed_dict, is_union, members_of, split
+from crdtmesh.sdk.actors.type_hints import bare, init_aliases, is_typed_dict, is_union, members_of, split
 from crdtmesh.sdk.actors.unions import Member, union_check
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
@@ -32,7 +33,7 @@ class Purpose(enum.Enum):
 
     Attributes:
         ARGUMENT: of a direct call. Unknown fields are refused as misspellings; a Pydantic model decides for itself.
-        QUEUED: the argument of queued work. They are refused, so that the work waits for a release that knows them.
+        QUEUED: the argument of queued work. They are refused, so that the work can wait for a release that knows them.
         EVENT: a stored event. They are refused.
         WRITTEN: a state or event that this process has just encoded. They are treated as in a direct call.
         STATE: a stored state. They are left out, and `unknown_fields` preserves them.
@@ -98,7 +99,8 @@ def _type_check(annotation: Any, scope: _Scope) -> Check:
     if origin is Literal:
         return _one_of(arguments)
     if is_union(annotation):
-        return union_check([_member(item, scope) for item in arguments], annotation, refuses_ambiguous=scope.is_input)
+        is_sent = scope.is_input or scope.purpose is Purpose.RESULT
+        return union_check([_member(item, scope) for item in arguments], annotation, warns_of_twins=is_sent)
     if annotation is list or origin is list:
         return _list_of(_check_for(arguments[0] if arguments else Any, scope))
     if annotation is dict or origin is dict:
@@ -293,17 +295,26 @@ def _dataclass_of(kind: type, scope: _Scope) -> Check:
     required = [name for name, field in fields.items() if not _has_default(field)]
     ignores_unknown = scope.ignores_unknown
     is_result = scope.purpose is Purpose.RESULT
+    aliases = init_aliases(kind)
+    names = {alias: name for name, alias in aliases.items() if alias not in fields}
+
+    def with_aliases(**values: Any) -> Any:
+        return kind(**{aliases.get(name, name): item for name, item in values.items()})
+
+    make = with_aliases if aliases else kind
 
     def check(value: Any) -> Any:
         if type(value) is kind:
             return value
         if type(value) is not dict:
             raise _mismatch(f"an object for {kind.__name__}", value)
+        if names:
+            value = {names.get(key, key): item for key, item in value.items()}
         # A result that also lacks a field has another class or a renamed field, which a default would hide.
         if ignores_unknown and (not is_result or checks.keys() <= value.keys()):
             value = _known(value, checks)
         try:
-            return kind(**{name: checks[name](item) for name, item in value.items()})
+            return make(**{name: checks[name](item) for name, item in value.items()})
         except (KeyError, TypeError, ValueError):
             pass  # fall through to the slower checks below, whose errors name the field
         for name in value:
@@ -312,7 +323,7 @@ def _dataclass_of(kind: type, scope: _Scope) -> Check:
         for name in required:
             if name not in value:
                 raise Mismatch(f"{kind.__name__}: missing field {name!r}")
-        return _made(kind, {name: _field(kind, name, checks[name], item) for name, item in value.items()})
+        return _made(kind, make, {name: _field(kind, name, checks[name], item) for name, item in value.items()})
 
     return check
 
@@ -358,9 +369,9 @@ def _field(kind: type, name: str, check: Check, value: Any) -> Any:
         raise type(mismatch)(f"{kind.__name__}.{name}: {mismatch}") from None
 
 
-def _made(kind: type, values: dict[str, Any]) -> Any:
+def _made(kind: type, make: Callable[..., Any], values: dict[str, Any]) -> Any:
     try:
-        return kind(**values)
+        return make(**values)
     except (TypeError, ValueError) as error:  # raised by validation in `__post_init__`
         raise Invalid(f"{kind.__name__}: {error}") from None
 

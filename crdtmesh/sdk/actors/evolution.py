@@ -99,8 +99,8 @@ def version_names(kind: type) -> list[str]:
 
 
 def is_event_class(kind: type) -> bool:
-    """Whether an `@applies` or `@follows` method takes this class."""
-    return kind in _event_classes
+    """Whether an `@applies` or `@follows` method takes this class, or a base of it."""
+    return any(each in _event_classes for each in kind.__mro__)
 
 
 class EventReader:
@@ -111,6 +111,7 @@ class EventReader:
         names: that name and the earlier ones.
         has_evolved: the class is declared with `evolves`.
         has_upcaster: that declaration has `upcast=`.
+        check_written: converts a value to the class, and treats unknown fields as a direct call does.
     """
 
     def __init__(self, kind: type) -> None:
@@ -120,7 +121,7 @@ class EventReader:
         _event_classes.add(kind)
         self._kind: Any = kind
         self._check = check_for(kind, Purpose.EVENT)
-        self._check_upcast = check_for(kind, Purpose.WRITTEN)
+        self.check_written = check_for(kind, Purpose.WRITTEN)
         self._upcast = evolution.upcasters[0] if evolution.upcasters else None
         self.names = self.names_of(kind)
         self.name = self.names[0]
@@ -151,7 +152,7 @@ class EventReader:
             result = self._upcast(name, copy.deepcopy(stored))
         except Exception as error:
             raise UpcastFailed(f"the upcaster of {self.name} raised {error!r:.200} for a stored {name}") from error
-        return self._check_upcast(result)
+        return self.check_written(result)
 
     def _renamed(self, stored: Any) -> Any:
         """Parses a protobuf message that was stored under its class's earlier name as the present class.

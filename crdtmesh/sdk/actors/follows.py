@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from crdtmesh.common.call_metadata import CHECK_EVENTS_ACTION, EVENT_METADATA
-from crdtmesh.sdk.actors.binding import Signature, binding_error
+from crdtmesh.sdk.actors.binding import Signature, binding_error, may_ignore_unknown, warn_of_ignored
 from crdtmesh.sdk.actors.checks import Mismatch, is_record
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.evolution import EventReader, UpcastFailed
@@ -69,8 +69,11 @@ class _EventClasses:
 class _StoredEvent(Signature):
     """Passes an event on as it was stored, with its notes. Its class depends on its name, which is in the context."""
 
-    def read(self, type_url: str, payload: bytes, *, is_queued: bool = False) -> tuple[Any, ...]:
-        return *super().read(type_url, payload, is_queued=is_queued), payloads.notes_in(type_url, payload)
+    def read(
+        self, type_url: str, payload: bytes, *, is_queued: bool = False, other_fields: Sequence[str] | None = None
+    ) -> tuple[Any, ...]:
+        (stored,) = super().read(type_url, payload)
+        return stored, payloads.notes_in(type_url, payload), other_fields if is_queued else ()
 
 
 def _classes_of(method: Callable[..., Any], parameter: str) -> _EventClasses | None:
@@ -99,14 +102,27 @@ def taking_events(
     if classes is None:
         return signature, method, ()
 
+    def read(reader: EventReader, name: str, stored: Any, other_fields: Sequence[str] | None) -> Any:
+        try:
+            return reader.read(name, stored)
+        except Mismatch as mismatch:
+            if reader.has_upcaster or not may_ignore_unknown(stored, other_fields):
+                raise
+            event = reader.check_written(stored)  # only a Pydantic model ignores a field here
+            warn_of_ignored(signature.action, mismatch)
+            return event
+
     @functools.wraps(method)  # keeps the method's annotations, from which the JSON Schemas are built
-    def call(user: Any, ctx: Context[Any], stored: Any, notes: Any = None) -> Any:
+    def call(user: Any, ctx: Context[Any], stored: Any, notes: Any = None, other_fields: Any = None) -> Any:
         name = ctx.metadata.get(_NAME)
         reader = None if name is None else classes.reader(name)
         if name is not None and reader is None:
             return None
         try:
-            event = parameter.check(stored) if name is None or reader is None else reader.read(name, stored)
+            if name is None or reader is None:
+                event = parameter.check(stored)
+            else:
+                event = read(reader, name, stored, other_fields)
         except Mismatch as mismatch:
             raise binding_error(f"{signature.action}: event {name or parameter.name!r}", mismatch) from None
         apply_notes(notes, event, allows_base=True)

@@ -13,8 +13,8 @@ from typing import Any
 from crdtmesh.common.state_versions import NestedVersion, nested_versions, state_version, versioned_url
 from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.actors.evolution import Upcaster, UpcastFailed, upcasters_of, version_names
-from crdtmesh.sdk.actors.type_hints import classes_named, classes_within, field_types, has_fields
-from crdtmesh.sdk.actors.upcasting import NestedUpcast, upcast
+from crdtmesh.sdk.actors.type_hints import class_of, classes_named, classes_within, field_types, has_fields
+from crdtmesh.sdk.actors.upcasting import NestedUpcast, is_current, upcast
 from crdtmesh.sdk.errors import DefinitionError
 
 
@@ -89,7 +89,8 @@ class Migrations:
         """
         if not self.are_pending(type_url):
             return stored
-        stored = upcast(self._name, stored, self._outer[state_version(type_url) :])
+        if self._outer and not is_current(class_of(self._annotation), stored):
+            stored = upcast(self._name, stored, self._outer[state_version(type_url) :])
         if pending := self._pending_nested(type_url):
             stored = NestedUpcast(pending).within(self._annotation, stored)
         return stored if hasattr(stored, "DESCRIPTOR") else json_value(stored)

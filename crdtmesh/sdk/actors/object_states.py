@@ -9,13 +9,16 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, Final, get_args, get_origin
 
+from crdtmesh.common.state_versions import versioned_url
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.errors import InvalidValue
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.conversions import json_value
-from crdtmesh.sdk.actors.evolution import upcasters_of
+from crdtmesh.sdk.actors.evolution import is_event_class, upcasters_of
 from crdtmesh.sdk.actors.opaque import LoadedState, OpaqueType
+from crdtmesh.sdk.actors.type_hints import class_of
 from crdtmesh.sdk.actors.unknown_fields import UnknownFields
-from crdtmesh.sdk.errors import DefinitionError
-from crdtmesh.sdk.live.base import FixedDict, LiveState
+from crdtmesh.sdk.live.base import FixedDict, LiveState, identify
 from crdtmesh.sdk.live.maps import LWWMap
 from crdtmesh.sdk.live.registers import FWWRegister, LWWRegister, MVRegister
 from crdtmesh.sdk.live.snapshot import Snapshot
@@ -31,11 +34,19 @@ class _Objects(Snapshot[Any]):
     of: ClassVar[OpaqueType]
 
     def _load(self, stored: Any) -> LoadedState:
-        return self.of.read(*payloads.encode_object(stored))
+        # A value in a CRDT has no version, so it counts as having passed the upcasters of its class.
+        type_url, data = payloads.encode_object(stored)
+        return self.of.read(versioned_url(type_url, len(upcasters_of(class_of(self.of.annotation)))), data)
 
     def _as_map(self, value: Any, unknown: UnknownFields | None = None) -> Any:
-        encoded = self.of.encode(value)
-        self.of.copy(*encoded, value)  # refuses a value that later turns could not read
+        try:
+            encoded = payloads.encode_object(value) if isinstance(value, dict) else self.of.encode(value)
+            self.of.copy(*encoded, value)  # refuses a value that later turns could not read
+        except payloads.PayloadError:
+            if not is_plain_dicts(value):
+                raise
+            warn_of_unfit_dict(self.of.name)
+            return value
         return payloads.decode(*self.of.to_store(value, encoded, unknown or UnknownFields()))
 
 
@@ -71,7 +82,10 @@ class _TrackedObjects(_Objects):
         before = self._tracked.get(key) if self._holds(key) else None
         unknown = UnknownFields() if before is None else before.unknown
         self._store(key, self._as_map(value, unknown))
-        self._tracked[key] = LoadedState(value, self.of.encode(value), unknown)
+        if isinstance(value, dict):
+            self._tracked.pop(key, None)  # the next read makes an object of it
+        else:
+            self._tracked[key] = LoadedState(value, self.of.encode(value), unknown)
 
     def _holds(self, key: str) -> bool:
         raise NotImplementedError
@@ -150,6 +164,23 @@ _CLASSES: Final[Mapping[Any, type[_Objects]]] = {
 }
 
 
+def is_plain_dicts(value: Any) -> bool:
+    """Whether a value is a dict, or a list of dicts, that a CRDT can hold as it is."""
+    items = value if isinstance(value, list | tuple) else [value]
+    if not items or not all(isinstance(item, dict) for item in items):
+        return False
+    try:
+        identify(value)
+    except InvalidValue:
+        return False
+    return True
+
+
+def warn_of_unfit_dict(class_name: str) -> None:
+    """Warns that a dict was stored where a class is declared, although it cannot be read as that class."""
+    warn_once(f"a dict that does not fit {class_name} was stored, and readers that name this class will refuse it")
+
+
 def holds_objects(state: Any) -> bool:
     """Whether an annotation names a map or register of a dataclass or Pydantic model."""
     if get_origin(state) not in _CLASSES:
@@ -163,11 +194,11 @@ def object_state(state: Any) -> type[LiveState]:
     """Returns the class of `ctx.state` for an annotation that `holds_objects`.
 
     Raises:
-        DefinitionError: the class of the values has an unsupported field or an upcaster.
+        DefinitionError: the class of the values has an unsupported field.
     """
     (of,) = get_args(state)
-    if upcasters_of(get_origin(of) or of):
-        raise DefinitionError(f"state: {of.__name__} has an upcaster, but the values in a CRDT have no version")
+    if upcasters_of(class_of(of)) and not is_event_class(class_of(of)):  # its event handlers may be declared later
+        warn_once(f"state: the upcaster of {of.__name__} is only for events, as the values in a CRDT have no version")
     base = _CLASSES[get_origin(state)]
     return type(base.type_name, (base,), {"of": OpaqueType(of)})
 

@@ -18,6 +18,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any
 
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.records import Record, path_text
 
 
@@ -38,13 +39,22 @@ def is_edited_copy(old: dict[str, Any], new: dict[str, Any], *, has_moved: bool)
     """Whether the fields of a new object show that it is an edited copy of an earlier one, and not a replacement.
 
     It must keep the first string. Of the other scalars that were not empty, it may change one. It may change more if
-    it keeps its place and some value.
+    it keeps its place and most of them. The first string does not count there, as it may be a currency or a status.
     """
     key = next((name for name, item in old.items() if type(item) is str), None)
     if key is not None and old[key] and old[key] != new.get(key):
         return False
-    is_kept = [item == new.get(name) for name, item in old.items() if item and isinstance(item, str | int | float)]
-    return is_kept.count(False) <= 1 or (any(is_kept) and not has_moved)
+    others = [name for name, item in old.items() if name != key and item and isinstance(item, str | int | float)]
+    changed = sum(old[name] != new.get(name) for name in others)
+    return changed <= 1 or (len(others) - changed > changed and not has_moved)
+
+
+def warn_of_guess(class_name: str) -> None:
+    """Warns that an object without an id has inherited unknown fields, because it resembles an earlier one."""
+    warn_once(
+        f"a new {class_name} was taken for an edited copy of an earlier one, and got the fields that only another "
+        f"release declares; give {class_name} an id field, or change it in place"
+    )
 
 
 class _Matching:
@@ -56,6 +66,7 @@ class _Matching:
             new: objects[id(new.value)] for new in self._news if id(new.value) in objects
         }
         self._matched = set(self._origins.values())
+        self._guessed: list[Record] = []
         self._parents = {child: each for each in (before, after, *self._olds, *self._news) for child in each.children}
 
     def run(self) -> dict[Record, Record]:
@@ -66,6 +77,8 @@ class _Matching:
                 self._match_moved(olds, news, evidence)
         self._check_removals()
         self._check_copies()
+        for old in self._guessed:
+            warn_of_guess(old.kind.__name__)
         return self._origins
 
     def _free(self, records: Iterable[Record]) -> list[Record]:
@@ -82,8 +95,10 @@ class _Matching:
                 continue
             if any(isinstance(step, int) for step in news[0].path):
                 self._match_list(olds, news)
-            elif not news[0].full_path or self._may_inherit(olds[0], news[0]):
+            elif not news[0].full_path:
                 self._pair(olds[0], news[0])
+            else:
+                self._pair_if_copy(olds[0], news[0])
 
     def _match_list(self, olds: list[Record], news: list[Record]) -> None:
         equal = _grouped(self._free(olds), _content)
@@ -93,17 +108,20 @@ class _Matching:
         for key, group in _grouped(news, _key).items():
             match self._free(keyed[key]), self._free(group):
                 case [old], [new] if old.path == new.path or len(group) == len(keyed[key]) == 1:
-                    if self._may_inherit(old, new):
-                        self._pair(old, new)
+                    self._pair_if_copy(old, new)
 
-    def _may_inherit(self, old: Record, new: Record) -> bool:
-        """Whether another object in the place of `old`, or with its key, may get its unknown fields."""
+    def _pair_if_copy(self, old: Record, new: Record) -> None:
+        """Matches another object in the place of `old`, or with its key, unless it seems to be a replacement."""
         if _id(old) is not None:
-            return _id(old) == _id(new)
+            if _id(old) == _id(new):
+                self._pair(old, new)
+            return
+        unknown = [item for each in self._free([old, *old.descendants()]) for item in each.unknown.values()]
         # Empty fields say nothing about their record. A release that has added a field without using it leaves them.
-        if not any(any(each.unknown.values()) for each in self._free([old, *old.descendants()])):
-            return True
-        return is_edited_copy(old.fields, new.fields, has_moved=old.path != new.path)
+        if not any(unknown) or is_edited_copy(old.fields, new.fields, has_moved=old.path != new.path):
+            if unknown and old.fields != new.fields:
+                self._guessed.append(old)
+            self._pair(old, new)
 
     def _match_equal(self, olds: list[Record], news: list[Record]) -> None:
         """Matches records that this release cannot tell apart."""

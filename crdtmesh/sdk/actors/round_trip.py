@@ -5,6 +5,7 @@ from __future__ import annotations
 import typing
 from typing import Any
 
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.mismatch import Mismatch
 from crdtmesh.sdk.actors.type_hints import field_types, is_typed_dict, known_keys, members_of
 from crdtmesh.wire.model_notes import SCALARS, children_of, is_model, sent_fields
@@ -29,8 +30,8 @@ def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
         raise Mismatch(f"a {kind.__name__} would be read back as a {read_kind.__name__}; {remedy}")
     children, read_children = children_of(value), children_of(read)
     if isinstance(value, dict) and len(children) < len(value):
-        key = next(key for key in value if not isinstance(key, str) and str(key) in children)
-        raise Mismatch(f"two keys of a dict are the same in JSON; use strings instead of keys such as {key!r:.64}")
+        # `state[7] = ...` meets the "7" that an earlier turn has stored. The later key wins when the JSON is read.
+        warn_once('a key such as 7 is stored as "7", and has replaced that key of a dict; use str(key) to read it')
     if isinstance(value, dict):
         _check_declared(value, read, annotation)
     if isinstance(value, list | tuple | set | frozenset) and isinstance(read, list | tuple | set | frozenset):

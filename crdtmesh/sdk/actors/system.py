@@ -28,6 +28,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias, TypeVar, get_orig
 from crdtmesh.common.cron_times import CronTimes
 from crdtmesh.common.durations import duration_ms
 from crdtmesh.common.levels import LevelInvalid, parse_level
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.applies import NO_APPLIERS, Appliers, appliers_of
 from crdtmesh.sdk.actors.binding import MISSING, Signature
 from crdtmesh.sdk.actors.context_hints import contradiction
@@ -38,6 +39,7 @@ from crdtmesh.sdk.actors.follows import checking_methods, taking_events
 from crdtmesh.sdk.actors.object_states import holds_objects, object_state
 from crdtmesh.sdk.actors.opaque import OpaqueType, unstored_fields
 from crdtmesh.sdk.actors.retry import Retry
+from crdtmesh.sdk.actors.type_hints import excluded_fields
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.live.registry import live_type
@@ -217,6 +219,8 @@ class System:
         options = _Options.checked(state, initial, tags, settings, channels, idle_timeout)
         for name in unstored_fields(state):
             warnings.warn(f"state: {name} has init=False, so it is not stored and its changes are lost", stacklevel=2)
+        for name in excluded_fields(state):
+            warn_once(f"state: {name} has exclude=True, so it is not stored and its changes are lost")
         return self._declare(names, options, is_template=unnamed, was=earlier_names("actor", was))
 
     def _declare(

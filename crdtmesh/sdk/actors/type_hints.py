@@ -100,6 +100,27 @@ def pydantic_fields(kind: Any) -> Mapping[str, Any]:
     return fields
 
 
+def init_aliases(kind: Any) -> dict[str, str]:
+    """Returns the aliases that the constructor of a Pydantic dataclass takes in place of names, by field."""
+    if not getattr(kind, "__pydantic_config__", {}).get("validate_by_alias", True):
+        return {}
+    aliases = {}
+    for name, field in pydantic_fields(kind).items():
+        choices = getattr(field.validation_alias, "choices", [field.validation_alias])
+        if alias := next((each for each in choices if isinstance(each, str)), None):
+            aliases[name] = alias
+    return aliases
+
+
+def excluded_fields(annotation: Any) -> list[str]:
+    """Returns the fields within an annotation that a Pydantic model leaves out of its JSON, as `Class.field`."""
+    models = filter(is_model, _classes_from([annotation], _parts_of))
+    kinds = _classes_from(list(models), _parts_of)
+    return sorted(
+        {f"{kind.__name__}.{name}" for kind in kinds for name, field in pydantic_fields(kind).items() if field.exclude}
+    )
+
+
 @functools.lru_cache(1_024)
 def known_keys(kind: Any) -> frozenset[str]:
     """Returns the JSON keys that a dataclass, TypedDict or Pydantic model declares, including aliases."""

@@ -8,6 +8,7 @@ import enum
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.conversions import TEXT_FORMATS
 from crdtmesh.sdk.actors.mismatch import Check, Invalid, Mismatch, mismatch
 from crdtmesh.sdk.actors.type_hints import field_types, is_typed_dict, known_keys
@@ -28,13 +29,13 @@ class Member(NamedTuple):
     exact: Check
 
 
-def union_check(members: Sequence[Member], annotation: Any, *, refuses_ambiguous: bool) -> Check:
+def union_check(members: Sequence[Member], annotation: Any, *, warns_of_twins: bool) -> Check:
     """Returns the check for a union. It takes the first member that fits, and prefers one that drops no field.
 
     Args:
         members: in the declared order.
         annotation: the union, for messages.
-        refuses_ambiguous: a value that fits two classes with the same fields is refused.
+        warns_of_twins: a value that fits two classes with the same fields causes a warning.
     """
     members = sorted(members, key=lambda member: _rank(member.kind))
     present = [member for member in members if member.kind is not type(None)]
@@ -50,8 +51,8 @@ def union_check(members: Sequence[Member], annotation: Any, *, refuses_ambiguous
                     result = member.exact(value)
                 except Mismatch:
                     continue
-                if refuses_ambiguous:
-                    _refuse_twins(member, members, value)
+                if warns_of_twins:
+                    _warn_of_twins(member, members, value)
                 return result
         broken_rule = ""
         for member in candidates:
@@ -101,7 +102,7 @@ def _distance(kind: Any, value: dict[str, Any]) -> tuple[int, bool]:
     return unknown, _is_class(kind) and len(value) - unknown < len(field_types(kind))
 
 
-def _refuse_twins(chosen: Member, members: Sequence[Member], value: Any) -> None:
+def _warn_of_twins(chosen: Member, members: Sequence[Member], value: Any) -> None:
     if not _is_class(chosen.kind):
         return
     for other in members:
@@ -111,5 +112,7 @@ def _refuse_twins(chosen: Member, members: Sequence[Member], value: Any) -> None
             other.exact(value)
         except Mismatch:
             continue
-        names = f"{chosen.kind.__name__} and {other.kind.__name__}"
-        raise Invalid(f"the value fits both {names}; give them a Literal field that tells them apart")
+        warn_once(
+            f"a value fits both {chosen.kind.__name__} and {other.kind.__name__}, and is read as the first; "
+            "give them a Literal field that tells them apart"
+        )

@@ -8,7 +8,7 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from crdtmesh.sdk.actors.record_matching import Unplaceable, is_edited_copy, origins
+from crdtmesh.sdk.actors.record_matching import Unplaceable, is_edited_copy, origins, warn_of_guess
 from crdtmesh.sdk.actors.records import WHOLE, Record, is_read_by_validator, path_text, records_in
 from crdtmesh.wire import payloads
 
@@ -89,8 +89,10 @@ def _carry_into_part(name: str, before: Any, after: Any) -> None:
     if old.get("id"):
         if old["id"] != new.get("id"):
             return
-    elif _own_unknown(before) and not _own_unknown(after) and not is_edited_copy(old, new, has_moved=False):
-        raise Unplaceable(name)
+    elif _own_unknown(before) and not _own_unknown(after) and old != new:
+        if not is_edited_copy(old, new, has_moved=False):
+            raise Unplaceable(name)
+        warn_of_guess(before.DESCRIPTOR.name)
     _carry_over(before, after)
 
 

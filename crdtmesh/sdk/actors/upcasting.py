@@ -95,7 +95,7 @@ class NestedUpcast:
             return stored if result == parsed_json(stored) else json.dumps(result)
         member = self._member_for(members, stored)
         kind = class_of(member)
-        if kind in self._pending and not _is_current(kind, stored):
+        if kind in self._pending and not is_current(kind, stored):
             stored = upcast(kind.__name__, stored, self._pending[kind])
         return self.within(member, stored)
 
@@ -159,7 +159,8 @@ def _has_all_fields(kind: Any, stored: dict[str, Any]) -> bool:
     return all(key_in(stored, kind, name) in stored for name in names)
 
 
-def _is_current(kind: type, stored: Any) -> bool:
+def is_current(kind: type, stored: Any) -> bool:
+    """Whether an object has its class's present format, although its state has not passed the class's upcasters."""
     if isinstance(stored, _Current):
         return True
     if not is_event_class(kind):

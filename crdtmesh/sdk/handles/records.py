@@ -10,6 +10,7 @@ from typing import Any, Final, get_args, get_origin
 
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
 from crdtmesh.sdk.actors.conversions import json_value
+from crdtmesh.sdk.actors.object_states import is_plain_dicts, warn_of_unfit_dict
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import is_model
 
@@ -32,6 +33,9 @@ class Records:
         self._has_records = _names_record(of)
         self._check = check_for(of if self._has_records else Any, Purpose.RESULT)
         self._names = names
+        # A program that writes dicts names the class only for type checkers. Its writes return the whole entry, which
+        # must not fail for the dicts that do not fit.
+        self._writes_dicts = False
 
     def arguments(self, operation: str, arguments: tuple[Any, ...]) -> tuple[Any, ...]:
         """Returns the arguments of an operation with its objects replaced by maps. Raises as `stored` does."""
@@ -49,11 +53,21 @@ class Records:
         """Returns the value of a register with its objects replaced by maps.
 
         Raises:
-            PayloadError: the value has no JSON form, or could not be read back.
+            PayloadError: the value is not a plain dict, and has no JSON form or could not be read back.
         """
         return self._checked(value) if self._has_records and value is not None else value
 
     def _checked(self, value: Any) -> Any:
+        if not is_plain_dicts(value):
+            return self._fields_of(value)
+        self._writes_dicts = True
+        try:
+            return self._fields_of(value)
+        except payloads.PayloadError:
+            warn_of_unfit_dict(self._expected())
+            return value
+
+    def _fields_of(self, value: Any) -> Any:
         fields = json_value(value)
         try:
             self._check(json_value(fields))  # on a copy, because a validator may change its input
@@ -63,8 +77,10 @@ class Records:
 
     def _mismatch(self, what: str, problem: Exception) -> str:
         system, key, _ = self._names
-        expected = self._of.__name__ if isinstance(self._of, type) else self._of
-        return f"{system}/{key}: {what} does not fit {expected}: {problem}"
+        return f"{system}/{key}: {what} does not fit {self._expected()}: {problem}"
+
+    def _expected(self) -> str:
+        return self._of.__name__ if isinstance(self._of, type) else str(self._of)
 
     def read(self, value: Any) -> Any:
         """Returns the value of the whole entry with its maps replaced by objects.
@@ -85,6 +101,8 @@ class Records:
                 return {name: tuple(map(self._check, items)) for name, items in found.items()}
             return tuple(map(self._check, found))
         except (Mismatch, payloads.PayloadError) as problem:
+            if self._writes_dicts:
+                return value
             raise payloads.UnreadableAnswer(self._mismatch("a stored value", problem)) from None
 
 

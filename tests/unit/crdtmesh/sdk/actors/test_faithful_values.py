@@ -6,10 +6,13 @@ from decimal import Decimal
 from typing import Annotated, Literal, TypedDict
 from uuid import uuid4
 
+import pydantic
 import pytest
 from pydantic import BaseModel, BeforeValidator, Field, PlainSerializer, PositiveInt, computed_field, model_validator
+from pydantic.alias_generators import to_camel
 
 from crdtmesh.sdk import System, action, applies
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.binding import ArgumentUnreadable, BindingError, Signature
 from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.testing import ActorTestKit
@@ -47,10 +50,15 @@ class Withdrawal:
     cents: PositiveInt
 
 
-def received(annotation, value, *, is_queued=False):
+@pytest.fixture(autouse=True)
+def _forget_warnings():
+    warn_once.cache_clear()
+
+
+def received(annotation, value, **options):
     def handler(self, ctx, argument: annotation): ...
 
-    return Signature.of(handler, "a").read(*encode(value), is_queued=is_queued)[0]
+    return Signature.of(handler, "a").read(*encode(value), **options)[0]
 
 
 @pytest.mark.parametrize("annotation", [list[Item | Voucher], list[Voucher | Item], list[Item] | list[Voucher]])
@@ -70,9 +78,6 @@ def test_unset_fields_stay_unset_for_python_and_have_defaults_for_others():
     [
         (PositiveInt | None, -5, "greater than 0", False),
         (list[Deposit], [Deposit(-5)], "Deposit.cents: .*greater than 0", False),
-        (Deposit | Withdrawal, Withdrawal(5), "fits both", False),
-        (Parcel, Parcel(content=Gift()), "same fields as Item", True),
-        (Cart, Cart(items=[Voucher(code="X7")]), "got a subclass", True),
         (Cart, {"items": [1] * 20_000}, r"Cart\.items\.0: [^;]*$", True),
     ],
 )
@@ -93,11 +98,65 @@ def test_model_drops_an_unknown_field_of_queued_work_only_if_it_says_so():
 
 
 @pytest.mark.parametrize(
-    ("state", "message"), [(Cart(items=[Voucher()]), "Voucher would be read back"), ({1: 1, "1": 2}, "two keys")]
+    ("annotation", "sent", "read", "warning"),
+    [
+        (Deposit | Withdrawal, Withdrawal(5), Deposit(5), "fits both Deposit and Withdrawal"),
+        (Parcel, Parcel(content=Gift()), Parcel(content=Item()), "same fields was read as Item"),
+        (Cart, Cart(items=[Voucher(code="X7")]), Cart(items=[Item()]), "a subclass of Item"),
+    ],
 )
-def test_state_that_would_lose_data_is_refused(state, message):
-    with pytest.raises(PayloadError, match=message):
-        after_turns(type(state), encode({}), lambda _: state)
+@pytest.mark.parametrize("receive", [received, lambda kind, value: answer_as(*encode(value), kind, "a")])
+def test_argument_or_result_that_arrives_as_another_class_warns_once(annotation, sent, read, warning, receive, caplog):
+    assert [read, read] == [receive(annotation, sent) for _ in range(2)]
+    (message,) = caplog.messages
+    assert warning in message
+
+
+def test_state_that_would_lose_data_is_refused():
+    with pytest.raises(PayloadError, match="Voucher would be read back"):
+        after_turns(Cart, encode({}), lambda _: Cart(items=[Voucher()]))
+
+
+@pytest.mark.parametrize("kind", [dict, dict[str, str]])
+def test_number_as_a_key_replaces_the_stored_string(kind, caplog):
+    turns = [lambda state, place=place: state.update({7: place}) for place in ("hall", "shop", "yard")]
+    assert {"7": "yard"} == decode(*after_turns(kind, encode({}), *turns))
+    assert 1 == len(caplog.messages)
+
+
+@pytest.mark.parametrize("stored", [{}, {"unit_price": 1}, {"unitPrice": 1}])
+def test_write_to_an_aliased_field_of_a_pydantic_dataclass_is_stored(stored):
+    @pydantic.dataclasses.dataclass
+    class Line:
+        unit_price: int = Field(1, alias="unitPrice")
+
+    @pydantic.dataclasses.dataclass(config={"alias_generator": to_camel})
+    class Order:
+        first_line: Line
+        total_cents: int = 0
+
+    def raise_price(order):
+        order.first_line.unit_price += 1
+        order.total_cents += order.first_line.unit_price
+
+    changed = after_turns(Order, encode({"first_line": stored}), raise_price, raise_price)
+    assert {"first_line": {"unit_price": 3}, "total_cents": 5} == decode(*changed)
+
+
+def test_excluded_field_of_a_state_is_not_stored_and_warns_once(caplog):
+    class Login(BaseModel):
+        name: str = ""
+        password: str = Field("", exclude=True)
+
+    @dataclass
+    class Logins:
+        all: list[Login] | None = None
+
+    for state in (Logins, Login):
+        System("shop").actor("logins", state=state)
+    (message,) = caplog.messages
+    assert "Login.password has exclude=True" in message
+    assert {"name": "ann"} == decode(*after_turns(Login, encode({}), lambda _: Login(name="ann", password="x")))
 
 
 def test_object_may_stand_in_for_a_class_with_its_fields_except_in_a_union():

@@ -7,7 +7,8 @@ from decimal import Decimal
 import pytest
 from pydantic import BaseModel
 
-from crdtmesh.sdk import CallError, Context, FWWRegister, LWWMap, LWWRegister, MVRegister, System, action
+from crdtmesh.sdk import CallError, Context, FWWRegister, LWWMap, LWWRegister, MVRegister, System, action, evolves
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.testing import ActorTestKit
 from crdtmesh.wire.payloads import PayloadError
 
@@ -119,3 +120,23 @@ async def test_sql_parameters_have_the_format_of_stored_fields():
         async with kit.live("shop") as copy:
             assert 1 == len(copy.sql("SELECT * FROM items WHERE since <= ?", NOON))
             assert 1 == len(copy.sql("SELECT * FROM items WHERE price = :price", price=Decimal("1.50")))
+
+
+@pytest.mark.parametrize(("fields", "warnings"), [({"price": "2.00"}, 0), ({"price": b"2", "colour": "red"}, 1)])
+async def test_dict_is_stored_as_it_is_where_a_class_is_declared(fields, warnings, caplog):
+    warn_once.cache_clear()
+    async with running(LWWMap[Product], lambda state: state.put("tea", fields)) as kit:
+        await kit.invoke("shop", "items", "run")
+        await kit.map("shop", "items", of=Product).put("milk", fields)
+        assert {"tea": fields, "milk": fields} == await kit.map("shop", "items").get()
+    assert warnings == sum("does not fit Product" in each for each in caplog.messages)
+
+
+async def test_event_class_with_an_upcaster_can_be_the_value_of_a_map():
+    @evolves(was="Added", upcast=lambda name, stored: {"item": stored["article"]})
+    @dataclass
+    class Put:
+        item: str
+
+    async with running(LWWMap[Put], lambda state: state.setdefault("last", Put("tea")).item) as kit:
+        assert ["tea", "tea"] == [await kit.invoke("shop", "items", "run") for _ in range(2)]

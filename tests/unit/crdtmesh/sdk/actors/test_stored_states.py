@@ -11,6 +11,8 @@ from google.protobuf.wrappers_pb2 import StringValue
 from typing_extensions import TypedDict
 
 from crdtmesh.sdk import evolves
+from crdtmesh.sdk.actors.advice import warn_once
+from crdtmesh.sdk.actors.evolution import EventReader
 from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
 from crdtmesh.wire.payloads import PayloadError, decode, encode
 from tests.unit.crdtmesh.sdk.state_turns import after_turns
@@ -137,6 +139,44 @@ def test_record_that_replaces_another_does_not_inherit_its_unknown_fields():
 )
 def test_new_object_is_accepted_if_it_is_a_copy_or_the_unknown_fields_are_empty(before, lines, after):
     assert after == decode(*after_turns(dict[str, Line], encode(before), lambda _: lines))
+
+
+@dataclass
+class Payment:
+    currency: str
+    method: str
+    cents: int
+    receipt: int
+
+
+REFUNDED = encode({"last": {"currency": "EUR", "method": "card", "cents": 100, "receipt": 1, "refunded": True}})
+
+
+@pytest.mark.parametrize("method", ["cash", "card"])
+def test_replacement_that_shares_a_few_values_does_not_inherit(method):
+    with pytest.raises(StateUnreadable, match=r"last\.refunded"):
+        after_turns(dict[str, Payment], REFUNDED, lambda _: {"last": Payment("EUR", method, 9, 2)})
+
+
+def test_host_warns_once_if_it_guesses_and_not_for_a_change_in_place(caplog):
+    warn_once.cache_clear()
+    after_turns(dict[str, Payment], REFUNDED, lambda state: setattr(state["last"], "cents", 5))
+    assert [] == caplog.messages
+    turns = [lambda state: {"last": replace(state["last"], cents=state["last"].cents + 1)}] * 2
+    assert decode(*after_turns(dict[str, Payment], REFUNDED, *turns))["last"]["refunded"]
+    (message,) = caplog.messages
+    assert "give Payment an id field" in message
+
+
+def test_event_class_that_is_the_state_is_upcast_only_if_it_does_not_fit():
+    @evolves(upcast=lambda name, stored: {"item": stored["article"]})
+    @dataclass
+    class Put:
+        item: str = ""
+
+    EventReader(Put)
+    read = [OpaqueType(Put).decode(*encode({key: "tea"})) for key in ("item", "article")]
+    assert [Put("tea"), Put("tea")] == read
 
 
 def test_new_entry_of_a_bounded_log_does_not_inherit_from_the_dropped_entry():
