@@ -248,6 +248,7 @@ class Parts:
                 TimedTask.LINKS: (self.liveness.check_links, self.liveness.next_links_check_ns),
                 TimedTask.DETECT: (self.liveness.check_silences, self.liveness.next_silences_check_ns),
                 TimedTask.REQUESTS: (self.requests.tick, self.requests.next_ns),
+                TimedTask.SHED: (self.turns.backlogs.check, self.turns.backlogs.next_ns),
                 TimedTask.SHARE: (self.shared_calls.tick, lambda: None),
             },
         )

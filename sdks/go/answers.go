@@ -40,6 +40,7 @@ type answers struct {
 	size    int             // size of the last batch
 	spare   *wire.HostBatch // a sent batch that can be reused
 	hasWork chan struct{}
+	starts  starts
 }
 
 // add queues an answer.
@@ -114,9 +115,13 @@ func (a *answers) take(sent *wire.HostBatch) *wire.HostBatch {
 		a.spare = sent
 	}
 	if len(a.batches) == 0 {
-		return nil
+		if !a.starts.isDue() {
+			return nil
+		}
+		a.last(0)
 	}
 	next := a.batches[0]
+	next.Started, next.BusyUs = a.starts.take()
 	a.batches = slices.Delete(a.batches, 0, 1)
 	return next
 }

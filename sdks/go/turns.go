@@ -217,6 +217,9 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 			return err
 		}
 	}
+	if t.answers.starts.read(len(batch.GetTurn()), batch.GetWantsReport()) {
+		t.answers.wake()
+	}
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	for _, turn := range batch.GetRecalled() {

@@ -6,10 +6,20 @@ const idleWorkersMax = 64
 // begin hands an actor's queue to an idle worker, or starts a new one. Workers are reused because growing a new
 // goroutine's stack costs as much as a handler.
 func (t *turns) begin(busy *cell) {
+	t.answers.starts.awaitWorker()
 	select {
 	case t.busy <- busy:
 	default:
-		go t.workOn(busy)
+		go func() {
+			t.gotWorker()
+			t.workOn(busy)
+		}()
+	}
+}
+
+func (t *turns) gotWorker() {
+	if t.answers.starts.gotWorker() {
+		t.answers.wake()
 	}
 }
 
@@ -35,6 +45,7 @@ func (t *turns) nextBusy() *cell {
 	}
 	select {
 	case busy := <-t.busy:
+		t.gotWorker()
 		return busy
 	case <-t.life.Done():
 		return nil

@@ -154,7 +154,10 @@ class Router:
     def enqueue(self, activation: Activation, turn: Turn, *, now_ns: int) -> None:
         """Passes a turn to an activation. Fails the turn if the mailbox is full or the call would deadlock."""
         count = len(activation.mailbox)
-        if count >= self._options.mailbox_max and not (_is_refusal_silent(turn) and count < self._options.one_way_max):
+        is_full = count >= self._options.mailbox_max and (
+            count >= self._options.one_way_max or not _is_refusal_silent(turn)
+        )
+        if is_full and not self._turns.backlogs.make_room(activation, turn):
             message = f"{count} calls wait for actor {activation.definition.address} (mailbox_max); call later"
             self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
             return

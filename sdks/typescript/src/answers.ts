@@ -28,6 +28,8 @@ export class Answers {
   #size = 0
   #isSending = false
   #isEnding = false
+  #started = 0
+  #busyMs = 0
 
   constructor(readonly stream: Stream<typeof HostBatchSchema>) {}
 
@@ -89,6 +91,13 @@ export class Answers {
     this.#size += failure?.traceback.length ?? 0
   }
 
+  /** Adds to the report of started turns. It goes with the next message, or with `isDue` even on its own. */
+  recordStarts(count: number, busyMs: number, isDue: boolean): void {
+    this.#started += count
+    this.#busyMs += busyMs
+    if (isDue && this.#started) this.#last(0)
+  }
+
   /** Tells the node that no new jobs are wanted. */
   finish(): void {
     this.#last(0).finishing = true
@@ -122,6 +131,9 @@ export class Answers {
     process.nextTick(async () => {
       for (let batch = this.#batches.shift(); batch; batch = this.#batches.shift()) {
         if (!this.#batches.length) this.#size = 0
+        batch.started = this.#started
+        batch.busyUs = BigInt(Math.round(this.#busyMs * 1_000))
+        this.#started = this.#busyMs = 0
         await this.stream.send(batch)
         this.open -= batch.turn.length + batch.failures.length
       }

@@ -31,6 +31,8 @@ export interface Task {
   /** Whether the turn can wait for another release: a durable call, a durable message or a job. */
   isQueued?: boolean
   isCancelled?: boolean
+  /** When its caller stops waiting, by `performance.now()`; undefined if no caller waits. */
+  deadline?: number | undefined
   /** Set when the turn starts, or is given back to the node. */
   isClaimed?: boolean
   onEnd(): void
@@ -57,9 +59,10 @@ export class Cell {
     if (!this.#isBusy) this.#work()
   }
 
-  /** Runs queued tasks until the queue is empty or a turn returns a promise. */
+  /** Runs queued tasks until the queue is empty, a turn returns a promise, or the turns have blocked for long. */
   #work(): void {
     this.#isBusy = true
+    const pausesAt = this.#queue.length > 1 ? performance.now() + BLOCKED_MS : undefined
     for (let next = this.#queue.shift(); next; next = this.#queue.shift()) {
       if (!('turn' in next)) {
         this.#load(next)
@@ -67,7 +70,8 @@ export class Cell {
       }
       if (next.isClaimed) continue
       next.isClaimed = true
-      const waiting = next.context.operationId ? this.#runPaced(next) : this.#run(next)
+      let waiting = next.context.operationId ? this.#runPaced(next) : this.#run(next)
+      if (!waiting && pausesAt !== undefined && performance.now() > pausesAt) waiting = catchUp()
       if (waiting) {
         void waiting.then(() => this.#work())
         return
@@ -110,7 +114,8 @@ export class Cell {
       return undefined
     }
     try {
-      if (task.isCancelled) throw new Error('the caller stopped waiting before the turn started')
+      const isExpired = task.deadline !== undefined && task.deadline <= performance.now()
+      if (task.isCancelled || isExpired) throw new Error('the caller stopped waiting before the turn started')
       if (this.#fault) throw this.#fault
       if (this.#state instanceof Opaque) this.#begin(this.#state)
       else if (this.#state instanceof Replicated && this.#state.done.length) this.#undoStray(this.#state)

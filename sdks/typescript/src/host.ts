@@ -159,7 +159,8 @@ export class Host {
     this.#turns = turns
     const closing = setInterval(() => this.mesh.refusal && stream.cancel(), 1_000)
     const schemas = schemasOf(this.actors)
-    await stream.send(create(HostBatchSchema, { register: this.#registration() as never, schemas, returnsTurns: true }))
+    const register = this.#registration() as never
+    await stream.send(create(HostBatchSchema, { register, schemas, returnsTurns: true, reportsStarts: true }))
     if (this.#isLeaving) turns.leave(0)
     const end = await stream.ended
     clearInterval(closing)

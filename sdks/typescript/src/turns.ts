@@ -4,6 +4,7 @@ import { type Hosted, Stateless } from './actors.js'
 import { Answers } from './answers.js'
 import { Cell, type Task } from './cell.js'
 import { type ActorName, actorKey } from './handles.js'
+import { type Arrival, Inbox } from './inbox.js'
 import { JOB_METADATA } from './jobs.js'
 import { Progress } from './progress.js'
 import type { Stream } from './stream.js'
@@ -15,6 +16,7 @@ const RETURN_MS = 1_000
 
 export class Turns {
   readonly answers: Answers
+  readonly #inbox: Inbox
   readonly #actors: Map<string, Hosted>
   readonly #open = new Map<bigint, Task>()
   /** The turns of jobs that are running and not cancelled. */
@@ -37,6 +39,11 @@ export class Turns {
   constructor(actors: readonly Hosted[], stream: Stream<typeof HostBatchSchema>) {
     this.#actors = new Map(actors.map((actor) => [actor.name, actor]))
     this.answers = new Answers(stream)
+    this.#inbox = new Inbox(this.answers, {
+      begin: (batch) => this.#begin(batch),
+      start: (...turn) => this.#start(...turn),
+      end: (batch) => this.#end(batch),
+    })
     setMaxListeners(0, this.#shutdown.signal) // every running handler may listen
   }
 
@@ -78,11 +85,18 @@ export class Turns {
     this.#stage = 'leaving'
     clearTimeout(this.#drainTimer)
     clearTimeout(this.#returnTimer)
+    this.#inbox.close()
     for (const task of this.#open.values()) cancel(task)
   }
 
-  /** Processes a batch: bindings, releases, states, turns and cancellations. */
+  /** Takes a batch from the node. It is processed once everything that has arrived with it is read. */
   take(batch: TurnBatch): void {
+    for (const turn of batch.cancelled) cancel(this.#open.get(turn))
+    this.#inbox.add(batch)
+  }
+
+  /** Applies the parts of a batch that precede its turns: bindings, releases and states. */
+  #begin(batch: TurnBatch): void {
     if (batch.registered) this.#isNodeOlder = !batch.knowsRenames
     if (batch.shuttingDown) this.#shutdown.abort()
     for (const notice of batch.notices) process.emitWarning(notice, 'crdtmesh')
@@ -97,37 +111,41 @@ export class Turns {
       this.#bind(handle, actor) // a busy cell finishes its abandoned turn separately
     }
     for (const update of batch.states) this.#cell(update.actor).add(update)
-    const extras = new Map(batch.extras.map((extra) => [extra.turn, extra]))
-    for (const [index, turn] of batch.turn.entries()) {
-      this.answers.open++
-      const extra = extras.get(turn)
-      let cell = this.#cell(batch.actor[index] ?? 0)
-      const isJob = JOB_METADATA in (extra?.metadata ?? {}) && cell.hosted?.State === Stateless
-      // A job may run for days, so it gets its own queue and does not block the actor's other turns.
-      if (isJob) cell = new Cell(cell.actor, cell.hosted, this.answers)
-      if (isJob) this.#jobs.add(turn)
-      const progress = isJob ? new Progress((...step) => this.answers.step(turn, ...step)) : undefined
-      const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal, this.#isNodeOlder)
-      const task: Task = {
-        turn,
-        action: this.#actions.get(batch.action[index] ?? 0) ?? '',
-        typeUrl: this.#types.get(batch.typeUrl[index] ?? 0) ?? '',
-        payload: batch.payload[index] ?? new Uint8Array(),
-        context,
-        progress,
-        isQueued: extra?.isQueued ?? false,
-        onEnd: () => {
-          this.#open.delete(turn)
-          if (isJob) this.#jobEnded(turn)
-        },
-      }
-      this.#open.set(turn, task)
-      cell.add(task)
+  }
+
+  #start({ batch, at, extras }: Arrival, index: number, turn: bigint): void {
+    this.answers.open++
+    const extra = extras.get(turn)
+    let cell = this.#cell(batch.actor[index] ?? 0)
+    const isJob = JOB_METADATA in (extra?.metadata ?? {}) && cell.hosted?.State === Stateless
+    // A job may run for days, so it gets its own queue and does not block the actor's other turns.
+    if (isJob) cell = new Cell(cell.actor, cell.hosted, this.answers)
+    if (isJob) this.#jobs.add(turn)
+    const progress = isJob ? new Progress((...step) => this.answers.step(turn, ...step)) : undefined
+    const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal, this.#isNodeOlder)
+    const timeoutMs = batch.timeoutMs[index]
+    const task: Task = {
+      turn,
+      action: this.#actions.get(batch.action[index] ?? 0) ?? '',
+      typeUrl: this.#types.get(batch.typeUrl[index] ?? 0) ?? '',
+      payload: batch.payload[index] ?? new Uint8Array(),
+      context,
+      progress,
+      isQueued: extra?.isQueued ?? false,
+      isCancelled: this.#inbox.isCancelled(turn),
+      deadline: timeoutMs && !extra?.isQueued ? at + timeoutMs : undefined,
+      onEnd: () => {
+        this.#open.delete(turn)
+        if (isJob) this.#jobEnded(turn)
+      },
     }
-    for (const turn of batch.cancelled) {
-      cancel(this.#open.get(turn))
-      this.#jobEnded(turn)
-    }
+    this.#open.set(turn, task)
+    cell.add(task)
+  }
+
+  /** Applies the parts of a batch that follow its turns. */
+  #end(batch: TurnBatch): void {
+    for (const turn of batch.cancelled) this.#jobEnded(turn)
     for (const turn of batch.recalled) {
       const task = this.#open.get(turn)
       if (!task || task.isClaimed) continue

@@ -47,3 +47,40 @@ test('a queued turn that is cancelled does not run', async () => {
   await next()
   assert.deepEqual(replies, ['1', 'the caller stopped waiting before the turn started'])
 })
+
+test('a turn does not run if a batch that arrived with it cancels it', async () => {
+  const { replies, count } = counterHost()
+  count(1)
+  count(1, { turn: [], actor: [], action: [], cancelled: [1n] })
+  await next()
+  assert.deepEqual(replies, ['the caller stopped waiting before the turn started'])
+})
+
+for (const [kind, isQueued, expected] of [
+  ['call', false, 'the caller stopped waiting before the turn started'],
+  ['durable call', true, '1'],
+]) {
+  test(`a ${kind} whose timeout passes while the host is blocked ends with ${expected}`, async () => {
+    const { replies, count } = counterHost()
+    count(1, { timeoutMs: [1], extras: [{ turn: 1n, isQueued }] })
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3)
+    await next()
+    assert.deepEqual(replies, [expected])
+  })
+}
+
+test('a host reports a started turn without its result only if the node asks', async () => {
+  const waiter = actor('visits', PNCounter, { wait: () => new Promise(() => {}) })
+  const reports = []
+  const turns = new Turns([waiter], { send: ({ started }) => void reports.push(started) })
+  const bindings = [
+    { handle: 1, target: { case: 'actor', value: { system: 'home', name: 'visits' } } },
+    { handle: 1, target: { case: 'action', value: 'wait' } },
+  ]
+  turns.take(create(TurnBatchSchema, { bindings, turn: [1n, 2n], actor: [1, 1], action: [1, 1] }))
+  await next()
+  assert.deepEqual(reports, [])
+  turns.take(create(TurnBatchSchema, { wantsReport: true }))
+  await next()
+  assert.deepEqual(reports, [2])
+})

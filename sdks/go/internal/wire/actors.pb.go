@@ -594,7 +594,15 @@ type HostBatch struct {
 	NodePid uint32 `protobuf:"varint,20,opt,name=node_pid,json=nodePid,proto3" json:"node_pid,omitempty"`
 	// With `register`: the host understands `recalled`. After `leaving`, it then gets calls until its running durable calls and
 	// messages have ended, because their handlers may call its actors.
-	ReturnsTurns  bool `protobuf:"varint,13,opt,name=returns_turns,json=returnsTurns,proto3" json:"returns_turns,omitempty"`
+	ReturnsTurns bool `protobuf:"varint,13,opt,name=returns_turns,json=returnsTurns,proto3" json:"returns_turns,omitempty"`
+	// With `register`: the host reports `started`. The node then sends only a little more than the host can start, shares
+	// the host fairly among the waiting calls, and refuses those that cannot meet their deadline.
+	ReportsStarts bool `protobuf:"varint,30,opt,name=reports_starts,json=reportsStarts,proto3" json:"reports_starts,omitempty"`
+	// How many turns the host has dealt with since its last report, in the order of their arrival: started, skipped, or
+	// queued after a running turn of their actor. Send it with any message, and on its own after `wants_report`.
+	Started uint32 `protobuf:"varint,31,opt,name=started,proto3" json:"started,omitempty"`
+	// With `started`: for how many microseconds since the last report turns were waiting to be dealt with.
+	BusyUs        uint64 `protobuf:"varint,32,opt,name=busy_us,json=busyUs,proto3" json:"busy_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -725,6 +733,27 @@ func (x *HostBatch) GetReturnsTurns() bool {
 		return x.ReturnsTurns
 	}
 	return false
+}
+
+func (x *HostBatch) GetReportsStarts() bool {
+	if x != nil {
+		return x.ReportsStarts
+	}
+	return false
+}
+
+func (x *HostBatch) GetStarted() uint32 {
+	if x != nil {
+		return x.Started
+	}
+	return 0
+}
+
+func (x *HostBatch) GetBusyUs() uint64 {
+	if x != nil {
+		return x.BusyUs
+	}
+	return 0
 }
 
 // The argument and result of one action, each as a JSON Schema (draft 2020-12); empty if there is none or it is
@@ -1141,11 +1170,12 @@ type TurnBatch struct {
 	Bindings   []*Binding            `protobuf:"bytes,2,rep,name=bindings,proto3" json:"bindings,omitempty"`
 	States     []*StateUpdate        `protobuf:"bytes,3,rep,name=states,proto3" json:"states,omitempty"`
 	// Turns. Those of one actor run in this order, one at a time; those of different actors may run at once.
-	Turn      []uint64     `protobuf:"varint,4,rep,packed,name=turn,proto3" json:"turn,omitempty"`
-	Actor     []uint32     `protobuf:"varint,5,rep,packed,name=actor,proto3" json:"actor,omitempty"`
-	Action    []uint32     `protobuf:"varint,6,rep,packed,name=action,proto3" json:"action,omitempty"`
-	TypeUrl   []uint32     `protobuf:"varint,7,rep,packed,name=type_url,json=typeUrl,proto3" json:"type_url,omitempty"`
-	Payload   [][]byte     `protobuf:"bytes,8,rep,name=payload,proto3" json:"payload,omitempty"`
+	Turn    []uint64 `protobuf:"varint,4,rep,packed,name=turn,proto3" json:"turn,omitempty"`
+	Actor   []uint32 `protobuf:"varint,5,rep,packed,name=actor,proto3" json:"actor,omitempty"`
+	Action  []uint32 `protobuf:"varint,6,rep,packed,name=action,proto3" json:"action,omitempty"`
+	TypeUrl []uint32 `protobuf:"varint,7,rep,packed,name=type_url,json=typeUrl,proto3" json:"type_url,omitempty"`
+	Payload [][]byte `protobuf:"bytes,8,rep,name=payload,proto3" json:"payload,omitempty"`
+	// Milliseconds from arrival; 0 means none. Fail a turn that has expired without starting it, unless it `is_queued`.
 	TimeoutMs []uint32     `protobuf:"varint,9,rep,packed,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	Extras    []*TurnExtra `protobuf:"bytes,10,rep,name=extras,proto3" json:"extras,omitempty"`
 	// Turns whose caller no longer waits. Answer each when its handler has really ended: a job holds its slot until then.
@@ -1170,7 +1200,9 @@ type TurnBatch struct {
 	// With `registered`: the stored name for each new name from `crdtmesh.was`. The key is the system, the stored name of
 	// an action's actor (empty for an actor) and the new name, separated by U+001F. Hosts derive operation ids from stored
 	// names, so that a turn which another release retries repeats the same ids.
-	Aliases       map[string]string `protobuf:"bytes,21,rep,name=aliases,proto3" json:"aliases,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Aliases map[string]string `protobuf:"bytes,21,rep,name=aliases,proto3" json:"aliases,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Further turns wait for `started`. Report it once the turns so far are dealt with, unless all are reported already.
+	WantsReport   bool `protobuf:"varint,30,opt,name=wants_report,json=wantsReport,proto3" json:"wants_report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1343,6 +1375,13 @@ func (x *TurnBatch) GetAliases() map[string]string {
 		return x.Aliases
 	}
 	return nil
+}
+
+func (x *TurnBatch) GetWantsReport() bool {
+	if x != nil {
+		return x.WantsReport
+	}
+	return false
 }
 
 type TurnExtra struct {
@@ -4035,7 +4074,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
-	"\arefusal\x18\x05 \x01(\tR\arefusal\"\x9f\x04\n" +
+	"\arefusal\x18\x05 \x01(\tR\arefusal\"\xf9\x04\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -4051,7 +4090,10 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05steps\x18\v \x03(\v2\x14.crdtmesh.v1.JobStepR\x05steps\x12\x1c\n" +
 	"\tfinishing\x18\f \x01(\bR\tfinishing\x12\x19\n" +
 	"\bnode_pid\x18\x14 \x01(\rR\anodePid\x12#\n" +
-	"\rreturns_turns\x18\r \x01(\bR\freturnsTurns\"\xb1\x01\n" +
+	"\rreturns_turns\x18\r \x01(\bR\freturnsTurns\x12%\n" +
+	"\x0ereports_starts\x18\x1e \x01(\bR\rreportsStarts\x12\x18\n" +
+	"\astarted\x18\x1f \x01(\rR\astarted\x12\x17\n" +
+	"\abusy_us\x18  \x01(\x04R\x06busyUs\"\xb1\x01\n" +
 	"\fActionSchema\x12\x14\n" +
 	"\x05actor\x18\x01 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\tR\x06action\x12\x1a\n" +
@@ -4082,7 +4124,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\bis_final\x18\x06 \x01(\bR\aisFinal\x12\x1f\n" +
 	"\vis_returned\x18\f \x01(\bR\n" +
 	"isReturned\x12#\n" +
-	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\"\xf0\x05\n" +
+	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\"\x93\x06\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +
@@ -4108,7 +4150,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\rshutting_down\x18\x11 \x01(\bR\fshuttingDown\x12\x1a\n" +
 	"\brecalled\x18\x12 \x03(\x04R\brecalled\x12#\n" +
 	"\rknows_renames\x18\x14 \x01(\bR\fknowsRenames\x12=\n" +
-	"\aaliases\x18\x15 \x03(\v2#.crdtmesh.v1.TurnBatch.AliasesEntryR\aaliases\x1a:\n" +
+	"\aaliases\x18\x15 \x03(\v2#.crdtmesh.v1.TurnBatch.AliasesEntryR\aaliases\x12!\n" +
+	"\fwants_report\x18\x1e \x01(\bR\vwantsReport\x1a:\n" +
 	"\fAliasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x01\n" +

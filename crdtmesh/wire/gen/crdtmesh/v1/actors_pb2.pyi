@@ -105,7 +105,7 @@ class CallFailure(_message.Message):
     def __init__(self, id: _Optional[int] = ..., code: _Optional[_Union[_values_pb2.ErrorCode, str]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., message: _Optional[str] = ..., refusal: _Optional[str] = ...) -> None: ...
 
 class HostBatch(_message.Message):
-    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "returns_turns")
+    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "returns_turns", "reports_starts", "started", "busy_us")
     REGISTER_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     TURN_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +120,9 @@ class HostBatch(_message.Message):
     FINISHING_FIELD_NUMBER: _ClassVar[int]
     NODE_PID_FIELD_NUMBER: _ClassVar[int]
     RETURNS_TURNS_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_STARTS_FIELD_NUMBER: _ClassVar[int]
+    STARTED_FIELD_NUMBER: _ClassVar[int]
+    BUSY_US_FIELD_NUMBER: _ClassVar[int]
     register: _protocol_pb2.RegistrationRequest
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
     turn: _containers.RepeatedScalarFieldContainer[int]
@@ -134,7 +137,10 @@ class HostBatch(_message.Message):
     finishing: bool
     node_pid: int
     returns_turns: bool
-    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., returns_turns: _Optional[bool] = ...) -> None: ...
+    reports_starts: bool
+    started: int
+    busy_us: int
+    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., returns_turns: _Optional[bool] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ...) -> None: ...
 
 class ActionSchema(_message.Message):
     __slots__ = ("actor", "action", "argument", "answer", "summary", "reads_requests")
@@ -207,7 +213,7 @@ class TurnFailure(_message.Message):
     def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ..., is_returned: _Optional[bool] = ..., is_unreadable: _Optional[bool] = ...) -> None: ...
 
 class TurnBatch(_message.Message):
-    __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down", "recalled", "knows_renames", "aliases")
+    __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down", "recalled", "knows_renames", "aliases", "wants_report")
     class AliasesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -235,6 +241,7 @@ class TurnBatch(_message.Message):
     RECALLED_FIELD_NUMBER: _ClassVar[int]
     KNOWS_RENAMES_FIELD_NUMBER: _ClassVar[int]
     ALIASES_FIELD_NUMBER: _ClassVar[int]
+    WANTS_REPORT_FIELD_NUMBER: _ClassVar[int]
     registered: _protocol_pb2.RegistrationResponse
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
     states: _containers.RepeatedCompositeFieldContainer[StateUpdate]
@@ -255,7 +262,8 @@ class TurnBatch(_message.Message):
     recalled: _containers.RepeatedScalarFieldContainer[int]
     knows_renames: bool
     aliases: _containers.ScalarMap[str, str]
-    def __init__(self, registered: _Optional[_Union[_protocol_pb2.RegistrationResponse, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., states: _Optional[_Iterable[_Union[StateUpdate, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[TurnExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., released: _Optional[_Iterable[int]] = ..., is_conflict: _Optional[bool] = ..., notices: _Optional[_Iterable[str]] = ..., left: _Optional[bool] = ..., node: _Optional[str] = ..., shutting_down: _Optional[bool] = ..., recalled: _Optional[_Iterable[int]] = ..., knows_renames: _Optional[bool] = ..., aliases: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    wants_report: bool
+    def __init__(self, registered: _Optional[_Union[_protocol_pb2.RegistrationResponse, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., states: _Optional[_Iterable[_Union[StateUpdate, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[TurnExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., released: _Optional[_Iterable[int]] = ..., is_conflict: _Optional[bool] = ..., notices: _Optional[_Iterable[str]] = ..., left: _Optional[bool] = ..., node: _Optional[str] = ..., shutting_down: _Optional[bool] = ..., recalled: _Optional[_Iterable[int]] = ..., knows_renames: _Optional[bool] = ..., aliases: _Optional[_Mapping[str, str]] = ..., wants_report: _Optional[bool] = ...) -> None: ...
 
 class TurnExtra(_message.Message):
     __slots__ = ("turn", "metadata", "caller", "is_queued")
