@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log"
 	"reflect"
 	"slices"
 	"strings"
@@ -84,6 +85,30 @@ func TestReplacementDoesNotInheritUnknownFields(t *testing.T) {
 		if _, err := runTurn(jsonType, strings.ReplaceAll(stored, "green", ""), each.change); err != nil {
 			t.Errorf("%s with empty unknown fields: %v", name, err)
 		}
+	}
+}
+
+func TestReplacementWithFewEqualValuesIsRefusedAndAGuessWarnsOnce(t *testing.T) {
+	type payment struct {
+		Currency, Method string
+		Cents, Receipt   int
+	}
+	type till struct{ Last payment }
+	const stored = `{"Last":{"Currency":"EUR","Method":"card","Cents":100,"Receipt":1,"Refunded":true}}`
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	_, err := runTurn(jsonType, stored, func(s *till) { s.Last = payment{"EUR", "card", 9, 2} })
+	if !strings.Contains(fmt.Sprint(err), "actors migrate --drop") {
+		t.Errorf("expected a refusal, got %v", err)
+	}
+	for range 2 {
+		if found, err := runTurn(jsonType, stored, func(s *till) { s.Last.Cents++ }); !strings.Contains(found, "Refunded") {
+			t.Errorf("got %s, %v", found, err)
+		}
+	}
+	if strings.Count(logged.String(), "give it an id field") != 1 {
+		t.Errorf("expected one warning, got %q", logged.String())
 	}
 }
 

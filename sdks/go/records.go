@@ -5,10 +5,12 @@ package crdtmesh
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"reflect"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 var unmarshalerType = reflect.TypeFor[json.Unmarshaler]()
@@ -154,7 +156,8 @@ func withUnknown(before *record, value any, text []byte) ([]byte, error) {
 	after := recordsIn(value, text, nil)
 	if unclear := matchRecords(before, after); unclear != nil {
 		return nil, unreadable{fmt.Errorf("another release has stored %.200s, which %T does not declare, and it is unclear "+
-			"where it belongs after this turn; give its object an id field", unclear.firstUnknown(), value)}
+			"where it belongs after this turn; give its object an id field; if the field was removed permanently, "+
+			"run crdtmesh actors migrate --drop", unclear.firstUnknown(), value)}
 	}
 	var additions []splice
 	for _, each := range after.descendants() {
@@ -169,10 +172,26 @@ func withUnknown(before *record, value any, text []byte) ([]byte, error) {
 			if each.written.child(field.name) == nil && !each.isReadByMethod(field) {
 				additions = append(additions, splice{closing, closing, separator + field.String()})
 				separator = ","
+				warnOfGuess(each.match, each)
 			}
 		}
 	}
 	return spliced(text, additions), nil
+}
+
+// guessedTypes has the types for which warnOfGuess has logged its warning.
+var guessedTypes sync.Map
+
+// warnOfGuess warns, once for each type, if only a resemblance shows that next is old after an edit.
+func warnOfGuess(old, next *record) {
+	isSamePointee := old.pointee.IsValid() && next.pointee.IsValid() && old.pointee.Addr().Pointer() == next.pointee.Addr().Pointer()
+	if old.fullPath() == "" || isSamePointee || idOf(old) != (trait{}) || contentOf(old) == contentOf(next) {
+		return
+	}
+	if _, hasWarned := guessedTypes.LoadOrStore(old.kind, true); !hasWarned {
+		slog.Warn(fmt.Sprintf("crdtmesh: a changed %v was taken for an edited copy of an earlier one, and got the fields "+
+			"that only another release declares; give it an id field", old.kind))
+	}
 }
 
 // refuseUnknown returns an error if a field was dropped when value was decoded from a payload.

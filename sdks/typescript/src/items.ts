@@ -23,6 +23,8 @@ export interface Item {
   children: Item[]
   /** The same item on the other side of the turn. */
   match?: Item
+  /** The match rests only on a resemblance. Set on the earlier item. */
+  isGuessed?: boolean
 }
 
 /** Returns a fact by which an item can be recognised, or `undefined` if it has none. */
@@ -100,7 +102,10 @@ function matchBy(evidence: Evidence, olds: Item[], news: Item[]): void {
   const candidates = uniqueBy(evidence, olds)
   for (const [fact, item] of uniqueBy(evidence, news)) {
     const old = candidates.get(fact)
-    if (old && item && !old.match && !item.match && mayInherit(old, item)) pair(old, item)
+    if (!old || !item || old.match || item.match || !mayInherit(old, item)) continue
+    const isEqual = JSON.stringify(contentOf(old)) === JSON.stringify(contentOf(item))
+    old.isGuessed = old.path.length > 0 && idOf(old) === undefined && !isEqual
+    pair(old, item)
   }
 }
 
@@ -111,13 +116,14 @@ function mayInherit(old: Item, item: Item): boolean {
   return unplaced(old).every(([, value]) => isEmpty(value)) || isEditedCopy(old, item)
 }
 
-/** An edited copy keeps its first string. It differs in one field, or keeps its place and some value. */
+/** An edited copy keeps its first string. It differs in one other field, or keeps its place and most of them. */
 function isEditedCopy(old: Item, item: Item): boolean {
   const key = firstString(old)
   if (key?.[1] && item.json[key[0]] !== key[1]) return false
-  const values = scalarsOf(old).filter(([, value]) => value)
+  const values = scalarsOf(old).filter(([name, value]) => value && name !== key?.[0])
   const kept = values.filter(([name, value]) => item.json[name] === value).length
-  return values.length - kept <= 1 || (kept > 0 && `${old.path}` === `${item.path}`)
+  const changed = values.length - kept
+  return changed <= 1 || (kept > changed && `${old.path}` === `${item.path}`)
 }
 
 /** Indexes the unmatched items by type and fact. A fact that several items share maps to `undefined`. */
@@ -141,7 +147,8 @@ function checkRemovals(removed: Item[], added: Item[]): void {
     if (!field || !traitsOf(old).some((trait) => traits.has(trait))) continue
     throw new Unreadable(
       `another release has stored the field ${field[0]} in ${old.path.join('.') || 'the state'}, and it is unclear ` +
-        'where it belongs after this turn; change its object in place, or give that object an id field',
+        'where it belongs after this turn; change its object in place, or give that object an id field; if the ' +
+        `field was removed permanently, run crdtmesh actors migrate --drop ${field[0]}`,
     )
   }
 }

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { create } from '@bufbuild/protobuf'
 import { type Any, AnySchema } from '@bufbuild/protobuf/wkt'
-import { keysIn, NO_NAMES } from './code-names.js'
+import { keysIn, NO_CODE, NO_NAMES } from './code-names.js'
 import { checkFaithful } from './faithful.js'
 import {
   decodeDeclared,
@@ -11,6 +11,7 @@ import {
   encodeDeclared,
   encodeNamed,
   encodePayload,
+  PROPERTIES_FIELD,
   roundedInteger,
 } from './payloads.js'
 import {
@@ -42,8 +43,9 @@ export abstract class Opaque<T> {
   #tags = ''
   #isLoaded = false
   #declared: Uint8Array = new Uint8Array() // the encoded names of the fields that this and earlier writers declare
-  #codeNames = NO_NAMES // the words in the source of the actor's handlers
+  #codeNames = NO_CODE
   #foreign = NO_NAMES // the state's keys that only other releases name
+  #foreignProperties = NO_NAMES // those of them that other releases use as properties
   #unknown: UnknownFields | undefined
   #rounded: string | undefined // a stored integer that a `number` cannot hold
 
@@ -59,14 +61,18 @@ export abstract class Opaque<T> {
   }
 
   /** Makes `value` and `tags` ready for a turn. */
-  begin(codeNames = NO_NAMES): void {
+  begin(codeNames = NO_CODE): void {
     this.#codeNames = codeNames
     if (!this.#isLoaded) this.#decode()
     this.#unknown?.beginTurn()
   }
 
   #isNamed(key: string): boolean {
-    return this.#codeNames.has(key) || this.schemaNames.has(key)
+    return this.#codeNames.words.has(key) || this.schemaNames.has(key)
+  }
+
+  #isProperty(key: string): boolean {
+    return this.#codeNames.properties.has(key) || this.schemaNames.has(key)
   }
 
   #decode(): void {
@@ -76,6 +82,7 @@ export abstract class Opaque<T> {
     this.value = initial
     this.#rounded = undefined
     this.#foreign = NO_NAMES
+    this.#foreignProperties = NO_NAMES
     const all = held?.typeUrl ? fieldsOf(ours, this.#read(held, initial)) : ours
     this.#declared = encodeDeclared(all)
     const isNamed = (key: string) => this.#isNamed(key)
@@ -94,7 +101,8 @@ export abstract class Opaque<T> {
     addDefaults(this.value, initial, declared)
     addSchemaDefaults(this.value, Shape.of(this.value, this.schema))
     if (version < this.upcasters.length) return undefined
-    this.#foreign = new Set(decodeNamed(value).filter((key) => !this.#isNamed(key)))
+    this.#foreignProperties = new Set(decodeNamed(value, PROPERTIES_FIELD).filter((key) => !this.#isProperty(key)))
+    this.#foreign = new Set([...decodeNamed(value).filter((key) => !this.#isNamed(key)), ...this.#foreignProperties])
     return declared
   }
 
@@ -137,7 +145,9 @@ export abstract class Opaque<T> {
   }
 
   #encodeNamed(value: unknown): Uint8Array {
-    return encodeNamed(keysIn(value, (key) => this.#isNamed(key) || this.#foreign.has(key)))
+    const named = keysIn(value, (key) => this.#isNamed(key) || this.#isProperty(key) || this.#foreign.has(key))
+    const properties = [...named].filter((key) => this.#isProperty(key) || this.#foreignProperties.has(key))
+    return Buffer.concat([encodeNamed(named), encodeNamed(properties, PROPERTIES_FIELD)])
   }
 
   commit(): void {

@@ -16,6 +16,9 @@ const DECLARED_FIELD = 15
 /** The field of a stored state that lists the keys that its writers' code names; see `code-names.ts`. */
 const NAMED_FIELD = 12
 
+/** Like `NAMED_FIELD`, for the keys that the code uses as properties. */
+export const PROPERTIES_FIELD = 11
+
 /** Type URL and bytes of a value; `undefined` is no payload. */
 export function encodePayload(value: unknown): [string, Uint8Array] {
   if (value === undefined) return ['', NOTHING]
@@ -83,16 +86,16 @@ export function decodeDeclared(payload: Uint8Array): unknown {
 }
 
 /** Returns the bytes that follow a state's JSON, to record the keys that its writers' code names. */
-export function encodeNamed(keys: Iterable<string>): Uint8Array {
+export function encodeNamed(keys: Iterable<string>, number = NAMED_FIELD): Uint8Array {
   const text = JSON.stringify([...keys])
-  const [data, start] = field(Buffer.byteLength(text), (NAMED_FIELD << 3) | WireType.LengthDelimited)
+  const [data, start] = field(Buffer.byteLength(text), (number << 3) | WireType.LengthDelimited)
   data.write(text, start)
   return data
 }
 
 /** Returns what `encodeNamed` has recorded in a stored state. */
-export function decodeNamed(payload: Uint8Array): string[] {
-  const content = bytesField(payload, NAMED_FIELD)
+export function decodeNamed(payload: Uint8Array, number = NAMED_FIELD): string[] {
+  const content = bytesField(payload, number)
   return content.length ? JSON.parse(textOf(content)) : []
 }
 

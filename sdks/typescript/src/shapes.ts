@@ -1,4 +1,5 @@
 /** Reads from a JSON Schema which fields a value declares, and their defaults. Values are not validated. */
+import type { CodeNames } from './code-names.js'
 import { isObject, type JsonObject, own } from './releases.js'
 
 /** A field name, map key or list index. */
@@ -191,9 +192,9 @@ export function addSchemaDefaults(value: unknown, shape: Shape): void {
  * Throws if queued work has a field that its schema does not declare. A schema that was written for forms may be
  * incomplete, so the names in the actor's code count as declared, unless the schema forbids further fields.
  */
-export function refuseUnknown(value: unknown, shape: Shape, codeNames: ReadonlySet<string>): void {
+export function refuseUnknown(value: unknown, shape: Shape, codeNames: CodeNames): void {
   if (shape.isEmpty || typeof value !== 'object' || value instanceof Uint8Array) return
-  const unknown = shape.undeclared.find((name) => shape.isClosed || !codeNames.has(name))
+  const unknown = shape.undeclared.find((name) => shape.isClosed || !codeNames.words.has(name))
   if (unknown !== undefined) throw new Error(`its schema has no field ${JSON.stringify(unknown.slice(0, 64))}`)
   for (const [step, part] of partsOf(value)) refuseUnknown(part, shape.at(step, part), codeNames)
 }

@@ -67,9 +67,10 @@ export class UnknownFields {
     matchItems(this.#before, after)
     for (const { json, match } of flattened(after)) {
       for (const name of match?.unknown ?? []) {
+        if (!match || Object.hasOwn(json, name)) continue
+        warnOfGuesses(match, name)
         // An assignment would not create a field that is called `__proto__`.
-        if (!Object.hasOwn(json, name))
-          Object.defineProperty(json, name, { value: match?.json[name], enumerable: true })
+        Object.defineProperty(json, name, { value: match.json[name], enumerable: true })
       }
     }
     return json
@@ -135,6 +136,25 @@ export class UnknownFields {
     const inferred = undeclared.filter((key) => foreign.has(key) && !added.includes(key))
     const unknown = [...added, ...inferred]
     return { ...item, kind: '', names: keys.filter((key) => !unknown.includes(key)), unknown, inferred }
+  }
+}
+
+const WARNINGS_MAX = 1_024
+const warned = new Set<string>()
+
+/** Warns once if a field is put back without a declaration or an id that proves it right. */
+function warnOfGuesses(old: Item, name: string): void {
+  const warnings = [
+    old.inferred.includes(name) &&
+      `the field ${name} was put back, because only another release's handlers name it; give opaque() a schema`,
+    old.isGuessed &&
+      `a new object was taken for an edited copy of an earlier one, and got its field ${name}; ` +
+        'give it an id field, or change it in place',
+  ]
+  for (const warning of warnings) {
+    if (!warning || warned.has(warning) || warned.size >= WARNINGS_MAX) continue
+    warned.add(warning)
+    process.emitWarning(warning, 'crdtmesh')
   }
 }
 

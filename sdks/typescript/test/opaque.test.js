@@ -221,7 +221,7 @@ test('a schema with a dangling reference is refused', () => {
 test('queued work is refused for a field that neither its schema nor the code knows', () => {
   const tree = { properties: { item: {}, count: {}, parts: { items: { $ref: '#' } } } }
   const work = { parts: [tea] }
-  const check = (schema, ...names) => refuseUnknown(work, Shape.of(work, schema), new Set(names))
+  const check = (schema, ...names) => refuseUnknown(work, Shape.of(work, schema), { words: new Set(names) })
   assert.throws(() => check(tree), /no field "note"/)
   assert.throws(() => check({ ...tree, additionalProperties: false }, 'note'), /no field "note"/)
   assert.doesNotThrow(() => check(tree, 'note'))
@@ -233,4 +233,36 @@ test('queued work is refused for a field that neither its schema nor the code kn
 test('a state whose nested classes Python has migrated is refused', () => {
   const state = { ...plain({}).state, typeUrl: 'v0.state.crdtmesh/Line:1:lines/spawn.JSONType' }
   assert.throws(() => turn(Old, { state }, (card) => card), /Python release/)
+})
+
+test('a word that is not used as a property does not make a field known', () => {
+  const add = () => ({ lines: [{ item: 'tea', count: 1, state: 'picked', note: 'a', value: 5, map: 'b', text: 'c' }] })
+  const handlers = {
+    double(state, text = '{ text }') {
+      // { note }
+      state.value.lines = state.value.lines.map(({ item, count }) => ({ item, count: 2 * count }), [state, text, 1])
+    },
+  }
+  const double = (value) => handlers.double({ value }) ?? value
+  const stored = turn(Untyped, turn(Untyped, turn(Untyped, {}, add, { add }), double, handlers), double, handlers)
+  assert.deepEqual(read(stored).lines, [{ ...add().lines[0], count: 4 }])
+})
+
+test('a release drops its own field that only a helper function uses as a property', () => {
+  const withCoupon = (cart, coupon) => ({ ...cart, coupon })
+  const handlers = { redeem: (cart, coupon = 'X7') => withCoupon(cart, coupon), reset: () => ({ lines: [] }) }
+  const stored = turn(Untyped, {}, handlers.redeem, handlers)
+  assert.deepEqual(read(turn(Untyped, stored, handlers.reset, handlers)), { lines: [] })
+})
+
+test('a replacement that shares only a few values does not inherit, and a guess warns once', (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  const last = { currency: 'EUR', method: 'card', cents: 100, receipt: 1 }
+  const properties = Object.fromEntries(Object.keys(last).map((name) => [name, {}]))
+  const Till = opaque(() => ({}), { schema: { properties: { last: { properties } } } })
+  const pay = (change) => read(turn(Till, plain({ last: { ...last, refunded: true } }), () => ({ last: change })))
+  assert.throws(() => pay({ ...last, cents: 9, receipt: 2 }), /actors migrate --drop refunded/)
+  for (const cents of [8, 9]) assert.equal(pay({ ...last, cents }).last.refunded, true)
+  assert.equal(warn.mock.callCount(), 1)
+  assert.match(warn.mock.calls[0].arguments[0], /field refunded; give it an id/)
 })
