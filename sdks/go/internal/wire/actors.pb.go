@@ -1390,7 +1390,10 @@ type TurnExtra struct {
 	Metadata map[string]string      `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Caller   *ActorId               `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`
 	// The turn is queued work: a durable call, a durable message, a job, or an event for a projection.
-	IsQueued      bool `protobuf:"varint,4,opt,name=is_queued,json=isQueued,proto3" json:"is_queued,omitempty"`
+	IsQueued bool `protobuf:"varint,4,opt,name=is_queued,json=isQueued,proto3" json:"is_queued,omitempty"`
+	// With `is_queued`: the fields of the argument that other releases of the action have declared, and this host's
+	// schema lacks. Absent if the node cannot tell, as while a member runs a version before 0.4.0.
+	OtherFields   *FieldPaths `protobuf:"bytes,5,opt,name=other_fields,json=otherFields,proto3" json:"other_fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1453,6 +1456,58 @@ func (x *TurnExtra) GetIsQueued() bool {
 	return false
 }
 
+func (x *TurnExtra) GetOtherFields() *FieldPaths {
+	if x != nil {
+		return x.OtherFields
+	}
+	return nil
+}
+
+type FieldPaths struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Each has the names that lead to a field, separated by U+001F. Lists add no name, and the keys of a map are `*`.
+	Paths         []string `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FieldPaths) Reset() {
+	*x = FieldPaths{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FieldPaths) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FieldPaths) ProtoMessage() {}
+
+func (x *FieldPaths) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FieldPaths.ProtoReflect.Descriptor instead.
+func (*FieldPaths) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *FieldPaths) GetPaths() []string {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
 // Brings the host's copy of one actor's state up to date. The host applies the mutations of its own turns itself.
 type StateUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1469,7 +1524,7 @@ type StateUpdate struct {
 
 func (x *StateUpdate) Reset() {
 	*x = StateUpdate{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1536,7 @@ func (x *StateUpdate) String() string {
 func (*StateUpdate) ProtoMessage() {}
 
 func (x *StateUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1549,7 @@ func (x *StateUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateUpdate.ProtoReflect.Descriptor instead.
 func (*StateUpdate) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StateUpdate) GetActor() uint32 {
@@ -1573,7 +1628,7 @@ type SetChange struct {
 
 func (x *SetChange) Reset() {
 	*x = SetChange{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1640,7 @@ func (x *SetChange) String() string {
 func (*SetChange) ProtoMessage() {}
 
 func (x *SetChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1653,7 @@ func (x *SetChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetChange.ProtoReflect.Descriptor instead.
 func (*SetChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetChange) GetAdded() []*Data {
@@ -1646,7 +1701,7 @@ type StreamItem struct {
 
 func (x *StreamItem) Reset() {
 	*x = StreamItem{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1658,7 +1713,7 @@ func (x *StreamItem) String() string {
 func (*StreamItem) ProtoMessage() {}
 
 func (x *StreamItem) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1671,7 +1726,7 @@ func (x *StreamItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamItem.ProtoReflect.Descriptor instead.
 func (*StreamItem) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StreamItem) GetIsEnd() bool {
@@ -1750,7 +1805,7 @@ type CallStatus struct {
 
 func (x *CallStatus) Reset() {
 	*x = CallStatus{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1817,7 @@ func (x *CallStatus) String() string {
 func (*CallStatus) ProtoMessage() {}
 
 func (x *CallStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1830,7 @@ func (x *CallStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallStatus.ProtoReflect.Descriptor instead.
 func (*CallStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CallStatus) GetCode() int32 {
@@ -1813,7 +1868,7 @@ type RefusalInfo struct {
 
 func (x *RefusalInfo) Reset() {
 	*x = RefusalInfo{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1825,7 +1880,7 @@ func (x *RefusalInfo) String() string {
 func (*RefusalInfo) ProtoMessage() {}
 
 func (x *RefusalInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1838,7 +1893,7 @@ func (x *RefusalInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalInfo.ProtoReflect.Descriptor instead.
 func (*RefusalInfo) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RefusalInfo) GetReason() string {
@@ -1872,7 +1927,7 @@ type DeleteActorsRequest struct {
 
 func (x *DeleteActorsRequest) Reset() {
 	*x = DeleteActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +1939,7 @@ func (x *DeleteActorsRequest) String() string {
 func (*DeleteActorsRequest) ProtoMessage() {}
 
 func (x *DeleteActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +1952,7 @@ func (x *DeleteActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteActorsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteActorsRequest) GetActors() []*ActorId {
@@ -1917,7 +1972,7 @@ type DeleteActorsResponse struct {
 
 func (x *DeleteActorsResponse) Reset() {
 	*x = DeleteActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +1984,7 @@ func (x *DeleteActorsResponse) String() string {
 func (*DeleteActorsResponse) ProtoMessage() {}
 
 func (x *DeleteActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +1997,7 @@ func (x *DeleteActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteActorsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DeleteActorsResponse) GetFound() []bool {
@@ -1962,7 +2017,7 @@ type StopActorsRequest struct {
 
 func (x *StopActorsRequest) Reset() {
 	*x = StopActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1974,7 +2029,7 @@ func (x *StopActorsRequest) String() string {
 func (*StopActorsRequest) ProtoMessage() {}
 
 func (x *StopActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1987,7 +2042,7 @@ func (x *StopActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopActorsRequest.ProtoReflect.Descriptor instead.
 func (*StopActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StopActorsRequest) GetActors() []*ActorId {
@@ -2007,7 +2062,7 @@ type StopActorsResponse struct {
 
 func (x *StopActorsResponse) Reset() {
 	*x = StopActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2074,7 @@ func (x *StopActorsResponse) String() string {
 func (*StopActorsResponse) ProtoMessage() {}
 
 func (x *StopActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2087,7 @@ func (x *StopActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopActorsResponse.ProtoReflect.Descriptor instead.
 func (*StopActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StopActorsResponse) GetStopped() []bool {
@@ -2053,7 +2108,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2065,7 +2120,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2078,7 +2133,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SubscribeRequest) GetSystem() string {
@@ -2109,7 +2164,7 @@ type ChannelMessage struct {
 
 func (x *ChannelMessage) Reset() {
 	*x = ChannelMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2121,7 +2176,7 @@ func (x *ChannelMessage) String() string {
 func (*ChannelMessage) ProtoMessage() {}
 
 func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2134,7 +2189,7 @@ func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelMessage.ProtoReflect.Descriptor instead.
 func (*ChannelMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChannelMessage) GetLagged() uint64 {
@@ -2168,7 +2223,7 @@ type ListActorsRequest struct {
 
 func (x *ListActorsRequest) Reset() {
 	*x = ListActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2180,7 +2235,7 @@ func (x *ListActorsRequest) String() string {
 func (*ListActorsRequest) ProtoMessage() {}
 
 func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2193,7 +2248,7 @@ func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsRequest.ProtoReflect.Descriptor instead.
 func (*ListActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListActorsRequest) GetSystem() string {
@@ -2212,7 +2267,7 @@ type ListActorsResponse struct {
 
 func (x *ListActorsResponse) Reset() {
 	*x = ListActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2224,7 +2279,7 @@ func (x *ListActorsResponse) String() string {
 func (*ListActorsResponse) ProtoMessage() {}
 
 func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2237,7 +2292,7 @@ func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsResponse.ProtoReflect.Descriptor instead.
 func (*ListActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListActorsResponse) GetActors() []*ActorInfo {
@@ -2271,7 +2326,7 @@ type ActorInfo struct {
 
 func (x *ActorInfo) Reset() {
 	*x = ActorInfo{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2338,7 @@ func (x *ActorInfo) String() string {
 func (*ActorInfo) ProtoMessage() {}
 
 func (x *ActorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2351,7 @@ func (x *ActorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorInfo.ProtoReflect.Descriptor instead.
 func (*ActorInfo) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ActorInfo) GetId() *ActorId {
@@ -2376,7 +2431,7 @@ type ActionTimes struct {
 
 func (x *ActionTimes) Reset() {
 	*x = ActionTimes{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2388,7 +2443,7 @@ func (x *ActionTimes) String() string {
 func (*ActionTimes) ProtoMessage() {}
 
 func (x *ActionTimes) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2401,7 +2456,7 @@ func (x *ActionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionTimes.ProtoReflect.Descriptor instead.
 func (*ActionTimes) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{29}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ActionTimes) GetAction() string {
@@ -2445,7 +2500,7 @@ type JobStep struct {
 
 func (x *JobStep) Reset() {
 	*x = JobStep{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2457,7 +2512,7 @@ func (x *JobStep) String() string {
 func (*JobStep) ProtoMessage() {}
 
 func (x *JobStep) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2470,7 +2525,7 @@ func (x *JobStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStep.ProtoReflect.Descriptor instead.
 func (*JobStep) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{30}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JobStep) GetTurn() uint64 {
@@ -2512,7 +2567,7 @@ type JobRequest struct {
 
 func (x *JobRequest) Reset() {
 	*x = JobRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2579,7 @@ func (x *JobRequest) String() string {
 func (*JobRequest) ProtoMessage() {}
 
 func (x *JobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2592,7 @@ func (x *JobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRequest.ProtoReflect.Descriptor instead.
 func (*JobRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JobRequest) GetId() string {
@@ -2609,7 +2664,7 @@ type JobState struct {
 
 func (x *JobState) Reset() {
 	*x = JobState{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2621,7 +2676,7 @@ func (x *JobState) String() string {
 func (*JobState) ProtoMessage() {}
 
 func (x *JobState) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2634,7 +2689,7 @@ func (x *JobState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobState.ProtoReflect.Descriptor instead.
 func (*JobState) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JobState) GetId() string {
@@ -2734,7 +2789,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2746,7 +2801,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2759,7 +2814,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RebuildRequest) GetActor() *ActorId {
@@ -2797,7 +2852,7 @@ type RebuildProgress struct {
 
 func (x *RebuildProgress) Reset() {
 	*x = RebuildProgress{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2809,7 +2864,7 @@ func (x *RebuildProgress) String() string {
 func (*RebuildProgress) ProtoMessage() {}
 
 func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2822,7 +2877,7 @@ func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildProgress.ProtoReflect.Descriptor instead.
 func (*RebuildProgress) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RebuildProgress) GetIsProjection() bool {
@@ -2864,7 +2919,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2876,7 +2931,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2889,7 +2944,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HistoryRequest) GetActor() *ActorId {
@@ -2943,7 +2998,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3010,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3023,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HistoryResponse) GetEvents() []*HistoryEvent {
@@ -3018,7 +3073,7 @@ type HistoryEvent struct {
 
 func (x *HistoryEvent) Reset() {
 	*x = HistoryEvent{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3030,7 +3085,7 @@ func (x *HistoryEvent) String() string {
 func (*HistoryEvent) ProtoMessage() {}
 
 func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3043,7 +3098,7 @@ func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryEvent.ProtoReflect.Descriptor instead.
 func (*HistoryEvent) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HistoryEvent) GetPlace() uint64 {
@@ -3105,7 +3160,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3117,7 +3172,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3130,7 +3185,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PublishRequest) GetSystem() string {
@@ -3185,7 +3240,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3197,7 +3252,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3210,7 +3265,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PublishResponse) GetWrite() string {
@@ -3247,7 +3302,7 @@ type ConsumeBatch struct {
 
 func (x *ConsumeBatch) Reset() {
 	*x = ConsumeBatch{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3314,7 @@ func (x *ConsumeBatch) String() string {
 func (*ConsumeBatch) ProtoMessage() {}
 
 func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3327,7 @@ func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeBatch.ProtoReflect.Descriptor instead.
 func (*ConsumeBatch) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ConsumeBatch) GetSystem() string {
@@ -3358,7 +3413,7 @@ type Taken struct {
 
 func (x *Taken) Reset() {
 	*x = Taken{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3425,7 @@ func (x *Taken) String() string {
 func (*Taken) ProtoMessage() {}
 
 func (x *Taken) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3438,7 @@ func (x *Taken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Taken.ProtoReflect.Descriptor instead.
 func (*Taken) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Taken) GetId() uint64 {
@@ -3426,7 +3481,7 @@ type KeptMessage struct {
 
 func (x *KeptMessage) Reset() {
 	*x = KeptMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3493,7 @@ func (x *KeptMessage) String() string {
 func (*KeptMessage) ProtoMessage() {}
 
 func (x *KeptMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3506,7 @@ func (x *KeptMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptMessage.ProtoReflect.Descriptor instead.
 func (*KeptMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *KeptMessage) GetId() uint64 {
@@ -3508,7 +3563,7 @@ type CreateSubscriptionRequest struct {
 
 func (x *CreateSubscriptionRequest) Reset() {
 	*x = CreateSubscriptionRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3520,7 +3575,7 @@ func (x *CreateSubscriptionRequest) String() string {
 func (*CreateSubscriptionRequest) ProtoMessage() {}
 
 func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3533,7 +3588,7 @@ func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CreateSubscriptionRequest) GetSystem() string {
@@ -3567,7 +3622,7 @@ type CreateSubscriptionResponse struct {
 
 func (x *CreateSubscriptionResponse) Reset() {
 	*x = CreateSubscriptionResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3579,7 +3634,7 @@ func (x *CreateSubscriptionResponse) String() string {
 func (*CreateSubscriptionResponse) ProtoMessage() {}
 
 func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3592,7 +3647,7 @@ func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionResponse.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CreateSubscriptionResponse) GetCreated() bool {
@@ -3613,7 +3668,7 @@ type UnsubscribeRequest struct {
 
 func (x *UnsubscribeRequest) Reset() {
 	*x = UnsubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3625,7 +3680,7 @@ func (x *UnsubscribeRequest) String() string {
 func (*UnsubscribeRequest) ProtoMessage() {}
 
 func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3638,7 +3693,7 @@ func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeRequest.ProtoReflect.Descriptor instead.
 func (*UnsubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UnsubscribeRequest) GetSystem() string {
@@ -3672,7 +3727,7 @@ type UnsubscribeResponse struct {
 
 func (x *UnsubscribeResponse) Reset() {
 	*x = UnsubscribeResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +3739,7 @@ func (x *UnsubscribeResponse) String() string {
 func (*UnsubscribeResponse) ProtoMessage() {}
 
 func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3752,7 @@ func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeResponse.ProtoReflect.Descriptor instead.
 func (*UnsubscribeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UnsubscribeResponse) GetFound() bool {
@@ -3718,7 +3773,7 @@ type ReleasePage struct {
 
 func (x *ReleasePage) Reset() {
 	*x = ReleasePage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3730,7 +3785,7 @@ func (x *ReleasePage) String() string {
 func (*ReleasePage) ProtoMessage() {}
 
 func (x *ReleasePage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3743,7 +3798,7 @@ func (x *ReleasePage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasePage.ProtoReflect.Descriptor instead.
 func (*ReleasePage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReleasePage) GetRefusals() []string {
@@ -3777,7 +3832,7 @@ type StoredItem struct {
 
 func (x *StoredItem) Reset() {
 	*x = StoredItem{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3789,7 +3844,7 @@ func (x *StoredItem) String() string {
 func (*StoredItem) ProtoMessage() {}
 
 func (x *StoredItem) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3802,7 +3857,7 @@ func (x *StoredItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredItem.ProtoReflect.Descriptor instead.
 func (*StoredItem) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StoredItem) GetKind() string {
@@ -3850,7 +3905,7 @@ type ListCallsRequest struct {
 
 func (x *ListCallsRequest) Reset() {
 	*x = ListCallsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3862,7 +3917,7 @@ func (x *ListCallsRequest) String() string {
 func (*ListCallsRequest) ProtoMessage() {}
 
 func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,7 +3930,7 @@ func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListCallsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListCallsRequest) GetLimit() uint32 {
@@ -3896,7 +3951,7 @@ type ListCallsResponse struct {
 
 func (x *ListCallsResponse) Reset() {
 	*x = ListCallsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3908,7 +3963,7 @@ func (x *ListCallsResponse) String() string {
 func (*ListCallsResponse) ProtoMessage() {}
 
 func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3921,7 +3976,7 @@ func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListCallsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{50}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListCallsResponse) GetCalls() []*OpenCall {
@@ -3957,7 +4012,7 @@ type OpenCall struct {
 
 func (x *OpenCall) Reset() {
 	*x = OpenCall{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3969,7 +4024,7 @@ func (x *OpenCall) String() string {
 func (*OpenCall) ProtoMessage() {}
 
 func (x *OpenCall) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3982,7 +4037,7 @@ func (x *OpenCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenCall.ProtoReflect.Descriptor instead.
 func (*OpenCall) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{51}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *OpenCall) GetActor() *ActorId {
@@ -4154,15 +4209,19 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\fwants_report\x18\x1e \x01(\bR\vwantsReport\x1a:\n" +
 	"\fAliasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x02\n" +
 	"\tTurnExtra\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12@\n" +
 	"\bmetadata\x18\x02 \x03(\v2$.crdtmesh.v1.TurnExtra.MetadataEntryR\bmetadata\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.spawn.actors.ActorIdR\x06caller\x12\x1b\n" +
-	"\tis_queued\x18\x04 \x01(\bR\bisQueued\x1a;\n" +
+	"\tis_queued\x18\x04 \x01(\bR\bisQueued\x12:\n" +
+	"\fother_fields\x18\x05 \x01(\v2\x17.crdtmesh.v1.FieldPathsR\votherFields\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb9\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\"\n" +
+	"\n" +
+	"FieldPaths\x12\x14\n" +
+	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xb9\x01\n" +
 	"\vStateUpdate\x12\x14\n" +
 	"\x05actor\x18\x01 \x01(\rR\x05actor\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x12.crdtmesh.v1.ValueH\x00R\x05value\x12*\n" +
@@ -4400,7 +4459,7 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
 	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
@@ -4417,200 +4476,202 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*TurnFailure)(nil),                // 12: crdtmesh.v1.TurnFailure
 	(*TurnBatch)(nil),                  // 13: crdtmesh.v1.TurnBatch
 	(*TurnExtra)(nil),                  // 14: crdtmesh.v1.TurnExtra
-	(*StateUpdate)(nil),                // 15: crdtmesh.v1.StateUpdate
-	(*SetChange)(nil),                  // 16: crdtmesh.v1.SetChange
-	(*StreamItem)(nil),                 // 17: crdtmesh.v1.StreamItem
-	(*CallStatus)(nil),                 // 18: crdtmesh.v1.CallStatus
-	(*RefusalInfo)(nil),                // 19: crdtmesh.v1.RefusalInfo
-	(*DeleteActorsRequest)(nil),        // 20: crdtmesh.v1.DeleteActorsRequest
-	(*DeleteActorsResponse)(nil),       // 21: crdtmesh.v1.DeleteActorsResponse
-	(*StopActorsRequest)(nil),          // 22: crdtmesh.v1.StopActorsRequest
-	(*StopActorsResponse)(nil),         // 23: crdtmesh.v1.StopActorsResponse
-	(*SubscribeRequest)(nil),           // 24: crdtmesh.v1.SubscribeRequest
-	(*ChannelMessage)(nil),             // 25: crdtmesh.v1.ChannelMessage
-	(*ListActorsRequest)(nil),          // 26: crdtmesh.v1.ListActorsRequest
-	(*ListActorsResponse)(nil),         // 27: crdtmesh.v1.ListActorsResponse
-	(*ActorInfo)(nil),                  // 28: crdtmesh.v1.ActorInfo
-	(*ActionTimes)(nil),                // 29: crdtmesh.v1.ActionTimes
-	(*JobStep)(nil),                    // 30: crdtmesh.v1.JobStep
-	(*JobRequest)(nil),                 // 31: crdtmesh.v1.JobRequest
-	(*JobState)(nil),                   // 32: crdtmesh.v1.JobState
-	(*RebuildRequest)(nil),             // 33: crdtmesh.v1.RebuildRequest
-	(*RebuildProgress)(nil),            // 34: crdtmesh.v1.RebuildProgress
-	(*HistoryRequest)(nil),             // 35: crdtmesh.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 36: crdtmesh.v1.HistoryResponse
-	(*HistoryEvent)(nil),               // 37: crdtmesh.v1.HistoryEvent
-	(*PublishRequest)(nil),             // 38: crdtmesh.v1.PublishRequest
-	(*PublishResponse)(nil),            // 39: crdtmesh.v1.PublishResponse
-	(*ConsumeBatch)(nil),               // 40: crdtmesh.v1.ConsumeBatch
-	(*Taken)(nil),                      // 41: crdtmesh.v1.Taken
-	(*KeptMessage)(nil),                // 42: crdtmesh.v1.KeptMessage
-	(*CreateSubscriptionRequest)(nil),  // 43: crdtmesh.v1.CreateSubscriptionRequest
-	(*CreateSubscriptionResponse)(nil), // 44: crdtmesh.v1.CreateSubscriptionResponse
-	(*UnsubscribeRequest)(nil),         // 45: crdtmesh.v1.UnsubscribeRequest
-	(*UnsubscribeResponse)(nil),        // 46: crdtmesh.v1.UnsubscribeResponse
-	(*ReleasePage)(nil),                // 47: crdtmesh.v1.ReleasePage
-	(*StoredItem)(nil),                 // 48: crdtmesh.v1.StoredItem
-	(*ListCallsRequest)(nil),           // 49: crdtmesh.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),          // 50: crdtmesh.v1.ListCallsResponse
-	(*OpenCall)(nil),                   // 51: crdtmesh.v1.OpenCall
-	nil,                                // 52: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                                // 53: crdtmesh.v1.TurnBatch.AliasesEntry
-	nil,                                // 54: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                                // 55: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                                // 56: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                                // 57: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),                    // 58: spawn.actors.ActorId
-	(ErrorCode)(0),                     // 59: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                       // 60: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),        // 61: spawn.RegistrationRequest
-	(*ActorState)(nil),                 // 62: spawn.actors.ActorState
-	(*Workflow)(nil),                   // 63: spawn.Workflow
-	(*anypb.Any)(nil),                  // 64: google.protobuf.Any
-	(*RegistrationResponse)(nil),       // 65: spawn.RegistrationResponse
-	(*Value)(nil),                      // 66: crdtmesh.v1.Value
-	(*Data)(nil),                       // 67: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),               // 68: spawn.SpawnRequest
-	(*InvocationRequest)(nil),          // 69: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),       // 70: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),                // 71: crdtmesh.v1.KeptCallIds
-	(*ForgetSiteRequest)(nil),          // 72: crdtmesh.v1.ForgetSiteRequest
-	(*CancelCallRequest)(nil),          // 73: crdtmesh.v1.CancelCallRequest
-	(*ScheduleRequest)(nil),            // 74: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 75: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 76: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 77: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 78: crdtmesh.v1.KeptCallsChanged
-	(*ForgetSiteResponse)(nil),         // 79: crdtmesh.v1.ForgetSiteResponse
-	(*CancelCallResponse)(nil),         // 80: crdtmesh.v1.CancelCallResponse
-	(*ScheduleResponse)(nil),           // 81: crdtmesh.v1.ScheduleResponse
+	(*FieldPaths)(nil),                 // 15: crdtmesh.v1.FieldPaths
+	(*StateUpdate)(nil),                // 16: crdtmesh.v1.StateUpdate
+	(*SetChange)(nil),                  // 17: crdtmesh.v1.SetChange
+	(*StreamItem)(nil),                 // 18: crdtmesh.v1.StreamItem
+	(*CallStatus)(nil),                 // 19: crdtmesh.v1.CallStatus
+	(*RefusalInfo)(nil),                // 20: crdtmesh.v1.RefusalInfo
+	(*DeleteActorsRequest)(nil),        // 21: crdtmesh.v1.DeleteActorsRequest
+	(*DeleteActorsResponse)(nil),       // 22: crdtmesh.v1.DeleteActorsResponse
+	(*StopActorsRequest)(nil),          // 23: crdtmesh.v1.StopActorsRequest
+	(*StopActorsResponse)(nil),         // 24: crdtmesh.v1.StopActorsResponse
+	(*SubscribeRequest)(nil),           // 25: crdtmesh.v1.SubscribeRequest
+	(*ChannelMessage)(nil),             // 26: crdtmesh.v1.ChannelMessage
+	(*ListActorsRequest)(nil),          // 27: crdtmesh.v1.ListActorsRequest
+	(*ListActorsResponse)(nil),         // 28: crdtmesh.v1.ListActorsResponse
+	(*ActorInfo)(nil),                  // 29: crdtmesh.v1.ActorInfo
+	(*ActionTimes)(nil),                // 30: crdtmesh.v1.ActionTimes
+	(*JobStep)(nil),                    // 31: crdtmesh.v1.JobStep
+	(*JobRequest)(nil),                 // 32: crdtmesh.v1.JobRequest
+	(*JobState)(nil),                   // 33: crdtmesh.v1.JobState
+	(*RebuildRequest)(nil),             // 34: crdtmesh.v1.RebuildRequest
+	(*RebuildProgress)(nil),            // 35: crdtmesh.v1.RebuildProgress
+	(*HistoryRequest)(nil),             // 36: crdtmesh.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 37: crdtmesh.v1.HistoryResponse
+	(*HistoryEvent)(nil),               // 38: crdtmesh.v1.HistoryEvent
+	(*PublishRequest)(nil),             // 39: crdtmesh.v1.PublishRequest
+	(*PublishResponse)(nil),            // 40: crdtmesh.v1.PublishResponse
+	(*ConsumeBatch)(nil),               // 41: crdtmesh.v1.ConsumeBatch
+	(*Taken)(nil),                      // 42: crdtmesh.v1.Taken
+	(*KeptMessage)(nil),                // 43: crdtmesh.v1.KeptMessage
+	(*CreateSubscriptionRequest)(nil),  // 44: crdtmesh.v1.CreateSubscriptionRequest
+	(*CreateSubscriptionResponse)(nil), // 45: crdtmesh.v1.CreateSubscriptionResponse
+	(*UnsubscribeRequest)(nil),         // 46: crdtmesh.v1.UnsubscribeRequest
+	(*UnsubscribeResponse)(nil),        // 47: crdtmesh.v1.UnsubscribeResponse
+	(*ReleasePage)(nil),                // 48: crdtmesh.v1.ReleasePage
+	(*StoredItem)(nil),                 // 49: crdtmesh.v1.StoredItem
+	(*ListCallsRequest)(nil),           // 50: crdtmesh.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),          // 51: crdtmesh.v1.ListCallsResponse
+	(*OpenCall)(nil),                   // 52: crdtmesh.v1.OpenCall
+	nil,                                // 53: crdtmesh.v1.CallExtra.MetadataEntry
+	nil,                                // 54: crdtmesh.v1.TurnBatch.AliasesEntry
+	nil,                                // 55: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 56: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 57: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 58: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 59: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 60: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 61: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 62: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 63: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 64: spawn.Workflow
+	(*anypb.Any)(nil),                  // 65: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 66: spawn.RegistrationResponse
+	(*Value)(nil),                      // 67: crdtmesh.v1.Value
+	(*Data)(nil),                       // 68: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 69: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 70: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 71: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 72: crdtmesh.v1.KeptCallIds
+	(*ForgetSiteRequest)(nil),          // 73: crdtmesh.v1.ForgetSiteRequest
+	(*CancelCallRequest)(nil),          // 74: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 75: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 76: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 77: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 78: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 79: crdtmesh.v1.KeptCallsChanged
+	(*ForgetSiteResponse)(nil),         // 80: crdtmesh.v1.ForgetSiteResponse
+	(*CancelCallResponse)(nil),         // 81: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 82: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	58, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	59, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
 	0,  // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
 	4,  // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
-	52, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	58, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	53, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
+	59, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
 	0,  // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
 	6,  // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	59, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	60, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	61, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	60, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	61, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	62, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
 	0,  // 10: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
 	12, // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
 	9,  // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
 	8,  // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
-	30, // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	62, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	63, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	31, // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
+	63, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	64, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
 	10, // 17: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
 	11, // 18: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	64, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	64, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	65, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	65, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	65, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	66, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
 	0,  // 22: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
-	15, // 23: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
+	16, // 23: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
 	14, // 24: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	53, // 25: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
-	54, // 26: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	58, // 27: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
-	66, // 28: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
-	16, // 29: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	62, // 30: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
-	67, // 31: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	67, // 32: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	64, // 33: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	64, // 34: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	55, // 35: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	56, // 36: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
-	18, // 37: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	60, // 38: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	64, // 39: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	57, // 40: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	58, // 41: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	58, // 42: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	64, // 43: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	58, // 44: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
-	28, // 45: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	58, // 46: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
-	29, // 47: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
-	8,  // 48: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	58, // 49: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	64, // 50: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
-	6,  // 51: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	58, // 52: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
-	58, // 53: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
-	37, // 54: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
-	11, // 55: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	64, // 56: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	64, // 57: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
-	41, // 58: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	64, // 59: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	64, // 60: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	58, // 61: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
-	42, // 62: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
-	48, // 63: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
-	58, // 64: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
-	64, // 65: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
-	51, // 66: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	58, // 67: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	61, // 68: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	68, // 69: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	69, // 70: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	20, // 71: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	22, // 72: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	24, // 73: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	38, // 74: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	40, // 75: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	43, // 76: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	45, // 77: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	69, // 78: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
-	1,  // 79: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	2,  // 80: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
-	26, // 81: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	35, // 82: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	33, // 83: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
-	31, // 84: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	49, // 85: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	70, // 86: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	71, // 87: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	71, // 88: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	72, // 89: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
-	73, // 90: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	74, // 91: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	61, // 92: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
-	7,  // 93: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	65, // 94: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	75, // 95: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	76, // 96: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	21, // 97: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	23, // 98: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	25, // 99: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	39, // 100: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	42, // 101: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	44, // 102: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	46, // 103: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	76, // 104: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	5,  // 105: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	3,  // 106: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
-	27, // 107: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	36, // 108: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	34, // 109: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	32, // 110: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	50, // 111: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	77, // 112: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	78, // 113: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	78, // 114: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	79, // 115: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
-	80, // 116: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	81, // 117: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	47, // 118: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
-	13, // 119: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	94, // [94:120] is the sub-list for method output_type
-	68, // [68:94] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	54, // 25: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
+	55, // 26: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	59, // 27: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	15, // 28: crdtmesh.v1.TurnExtra.other_fields:type_name -> crdtmesh.v1.FieldPaths
+	67, // 29: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	17, // 30: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
+	63, // 31: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	68, // 32: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	68, // 33: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	65, // 34: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	65, // 35: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	56, // 36: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	57, // 37: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	19, // 38: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
+	61, // 39: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	65, // 40: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	58, // 41: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	59, // 42: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	59, // 43: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	65, // 44: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	59, // 45: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	29, // 46: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
+	59, // 47: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	30, // 48: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
+	8,  // 49: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
+	59, // 50: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	65, // 51: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	6,  // 52: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
+	59, // 53: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
+	59, // 54: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	38, // 55: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
+	11, // 56: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	65, // 57: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	65, // 58: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	42, // 59: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
+	65, // 60: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	65, // 61: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	59, // 62: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	43, // 63: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
+	49, // 64: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
+	59, // 65: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
+	65, // 66: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
+	52, // 67: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	59, // 68: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	62, // 69: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	69, // 70: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	70, // 71: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	21, // 72: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	23, // 73: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	25, // 74: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	39, // 75: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	41, // 76: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	44, // 77: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	46, // 78: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	70, // 79: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	1,  // 80: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
+	2,  // 81: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
+	27, // 82: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	36, // 83: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	34, // 84: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	32, // 85: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	50, // 86: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	71, // 87: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	72, // 88: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	72, // 89: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	73, // 90: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
+	74, // 91: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	75, // 92: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	62, // 93: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	7,  // 94: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	66, // 95: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	76, // 96: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	77, // 97: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	22, // 98: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	24, // 99: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	26, // 100: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	40, // 101: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	43, // 102: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	45, // 103: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	47, // 104: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	77, // 105: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	5,  // 106: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	3,  // 107: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
+	28, // 108: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	37, // 109: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	35, // 110: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	33, // 111: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	51, // 112: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	78, // 113: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	79, // 114: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	79, // 115: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	80, // 116: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
+	81, // 117: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	82, // 118: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	48, // 119: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	13, // 120: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	95, // [95:121] is the sub-list for method output_type
+	69, // [69:95] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_actors_proto_init() }
@@ -4627,19 +4688,19 @@ func file_crdtmesh_v1_actors_proto_init() {
 		(*Binding_Action)(nil),
 		(*Binding_TypeUrl)(nil),
 	}
-	file_crdtmesh_v1_actors_proto_msgTypes[15].OneofWrappers = []any{
+	file_crdtmesh_v1_actors_proto_msgTypes[16].OneofWrappers = []any{
 		(*StateUpdate_Value)(nil),
 		(*StateUpdate_Set)(nil),
 		(*StateUpdate_Opaque)(nil),
 	}
-	file_crdtmesh_v1_actors_proto_msgTypes[41].OneofWrappers = []any{}
+	file_crdtmesh_v1_actors_proto_msgTypes[42].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   58,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

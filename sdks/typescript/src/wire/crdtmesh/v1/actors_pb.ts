@@ -26,7 +26,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/actors.proto.
  */
 export const file_crdtmesh_v1_actors: GenFile = /*@__PURE__*/
-  fileDesc("ChhjcmR0bWVzaC92MS9hY3RvcnMucHJvdG8SC2NyZHRtZXNoLnYxInEKB0JpbmRpbmcSDgoGaGFuZGxlGAEgASgNEiYKBWFjdG9yGAIgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWRIABIQCgZhY3Rpb24YAyABKAlIABISCgh0eXBlX3VybBgEIAEoCUgAQggKBnRhcmdldCL2AQoJQ2FsbEJhdGNoEiYKCGJpbmRpbmdzGAEgAygLMhQuY3JkdG1lc2gudjEuQmluZGluZxIKCgJpZBgCIAMoBBINCgVhY3RvchgDIAMoDRIOCgZhY3Rpb24YBCADKA0SEAoIdHlwZV91cmwYBSADKA0SDwoHcGF5bG9hZBgGIAMoDBISCgp0aW1lb3V0X21zGAcgAygNEiYKBmV4dHJhcxgIIAMoCzIWLmNyZHRtZXNoLnYxLkNhbGxFeHRyYRIRCgljYW5jZWxsZWQYCSADKAQSDAoEcGFydBgKIAEoDBIWCg5oYXNfbW9yZV9wYXJ0cxgLIAEoCCIOCgxQcm9iZVJlcXVlc3QiIAoNUHJvYmVSZXNwb25zZRIPCgdwcm9ibGVtGAEgASgJIqcBCglDYWxsRXh0cmESCgoCaWQYASABKAQSNgoIbWV0YWRhdGEYAiADKAsyJC5jcmR0bWVzaC52MS5DYWxsRXh0cmEuTWV0YWRhdGFFbnRyeRIlCgZjYWxsZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEijwEKClJlcGx5QmF0Y2gSJgoIYmluZGluZ3MYASADKAsyFC5jcmR0bWVzaC52MS5CaW5kaW5nEgoKAmlkGAIgAygEEhAKCHR5cGVfdXJsGAMgAygNEg8KB3BheWxvYWQYBCADKAwSKgoIZmFpbHVyZXMYBSADKAsyGC5jcmR0bWVzaC52MS5DYWxsRmFpbHVyZSKIAQoLQ2FsbEZhaWx1cmUSCgoCaWQYASABKAQSJAoEY29kZRgCIAEoDjIWLmNyZHRtZXNoLnYxLkVycm9yQ29kZRIlCgdvdXRjb21lGAMgASgOMhQuY3JkdG1lc2gudjEuT3V0Y29tZRIPCgdtZXNzYWdlGAQgASgJEg8KB3JlZnVzYWwYBSABKAki1AMKCUhvc3RCYXRjaBIsCghyZWdpc3RlchgBIAEoCzIaLnNwYXduLlJlZ2lzdHJhdGlvblJlcXVlc3QSJgoIYmluZGluZ3MYAiADKAsyFC5jcmR0bWVzaC52MS5CaW5kaW5nEgwKBHR1cm4YAyADKAQSEAoIdHlwZV91cmwYBCADKA0SDwoHcGF5bG9hZBgFIAMoDBIRCgltdXRhdGlvbnMYBiADKAwSKgoIZmFpbHVyZXMYByADKAsyGC5jcmR0bWVzaC52MS5UdXJuRmFpbHVyZRIpCgdlZmZlY3RzGAggAygLMhguY3JkdG1lc2gudjEuVHVybkVmZmVjdHMSDwoHbGVhdmluZxgJIAEoCBIqCgdzY2hlbWFzGAogAygLMhkuY3JkdG1lc2gudjEuQWN0aW9uU2NoZW1hEiMKBXN0ZXBzGAsgAygLMhQuY3JkdG1lc2gudjEuSm9iU3RlcBIRCglmaW5pc2hpbmcYDCABKAgSEAoIbm9kZV9waWQYFCABKA0SFQoNcmV0dXJuc190dXJucxgNIAEoCBIWCg5yZXBvcnRzX3N0YXJ0cxgeIAEoCBIPCgdzdGFydGVkGB8gASgNEg8KB2J1c3lfdXMYICABKAQieAoMQWN0aW9uU2NoZW1hEg0KBWFjdG9yGAEgASgJEg4KBmFjdGlvbhgCIAEoCRIQCghhcmd1bWVudBgDIAEoCRIOCgZhbnN3ZXIYBCABKAkSDwoHc3VtbWFyeRgFIAEoCRIWCg5yZWFkc19yZXF1ZXN0cxgGIAEoCCLuAQoLVHVybkVmZmVjdHMSDAoEdHVybhgBIAEoBBInCgVzdGF0ZRgCIAEoCzIYLnNwYXduLmFjdG9ycy5BY3RvclN0YXRlEiEKCHdvcmtmbG93GAMgASgLMg8uc3Bhd24uV29ya2Zsb3cSKQoGZXZlbnRzGAQgAygLMhkuY3JkdG1lc2gudjEuRW1pdHRlZEV2ZW50EjAKCWJlZ2lubmluZxgFIAEoCzIdLmNyZHRtZXNoLnYxLkhpc3RvcnlCZWdpbm5pbmcSFwoPa2VlcHNfYnJvYWRjYXN0GAYgASgIEg8KB2Fuc3dlcnMYByABKAkiQQoMRW1pdHRlZEV2ZW50EgwKBG5hbWUYASABKAkSIwoFdmFsdWUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55IkYKEEhpc3RvcnlCZWdpbm5pbmcSDQoFcGxhY2UYASABKAQSIwoFc3RhdGUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55IqYBCgtUdXJuRmFpbHVyZRIMCgR0dXJuGAEgASgEEg8KB21lc3NhZ2UYAiABKAkSFgoOdW5rbm93bl9hY3Rpb24YAyABKAgSDwoHcmVmdXNhbBgEIAEoCRIRCgl0cmFjZWJhY2sYBSABKAkSEAoIaXNfZmluYWwYBiABKAgSEwoLaXNfcmV0dXJuZWQYDCABKAgSFQoNaXNfdW5yZWFkYWJsZRgHIAEoCCK9BAoJVHVybkJhdGNoEi8KCnJlZ2lzdGVyZWQYASABKAsyGy5zcGF3bi5SZWdpc3RyYXRpb25SZXNwb25zZRImCghiaW5kaW5ncxgCIAMoCzIULmNyZHRtZXNoLnYxLkJpbmRpbmcSKAoGc3RhdGVzGAMgAygLMhguY3JkdG1lc2gudjEuU3RhdGVVcGRhdGUSDAoEdHVybhgEIAMoBBINCgVhY3RvchgFIAMoDRIOCgZhY3Rpb24YBiADKA0SEAoIdHlwZV91cmwYByADKA0SDwoHcGF5bG9hZBgIIAMoDBISCgp0aW1lb3V0X21zGAkgAygNEiYKBmV4dHJhcxgKIAMoCzIWLmNyZHRtZXNoLnYxLlR1cm5FeHRyYRIRCgljYW5jZWxsZWQYCyADKAQSEAoIcmVsZWFzZWQYDCADKA0SEwoLaXNfY29uZmxpY3QYDSABKAgSDwoHbm90aWNlcxgOIAMoCRIMCgRsZWZ0GA8gASgIEgwKBG5vZGUYECABKAkSFQoNc2h1dHRpbmdfZG93bhgRIAEoCBIQCghyZWNhbGxlZBgSIAMoBBIVCg1rbm93c19yZW5hbWVzGBQgASgIEjQKB2FsaWFzZXMYFSADKAsyIy5jcmR0bWVzaC52MS5UdXJuQmF0Y2guQWxpYXNlc0VudHJ5EhQKDHdhbnRzX3JlcG9ydBgeIAEoCBouCgxBbGlhc2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASK8AQoJVHVybkV4dHJhEgwKBHR1cm4YASABKAQSNgoIbWV0YWRhdGEYAiADKAsyJC5jcmR0bWVzaC52MS5UdXJuRXh0cmEuTWV0YWRhdGFFbnRyeRIlCgZjYWxsZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBIRCglpc19xdWV1ZWQYBCABKAgaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIp4BCgtTdGF0ZVVwZGF0ZRINCgVhY3RvchgBIAEoDRIjCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlSAASJQoDc2V0GAMgASgLMhYuY3JkdG1lc2gudjEuU2V0Q2hhbmdlSAASKgoGb3BhcXVlGAQgASgLMhguc3Bhd24uYWN0b3JzLkFjdG9yU3RhdGVIAEIICgZ1cGRhdGUiUQoJU2V0Q2hhbmdlEiAKBWFkZGVkGAEgAygLMhEuY3JkdG1lc2gudjEuRGF0YRIiCgdyZW1vdmVkGAIgAygLMhEuY3JkdG1lc2gudjEuRGF0YSK1AwoKU3RyZWFtSXRlbRIOCgZpc19lbmQYASABKAgSIwoFdmFsdWUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EiIKBG1vcmUYAyADKAsyFC5nb29nbGUucHJvdG9idWYuQW55EjUKB2hlYWRlcnMYBCADKAsyJC5jcmR0bWVzaC52MS5TdHJlYW1JdGVtLkhlYWRlcnNFbnRyeRI3Cgh0cmFpbGVycxgFIAMoCzIlLmNyZHRtZXNoLnYxLlN0cmVhbUl0ZW0uVHJhaWxlcnNFbnRyeRInCgZzdGF0dXMYBiABKAsyFy5jcmR0bWVzaC52MS5DYWxsU3RhdHVzEiUKB291dGNvbWUYByABKA4yFC5jcmR0bWVzaC52MS5PdXRjb21lEhYKDnJlYWRzX3JlcXVlc3RzGAggASgIEhUKDXdhbnRzX3JlcXVlc3QYCSABKAgaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaLwoNVHJhaWxlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlIKCkNhbGxTdGF0dXMSDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEiUKB2RldGFpbHMYAyADKAsyFC5nb29nbGUucHJvdG9idWYuQW55IpgBCgtSZWZ1c2FsSW5mbxIOCgZyZWFzb24YASABKAkSDgoGZG9tYWluGAIgASgJEjgKCG1ldGFkYXRhGAMgAygLMiYuY3JkdG1lc2gudjEuUmVmdXNhbEluZm8uTWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiPAoTRGVsZXRlQWN0b3JzUmVxdWVzdBIlCgZhY3RvcnMYASADKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZCIlChREZWxldGVBY3RvcnNSZXNwb25zZRINCgVmb3VuZBgBIAMoCCI6ChFTdG9wQWN0b3JzUmVxdWVzdBIlCgZhY3RvcnMYASADKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZCIlChJTdG9wQWN0b3JzUmVzcG9uc2USDwoHc3RvcHBlZBgBIAMoCCIxChBTdWJzY3JpYmVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgV0b3BpYxgCIAEoCSJvCg5DaGFubmVsTWVzc2FnZRIOCgZsYWdnZWQYASABKAQSIwoFdmFsdWUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EigKCXB1Ymxpc2hlchgDIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkIiMKEUxpc3RBY3RvcnNSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCSI8ChJMaXN0QWN0b3JzUmVzcG9uc2USJgoGYWN0b3JzGAEgAygLMhYuY3JkdG1lc2gudjEuQWN0b3JJbmZvIvABCglBY3RvckluZm8SIQoCaWQYASABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBISCgpzdGF0ZV90eXBlGAIgASgJEg8KB2FjdGlvbnMYAyADKAkSDQoFbm9kZXMYBCADKAkSJwoFdGltZXMYBSADKAsyGC5jcmR0bWVzaC52MS5BY3Rpb25UaW1lcxIqCgdzY2hlbWFzGAYgAygLMhkuY3JkdG1lc2gudjEuQWN0aW9uU2NoZW1hEgwKBGxvc3QYByADKAkSFAoMc3RhdGVfZmllbGRzGAwgAygJEhMKC290aGVyX25hbWVzGBQgAygJIk0KC0FjdGlvblRpbWVzEg4KBmFjdGlvbhgBIAEoCRINCgVjYWxscxgCIAEoBBIOCgZmYWlsZWQYAyABKAQSDwoHc2Vjb25kcxgEIAEoASI3CgdKb2JTdGVwEgwKBHR1cm4YASABKAQSEAoIZnJhY3Rpb24YAiABKAESDAoEdGV4dBgDIAEoCSJrCgpKb2JSZXF1ZXN0EgoKAmlkGAEgASgJEgwKBHNlZW4YAiABKAkSDwoHd2FpdF9tcxgDIAEoDRIOCgZjYW5jZWwYBCABKAgSEQoJdW50aWxfZW5kGAUgASgIEg8KB2F0X29uY2UYBiABKAgijwIKCEpvYlN0YXRlEgoKAmlkGAEgASgJEiQKBWFjdG9yGAIgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAMgASgJEg0KBXBoYXNlGAQgASgJEgwKBG5vZGUYBSABKAkSEAoIZnJhY3Rpb24YBiABKAESDAoEdGV4dBgHIAEoCRIPCgd2ZXJzaW9uGAggASgJEiQKBmFuc3dlchgJIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSKQoHZmFpbHVyZRgKIAEoCzIYLmNyZHRtZXNoLnYxLkNhbGxGYWlsdXJlEg8KB2F0dGVtcHQYCyABKA0SEQoJdHJhY2ViYWNrGAwgASgJIlcKDlJlYnVpbGRSZXF1ZXN0EiQKBWFjdG9yGAEgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDQoFZm9yY2UYAiABKAgSEAoIdW50aWxfbXMYAyABKAMiSwoPUmVidWlsZFByb2dyZXNzEhUKDWlzX3Byb2plY3Rpb24YASABKAgSEAoIdW50aWxfbXMYAiABKAMSDwoHcGVuZGluZxgDIAEoBCJ1Cg5IaXN0b3J5UmVxdWVzdBIkCgVhY3RvchgBIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg0KBWFmdGVyGAIgASgEEg0KBWxpbWl0GAMgASgNEg8KB3dhaXRfbXMYBCABKA0SDgoGaXNfb3duGAUgASgIIooBCg9IaXN0b3J5UmVzcG9uc2USKQoGZXZlbnRzGAEgAygLMhkuY3JkdG1lc2gudjEuSGlzdG9yeUV2ZW50EgwKBGxpZmUYAiABKAQSDAoEbGFzdBgDIAEoBBIwCgliZWdpbm5pbmcYBCABKAsyHS5jcmR0bWVzaC52MS5IaXN0b3J5QmVnaW5uaW5nIn8KDEhpc3RvcnlFdmVudBINCgVwbGFjZRgBIAEoBBINCgVhdF9tcxgCIAEoAxIOCgZjYWxsZXIYAyABKAkSDgoGYWN0aW9uGAQgASgJEgwKBG5hbWUYBSABKAkSIwoFdmFsdWUYBiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55IocBCg5QdWJsaXNoUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkSIwoFdmFsdWUYAyABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EgwKBGtlZXAYBCABKAgSFAoMb3BlcmF0aW9uX2lkGAUgASgJEg0KBXdyaXRlGAYgASgJIiAKD1B1Ymxpc2hSZXNwb25zZRINCgV3cml0ZRgBIAEoCSLfAQoMQ29uc3VtZUJhdGNoEg4KBnN5c3RlbRgBIAEoCRINCgV0b3BpYxgCIAEoCRIMCgRuYW1lGAMgASgJEiEKBXRha2VuGAQgAygLMhIuY3JkdG1lc2gudjEuVGFrZW4SFQoNdGFrZXNfYmF0Y2hlcxgFIAEoCBIQCghpbl9vcmRlchgGIAEoCBIYChBoYXNfYW5zd2VyZWRfYWxsGAcgASgIEhAKCHByZWZldGNoGAggASgNEhgKEHJldHVybnNfbWVzc2FnZXMYCSABKAgSEAoIcmV0dXJuZWQYCiADKAQiXQoFVGFrZW4SCgoCaWQYASABKAQSFQoIcmVqZWN0ZWQYAiABKAlIAIgBARIkCgZhbnN3ZXIYAyABKAsyFC5nb29nbGUucHJvdG9idWYuQW55QgsKCV9yZWplY3RlZCK4AQoLS2VwdE1lc3NhZ2USCgoCaWQYASABKAQSIwoFdmFsdWUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EigKCXB1Ymxpc2hlchgDIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEhQKDG9wZXJhdGlvbl9pZBgEIAEoCRImCgRtb3JlGAUgAygLMhguY3JkdG1lc2gudjEuS2VwdE1lc3NhZ2USEAoIcmVjYWxsZWQYBiADKAQiSAoZQ3JlYXRlU3Vic2NyaXB0aW9uUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkSDAoEbmFtZRgDIAEoCSItChpDcmVhdGVTdWJzY3JpcHRpb25SZXNwb25zZRIPCgdjcmVhdGVkGAEgASgIIkEKElVuc3Vic2NyaWJlUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkSDAoEbmFtZRgDIAEoCSIkChNVbnN1YnNjcmliZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIIkcKC1JlbGVhc2VQYWdlEhAKCHJlZnVzYWxzGAEgAygJEiYKBWl0ZW1zGAIgAygLMhcuY3JkdG1lc2gudjEuU3RvcmVkSXRlbSKIAQoKU3RvcmVkSXRlbRIMCgRraW5kGAEgASgJEiQKBWFjdG9yGAIgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAMgASgJEiMKBXZhbHVlGAQgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIRCglkYXRhX3R5cGUYBSABKAkiIQoQTGlzdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDSJIChFMaXN0Q2FsbHNSZXNwb25zZRIkCgVjYWxscxgBIAMoCzIVLmNyZHRtZXNoLnYxLk9wZW5DYWxsEg0KBWNvdW50GAIgASgEIn4KCE9wZW5DYWxsEiQKBWFjdG9yGAEgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAIgASgJEg0KBXBoYXNlGAMgASgJEgwKBG5vZGUYBCABKAkSDgoGY2FsbGVyGAUgASgJEg8KB2xlZnRfbXMYBiABKAMymQ4KBkFjdG9ycxJDCghSZWdpc3RlchIaLnNwYXduLlJlZ2lzdHJhdGlvblJlcXVlc3QaGy5zcGF3bi5SZWdpc3RyYXRpb25SZXNwb25zZRIyCgVTcGF3bhITLnNwYXduLlNwYXduUmVxdWVzdBoULnNwYXduLlNwYXduUmVzcG9uc2USPgoFV2F0Y2gSGC5zcGF3bi5JbnZvY2F0aW9uUmVxdWVzdBoZLnNwYXduLkludm9jYXRpb25SZXNwb25zZTABEk0KBkRlbGV0ZRIgLmNyZHRtZXNoLnYxLkRlbGV0ZUFjdG9yc1JlcXVlc3QaIS5jcmR0bWVzaC52MS5EZWxldGVBY3RvcnNSZXNwb25zZRJHCgRTdG9wEh4uY3JkdG1lc2gudjEuU3RvcEFjdG9yc1JlcXVlc3QaHy5jcmR0bWVzaC52MS5TdG9wQWN0b3JzUmVzcG9uc2USSQoJU3Vic2NyaWJlEh0uY3JkdG1lc2gudjEuU3Vic2NyaWJlUmVxdWVzdBobLmNyZHRtZXNoLnYxLkNoYW5uZWxNZXNzYWdlMAESRAoHUHVibGlzaBIbLmNyZHRtZXNoLnYxLlB1Ymxpc2hSZXF1ZXN0GhwuY3JkdG1lc2gudjEuUHVibGlzaFJlc3BvbnNlEkIKB0NvbnN1bWUSGS5jcmR0bWVzaC52MS5Db25zdW1lQmF0Y2gaGC5jcmR0bWVzaC52MS5LZXB0TWVzc2FnZSgBMAESZQoSQ3JlYXRlU3Vic2NyaXB0aW9uEiYuY3JkdG1lc2gudjEuQ3JlYXRlU3Vic2NyaXB0aW9uUmVxdWVzdBonLmNyZHRtZXNoLnYxLkNyZWF0ZVN1YnNjcmlwdGlvblJlc3BvbnNlElAKC1Vuc3Vic2NyaWJlEh8uY3JkdG1lc2gudjEuVW5zdWJzY3JpYmVSZXF1ZXN0GiAuY3JkdG1lc2gudjEuVW5zdWJzY3JpYmVSZXNwb25zZRI9CgZJbnZva2USGC5zcGF3bi5JbnZvY2F0aW9uUmVxdWVzdBoZLnNwYXduLkludm9jYXRpb25SZXNwb25zZRJDCgxJbnZva2VTdHJlYW0SFi5jcmR0bWVzaC52MS5DYWxsQmF0Y2gaFy5jcmR0bWVzaC52MS5SZXBseUJhdGNoKAEwARI+CgVQcm9iZRIZLmNyZHRtZXNoLnYxLlByb2JlUmVxdWVzdBoaLmNyZHRtZXNoLnYxLlByb2JlUmVzcG9uc2USRwoETGlzdBIeLmNyZHRtZXNoLnYxLkxpc3RBY3RvcnNSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuTGlzdEFjdG9yc1Jlc3BvbnNlEkQKB0hpc3RvcnkSGy5jcmR0bWVzaC52MS5IaXN0b3J5UmVxdWVzdBocLmNyZHRtZXNoLnYxLkhpc3RvcnlSZXNwb25zZRJOChFSZWJ1aWxkUHJvamVjdGlvbhIbLmNyZHRtZXNoLnYxLlJlYnVpbGRSZXF1ZXN0GhwuY3JkdG1lc2gudjEuUmVidWlsZFByb2dyZXNzEjUKA0pvYhIXLmNyZHRtZXNoLnYxLkpvYlJlcXVlc3QaFS5jcmR0bWVzaC52MS5Kb2JTdGF0ZRJGCgVDYWxscxIdLmNyZHRtZXNoLnYxLkxpc3RDYWxsc1JlcXVlc3QaHi5jcmR0bWVzaC52MS5MaXN0Q2FsbHNSZXNwb25zZRJSCglLZXB0Q2FsbHMSIS5jcmR0bWVzaC52MS5MaXN0S2VwdENhbGxzUmVxdWVzdBoiLmNyZHRtZXNoLnYxLkxpc3RLZXB0Q2FsbHNSZXNwb25zZRJFCgpSZXRyeUNhbGxzEhguY3JkdG1lc2gudjEuS2VwdENhbGxJZHMaHS5jcmR0bWVzaC52MS5LZXB0Q2FsbHNDaGFuZ2VkEkQKCURyb3BDYWxscxIYLmNyZHRtZXNoLnYxLktlcHRDYWxsSWRzGh0uY3JkdG1lc2gudjEuS2VwdENhbGxzQ2hhbmdlZBJNCgpGb3JnZXRTaXRlEh4uY3JkdG1lc2gudjEuRm9yZ2V0U2l0ZVJlcXVlc3QaHy5jcmR0bWVzaC52MS5Gb3JnZXRTaXRlUmVzcG9uc2USTQoKQ2FuY2VsQ2FsbBIeLmNyZHRtZXNoLnYxLkNhbmNlbENhbGxSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuQ2FuY2VsQ2FsbFJlc3BvbnNlEkcKCFNjaGVkdWxlEhwuY3JkdG1lc2gudjEuU2NoZWR1bGVSZXF1ZXN0Gh0uY3JkdG1lc2gudjEuU2NoZWR1bGVSZXNwb25zZRJGCgxDaGVja1JlbGVhc2USGi5zcGF3bi5SZWdpc3RyYXRpb25SZXF1ZXN0GhguY3JkdG1lc2gudjEuUmVsZWFzZVBhZ2UwATJKCglBY3Rvckhvc3QSPQoHQ29ubmVjdBIWLmNyZHRtZXNoLnYxLkhvc3RCYXRjaBoWLmNyZHRtZXNoLnYxLlR1cm5CYXRjaCgBMAFiBnByb3RvMw", [file_crdtmesh_v1_kept_calls, file_crdtmesh_v1_values, file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
+  fileDesc("ChhjcmR0bWVzaC92MS9hY3RvcnMucHJvdG8SC2NyZHRtZXNoLnYxInEKB0JpbmRpbmcSDgoGaGFuZGxlGAEgASgNEiYKBWFjdG9yGAIgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWRIABIQCgZhY3Rpb24YAyABKAlIABISCgh0eXBlX3VybBgEIAEoCUgAQggKBnRhcmdldCL2AQoJQ2FsbEJhdGNoEiYKCGJpbmRpbmdzGAEgAygLMhQuY3JkdG1lc2gudjEuQmluZGluZxIKCgJpZBgCIAMoBBINCgVhY3RvchgDIAMoDRIOCgZhY3Rpb24YBCADKA0SEAoIdHlwZV91cmwYBSADKA0SDwoHcGF5bG9hZBgGIAMoDBISCgp0aW1lb3V0X21zGAcgAygNEiYKBmV4dHJhcxgIIAMoCzIWLmNyZHRtZXNoLnYxLkNhbGxFeHRyYRIRCgljYW5jZWxsZWQYCSADKAQSDAoEcGFydBgKIAEoDBIWCg5oYXNfbW9yZV9wYXJ0cxgLIAEoCCIOCgxQcm9iZVJlcXVlc3QiIAoNUHJvYmVSZXNwb25zZRIPCgdwcm9ibGVtGAEgASgJIqcBCglDYWxsRXh0cmESCgoCaWQYASABKAQSNgoIbWV0YWRhdGEYAiADKAsyJC5jcmR0bWVzaC52MS5DYWxsRXh0cmEuTWV0YWRhdGFFbnRyeRIlCgZjYWxsZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEijwEKClJlcGx5QmF0Y2gSJgoIYmluZGluZ3MYASADKAsyFC5jcmR0bWVzaC52MS5CaW5kaW5nEgoKAmlkGAIgAygEEhAKCHR5cGVfdXJsGAMgAygNEg8KB3BheWxvYWQYBCADKAwSKgoIZmFpbHVyZXMYBSADKAsyGC5jcmR0bWVzaC52MS5DYWxsRmFpbHVyZSKIAQoLQ2FsbEZhaWx1cmUSCgoCaWQYASABKAQSJAoEY29kZRgCIAEoDjIWLmNyZHRtZXNoLnYxLkVycm9yQ29kZRIlCgdvdXRjb21lGAMgASgOMhQuY3JkdG1lc2gudjEuT3V0Y29tZRIPCgdtZXNzYWdlGAQgASgJEg8KB3JlZnVzYWwYBSABKAki1AMKCUhvc3RCYXRjaBIsCghyZWdpc3RlchgBIAEoCzIaLnNwYXduLlJlZ2lzdHJhdGlvblJlcXVlc3QSJgoIYmluZGluZ3MYAiADKAsyFC5jcmR0bWVzaC52MS5CaW5kaW5nEgwKBHR1cm4YAyADKAQSEAoIdHlwZV91cmwYBCADKA0SDwoHcGF5bG9hZBgFIAMoDBIRCgltdXRhdGlvbnMYBiADKAwSKgoIZmFpbHVyZXMYByADKAsyGC5jcmR0bWVzaC52MS5UdXJuRmFpbHVyZRIpCgdlZmZlY3RzGAggAygLMhguY3JkdG1lc2gudjEuVHVybkVmZmVjdHMSDwoHbGVhdmluZxgJIAEoCBIqCgdzY2hlbWFzGAogAygLMhkuY3JkdG1lc2gudjEuQWN0aW9uU2NoZW1hEiMKBXN0ZXBzGAsgAygLMhQuY3JkdG1lc2gudjEuSm9iU3RlcBIRCglmaW5pc2hpbmcYDCABKAgSEAoIbm9kZV9waWQYFCABKA0SFQoNcmV0dXJuc190dXJucxgNIAEoCBIWCg5yZXBvcnRzX3N0YXJ0cxgeIAEoCBIPCgdzdGFydGVkGB8gASgNEg8KB2J1c3lfdXMYICABKAQieAoMQWN0aW9uU2NoZW1hEg0KBWFjdG9yGAEgASgJEg4KBmFjdGlvbhgCIAEoCRIQCghhcmd1bWVudBgDIAEoCRIOCgZhbnN3ZXIYBCABKAkSDwoHc3VtbWFyeRgFIAEoCRIWCg5yZWFkc19yZXF1ZXN0cxgGIAEoCCLuAQoLVHVybkVmZmVjdHMSDAoEdHVybhgBIAEoBBInCgVzdGF0ZRgCIAEoCzIYLnNwYXduLmFjdG9ycy5BY3RvclN0YXRlEiEKCHdvcmtmbG93GAMgASgLMg8uc3Bhd24uV29ya2Zsb3cSKQoGZXZlbnRzGAQgAygLMhkuY3JkdG1lc2gudjEuRW1pdHRlZEV2ZW50EjAKCWJlZ2lubmluZxgFIAEoCzIdLmNyZHRtZXNoLnYxLkhpc3RvcnlCZWdpbm5pbmcSFwoPa2VlcHNfYnJvYWRjYXN0GAYgASgIEg8KB2Fuc3dlcnMYByABKAkiQQoMRW1pdHRlZEV2ZW50EgwKBG5hbWUYASABKAkSIwoFdmFsdWUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55IkYKEEhpc3RvcnlCZWdpbm5pbmcSDQoFcGxhY2UYASABKAQSIwoFc3RhdGUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55IqYBCgtUdXJuRmFpbHVyZRIMCgR0dXJuGAEgASgEEg8KB21lc3NhZ2UYAiABKAkSFgoOdW5rbm93bl9hY3Rpb24YAyABKAgSDwoHcmVmdXNhbBgEIAEoCRIRCgl0cmFjZWJhY2sYBSABKAkSEAoIaXNfZmluYWwYBiABKAgSEwoLaXNfcmV0dXJuZWQYDCABKAgSFQoNaXNfdW5yZWFkYWJsZRgHIAEoCCK9BAoJVHVybkJhdGNoEi8KCnJlZ2lzdGVyZWQYASABKAsyGy5zcGF3bi5SZWdpc3RyYXRpb25SZXNwb25zZRImCghiaW5kaW5ncxgCIAMoCzIULmNyZHRtZXNoLnYxLkJpbmRpbmcSKAoGc3RhdGVzGAMgAygLMhguY3JkdG1lc2gudjEuU3RhdGVVcGRhdGUSDAoEdHVybhgEIAMoBBINCgVhY3RvchgFIAMoDRIOCgZhY3Rpb24YBiADKA0SEAoIdHlwZV91cmwYByADKA0SDwoHcGF5bG9hZBgIIAMoDBISCgp0aW1lb3V0X21zGAkgAygNEiYKBmV4dHJhcxgKIAMoCzIWLmNyZHRtZXNoLnYxLlR1cm5FeHRyYRIRCgljYW5jZWxsZWQYCyADKAQSEAoIcmVsZWFzZWQYDCADKA0SEwoLaXNfY29uZmxpY3QYDSABKAgSDwoHbm90aWNlcxgOIAMoCRIMCgRsZWZ0GA8gASgIEgwKBG5vZGUYECABKAkSFQoNc2h1dHRpbmdfZG93bhgRIAEoCBIQCghyZWNhbGxlZBgSIAMoBBIVCg1rbm93c19yZW5hbWVzGBQgASgIEjQKB2FsaWFzZXMYFSADKAsyIy5jcmR0bWVzaC52MS5UdXJuQmF0Y2guQWxpYXNlc0VudHJ5EhQKDHdhbnRzX3JlcG9ydBgeIAEoCBouCgxBbGlhc2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASLrAQoJVHVybkV4dHJhEgwKBHR1cm4YASABKAQSNgoIbWV0YWRhdGEYAiADKAsyJC5jcmR0bWVzaC52MS5UdXJuRXh0cmEuTWV0YWRhdGFFbnRyeRIlCgZjYWxsZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBIRCglpc19xdWV1ZWQYBCABKAgSLQoMb3RoZXJfZmllbGRzGAUgASgLMhcuY3JkdG1lc2gudjEuRmllbGRQYXRocxovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiGwoKRmllbGRQYXRocxINCgVwYXRocxgBIAMoCSKeAQoLU3RhdGVVcGRhdGUSDQoFYWN0b3IYASABKA0SIwoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZUgAEiUKA3NldBgDIAEoCzIWLmNyZHRtZXNoLnYxLlNldENoYW5nZUgAEioKBm9wYXF1ZRgEIAEoCzIYLnNwYXduLmFjdG9ycy5BY3RvclN0YXRlSABCCAoGdXBkYXRlIlEKCVNldENoYW5nZRIgCgVhZGRlZBgBIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGESIgoHcmVtb3ZlZBgCIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGEitQMKClN0cmVhbUl0ZW0SDgoGaXNfZW5kGAEgASgIEiMKBXZhbHVlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIiCgRtb3JlGAMgAygLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRI1CgdoZWFkZXJzGAQgAygLMiQuY3JkdG1lc2gudjEuU3RyZWFtSXRlbS5IZWFkZXJzRW50cnkSNwoIdHJhaWxlcnMYBSADKAsyJS5jcmR0bWVzaC52MS5TdHJlYW1JdGVtLlRyYWlsZXJzRW50cnkSJwoGc3RhdHVzGAYgASgLMhcuY3JkdG1lc2gudjEuQ2FsbFN0YXR1cxIlCgdvdXRjb21lGAcgASgOMhQuY3JkdG1lc2gudjEuT3V0Y29tZRIWCg5yZWFkc19yZXF1ZXN0cxgIIAEoCBIVCg13YW50c19yZXF1ZXN0GAkgASgIGi4KDEhlYWRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBGi8KDVRyYWlsZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJSCgpDYWxsU3RhdHVzEgwKBGNvZGUYASABKAUSDwoHbWVzc2FnZRgCIAEoCRIlCgdkZXRhaWxzGAMgAygLMhQuZ29vZ2xlLnByb3RvYnVmLkFueSKYAQoLUmVmdXNhbEluZm8SDgoGcmVhc29uGAEgASgJEg4KBmRvbWFpbhgCIAEoCRI4CghtZXRhZGF0YRgDIAMoCzImLmNyZHRtZXNoLnYxLlJlZnVzYWxJbmZvLk1ldGFkYXRhRW50cnkaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIjwKE0RlbGV0ZUFjdG9yc1JlcXVlc3QSJQoGYWN0b3JzGAEgAygLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQiJQoURGVsZXRlQWN0b3JzUmVzcG9uc2USDQoFZm91bmQYASADKAgiOgoRU3RvcEFjdG9yc1JlcXVlc3QSJQoGYWN0b3JzGAEgAygLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQiJQoSU3RvcEFjdG9yc1Jlc3BvbnNlEg8KB3N0b3BwZWQYASADKAgiMQoQU3Vic2NyaWJlUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkibwoOQ2hhbm5lbE1lc3NhZ2USDgoGbGFnZ2VkGAEgASgEEiMKBXZhbHVlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIoCglwdWJsaXNoZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZCIjChFMaXN0QWN0b3JzUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkiPAoSTGlzdEFjdG9yc1Jlc3BvbnNlEiYKBmFjdG9ycxgBIAMoCzIWLmNyZHRtZXNoLnYxLkFjdG9ySW5mbyLwAQoJQWN0b3JJbmZvEiEKAmlkGAEgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSEgoKc3RhdGVfdHlwZRgCIAEoCRIPCgdhY3Rpb25zGAMgAygJEg0KBW5vZGVzGAQgAygJEicKBXRpbWVzGAUgAygLMhguY3JkdG1lc2gudjEuQWN0aW9uVGltZXMSKgoHc2NoZW1hcxgGIAMoCzIZLmNyZHRtZXNoLnYxLkFjdGlvblNjaGVtYRIMCgRsb3N0GAcgAygJEhQKDHN0YXRlX2ZpZWxkcxgMIAMoCRITCgtvdGhlcl9uYW1lcxgUIAMoCSJNCgtBY3Rpb25UaW1lcxIOCgZhY3Rpb24YASABKAkSDQoFY2FsbHMYAiABKAQSDgoGZmFpbGVkGAMgASgEEg8KB3NlY29uZHMYBCABKAEiNwoHSm9iU3RlcBIMCgR0dXJuGAEgASgEEhAKCGZyYWN0aW9uGAIgASgBEgwKBHRleHQYAyABKAkiawoKSm9iUmVxdWVzdBIKCgJpZBgBIAEoCRIMCgRzZWVuGAIgASgJEg8KB3dhaXRfbXMYAyABKA0SDgoGY2FuY2VsGAQgASgIEhEKCXVudGlsX2VuZBgFIAEoCBIPCgdhdF9vbmNlGAYgASgIIo8CCghKb2JTdGF0ZRIKCgJpZBgBIAEoCRIkCgVhY3RvchgCIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgDIAEoCRINCgVwaGFzZRgEIAEoCRIMCgRub2RlGAUgASgJEhAKCGZyYWN0aW9uGAYgASgBEgwKBHRleHQYByABKAkSDwoHdmVyc2lvbhgIIAEoCRIkCgZhbnN3ZXIYCSABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EikKB2ZhaWx1cmUYCiABKAsyGC5jcmR0bWVzaC52MS5DYWxsRmFpbHVyZRIPCgdhdHRlbXB0GAsgASgNEhEKCXRyYWNlYmFjaxgMIAEoCSJXCg5SZWJ1aWxkUmVxdWVzdBIkCgVhY3RvchgBIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg0KBWZvcmNlGAIgASgIEhAKCHVudGlsX21zGAMgASgDIksKD1JlYnVpbGRQcm9ncmVzcxIVCg1pc19wcm9qZWN0aW9uGAEgASgIEhAKCHVudGlsX21zGAIgASgDEg8KB3BlbmRpbmcYAyABKAQidQoOSGlzdG9yeVJlcXVlc3QSJAoFYWN0b3IYASABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBINCgVhZnRlchgCIAEoBBINCgVsaW1pdBgDIAEoDRIPCgd3YWl0X21zGAQgASgNEg4KBmlzX293bhgFIAEoCCKKAQoPSGlzdG9yeVJlc3BvbnNlEikKBmV2ZW50cxgBIAMoCzIZLmNyZHRtZXNoLnYxLkhpc3RvcnlFdmVudBIMCgRsaWZlGAIgASgEEgwKBGxhc3QYAyABKAQSMAoJYmVnaW5uaW5nGAQgASgLMh0uY3JkdG1lc2gudjEuSGlzdG9yeUJlZ2lubmluZyJ/CgxIaXN0b3J5RXZlbnQSDQoFcGxhY2UYASABKAQSDQoFYXRfbXMYAiABKAMSDgoGY2FsbGVyGAMgASgJEg4KBmFjdGlvbhgEIAEoCRIMCgRuYW1lGAUgASgJEiMKBXZhbHVlGAYgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueSKHAQoOUHVibGlzaFJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJEiMKBXZhbHVlGAMgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIMCgRrZWVwGAQgASgIEhQKDG9wZXJhdGlvbl9pZBgFIAEoCRINCgV3cml0ZRgGIAEoCSIgCg9QdWJsaXNoUmVzcG9uc2USDQoFd3JpdGUYASABKAki3wEKDENvbnN1bWVCYXRjaBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkSDAoEbmFtZRgDIAEoCRIhCgV0YWtlbhgEIAMoCzISLmNyZHRtZXNoLnYxLlRha2VuEhUKDXRha2VzX2JhdGNoZXMYBSABKAgSEAoIaW5fb3JkZXIYBiABKAgSGAoQaGFzX2Fuc3dlcmVkX2FsbBgHIAEoCBIQCghwcmVmZXRjaBgIIAEoDRIYChByZXR1cm5zX21lc3NhZ2VzGAkgASgIEhAKCHJldHVybmVkGAogAygEIl0KBVRha2VuEgoKAmlkGAEgASgEEhUKCHJlamVjdGVkGAIgASgJSACIAQESJAoGYW5zd2VyGAMgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueUILCglfcmVqZWN0ZWQiuAEKC0tlcHRNZXNzYWdlEgoKAmlkGAEgASgEEiMKBXZhbHVlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIoCglwdWJsaXNoZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBIUCgxvcGVyYXRpb25faWQYBCABKAkSJgoEbW9yZRgFIAMoCzIYLmNyZHRtZXNoLnYxLktlcHRNZXNzYWdlEhAKCHJlY2FsbGVkGAYgAygEIkgKGUNyZWF0ZVN1YnNjcmlwdGlvblJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJEgwKBG5hbWUYAyABKAkiLQoaQ3JlYXRlU3Vic2NyaXB0aW9uUmVzcG9uc2USDwoHY3JlYXRlZBgBIAEoCCJBChJVbnN1YnNjcmliZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJEgwKBG5hbWUYAyABKAkiJAoTVW5zdWJzY3JpYmVSZXNwb25zZRINCgVmb3VuZBgBIAEoCCJHCgtSZWxlYXNlUGFnZRIQCghyZWZ1c2FscxgBIAMoCRImCgVpdGVtcxgCIAMoCzIXLmNyZHRtZXNoLnYxLlN0b3JlZEl0ZW0iiAEKClN0b3JlZEl0ZW0SDAoEa2luZBgBIAEoCRIkCgVhY3RvchgCIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgDIAEoCRIjCgV2YWx1ZRgEIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSEQoJZGF0YV90eXBlGAUgASgJIiEKEExpc3RDYWxsc1JlcXVlc3QSDQoFbGltaXQYASABKA0iSAoRTGlzdENhbGxzUmVzcG9uc2USJAoFY2FsbHMYASADKAsyFS5jcmR0bWVzaC52MS5PcGVuQ2FsbBINCgVjb3VudBgCIAEoBCJ+CghPcGVuQ2FsbBIkCgVhY3RvchgBIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgCIAEoCRINCgVwaGFzZRgDIAEoCRIMCgRub2RlGAQgASgJEg4KBmNhbGxlchgFIAEoCRIPCgdsZWZ0X21zGAYgASgDMpkOCgZBY3RvcnMSQwoIUmVnaXN0ZXISGi5zcGF3bi5SZWdpc3RyYXRpb25SZXF1ZXN0Ghsuc3Bhd24uUmVnaXN0cmF0aW9uUmVzcG9uc2USMgoFU3Bhd24SEy5zcGF3bi5TcGF3blJlcXVlc3QaFC5zcGF3bi5TcGF3blJlc3BvbnNlEj4KBVdhdGNoEhguc3Bhd24uSW52b2NhdGlvblJlcXVlc3QaGS5zcGF3bi5JbnZvY2F0aW9uUmVzcG9uc2UwARJNCgZEZWxldGUSIC5jcmR0bWVzaC52MS5EZWxldGVBY3RvcnNSZXF1ZXN0GiEuY3JkdG1lc2gudjEuRGVsZXRlQWN0b3JzUmVzcG9uc2USRwoEU3RvcBIeLmNyZHRtZXNoLnYxLlN0b3BBY3RvcnNSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuU3RvcEFjdG9yc1Jlc3BvbnNlEkkKCVN1YnNjcmliZRIdLmNyZHRtZXNoLnYxLlN1YnNjcmliZVJlcXVlc3QaGy5jcmR0bWVzaC52MS5DaGFubmVsTWVzc2FnZTABEkQKB1B1Ymxpc2gSGy5jcmR0bWVzaC52MS5QdWJsaXNoUmVxdWVzdBocLmNyZHRtZXNoLnYxLlB1Ymxpc2hSZXNwb25zZRJCCgdDb25zdW1lEhkuY3JkdG1lc2gudjEuQ29uc3VtZUJhdGNoGhguY3JkdG1lc2gudjEuS2VwdE1lc3NhZ2UoATABEmUKEkNyZWF0ZVN1YnNjcmlwdGlvbhImLmNyZHRtZXNoLnYxLkNyZWF0ZVN1YnNjcmlwdGlvblJlcXVlc3QaJy5jcmR0bWVzaC52MS5DcmVhdGVTdWJzY3JpcHRpb25SZXNwb25zZRJQCgtVbnN1YnNjcmliZRIfLmNyZHRtZXNoLnYxLlVuc3Vic2NyaWJlUmVxdWVzdBogLmNyZHRtZXNoLnYxLlVuc3Vic2NyaWJlUmVzcG9uc2USPQoGSW52b2tlEhguc3Bhd24uSW52b2NhdGlvblJlcXVlc3QaGS5zcGF3bi5JbnZvY2F0aW9uUmVzcG9uc2USQwoMSW52b2tlU3RyZWFtEhYuY3JkdG1lc2gudjEuQ2FsbEJhdGNoGhcuY3JkdG1lc2gudjEuUmVwbHlCYXRjaCgBMAESPgoFUHJvYmUSGS5jcmR0bWVzaC52MS5Qcm9iZVJlcXVlc3QaGi5jcmR0bWVzaC52MS5Qcm9iZVJlc3BvbnNlEkcKBExpc3QSHi5jcmR0bWVzaC52MS5MaXN0QWN0b3JzUmVxdWVzdBofLmNyZHRtZXNoLnYxLkxpc3RBY3RvcnNSZXNwb25zZRJECgdIaXN0b3J5EhsuY3JkdG1lc2gudjEuSGlzdG9yeVJlcXVlc3QaHC5jcmR0bWVzaC52MS5IaXN0b3J5UmVzcG9uc2USTgoRUmVidWlsZFByb2plY3Rpb24SGy5jcmR0bWVzaC52MS5SZWJ1aWxkUmVxdWVzdBocLmNyZHRtZXNoLnYxLlJlYnVpbGRQcm9ncmVzcxI1CgNKb2ISFy5jcmR0bWVzaC52MS5Kb2JSZXF1ZXN0GhUuY3JkdG1lc2gudjEuSm9iU3RhdGUSRgoFQ2FsbHMSHS5jcmR0bWVzaC52MS5MaXN0Q2FsbHNSZXF1ZXN0Gh4uY3JkdG1lc2gudjEuTGlzdENhbGxzUmVzcG9uc2USUgoJS2VwdENhbGxzEiEuY3JkdG1lc2gudjEuTGlzdEtlcHRDYWxsc1JlcXVlc3QaIi5jcmR0bWVzaC52MS5MaXN0S2VwdENhbGxzUmVzcG9uc2USRQoKUmV0cnlDYWxscxIYLmNyZHRtZXNoLnYxLktlcHRDYWxsSWRzGh0uY3JkdG1lc2gudjEuS2VwdENhbGxzQ2hhbmdlZBJECglEcm9wQ2FsbHMSGC5jcmR0bWVzaC52MS5LZXB0Q2FsbElkcxodLmNyZHRtZXNoLnYxLktlcHRDYWxsc0NoYW5nZWQSTQoKRm9yZ2V0U2l0ZRIeLmNyZHRtZXNoLnYxLkZvcmdldFNpdGVSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuRm9yZ2V0U2l0ZVJlc3BvbnNlEk0KCkNhbmNlbENhbGwSHi5jcmR0bWVzaC52MS5DYW5jZWxDYWxsUmVxdWVzdBofLmNyZHRtZXNoLnYxLkNhbmNlbENhbGxSZXNwb25zZRJHCghTY2hlZHVsZRIcLmNyZHRtZXNoLnYxLlNjaGVkdWxlUmVxdWVzdBodLmNyZHRtZXNoLnYxLlNjaGVkdWxlUmVzcG9uc2USRgoMQ2hlY2tSZWxlYXNlEhouc3Bhd24uUmVnaXN0cmF0aW9uUmVxdWVzdBoYLmNyZHRtZXNoLnYxLlJlbGVhc2VQYWdlMAEySgoJQWN0b3JIb3N0Ej0KB0Nvbm5lY3QSFi5jcmR0bWVzaC52MS5Ib3N0QmF0Y2gaFi5jcmR0bWVzaC52MS5UdXJuQmF0Y2goATABYgZwcm90bzM", [file_crdtmesh_v1_kept_calls, file_crdtmesh_v1_values, file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
 
 /**
  * Binds a name to a numeric handle on this stream, in this direction. Binding a handle again replaces its name.
@@ -829,6 +829,14 @@ export type TurnExtra = Message<"crdtmesh.v1.TurnExtra"> & {
    * @generated from field: bool is_queued = 4;
    */
   isQueued: boolean;
+
+  /**
+   * With `is_queued`: the fields of the argument that other releases of the action have declared, and this host's
+   * schema lacks. Absent if the node cannot tell, as while a member runs a version before 0.4.0.
+   *
+   * @generated from field: crdtmesh.v1.FieldPaths other_fields = 5;
+   */
+  otherFields?: FieldPaths | undefined;
 };
 
 /**
@@ -837,6 +845,25 @@ export type TurnExtra = Message<"crdtmesh.v1.TurnExtra"> & {
  */
 export const TurnExtraSchema: GenMessage<TurnExtra> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_actors, 14);
+
+/**
+ * @generated from message crdtmesh.v1.FieldPaths
+ */
+export type FieldPaths = Message<"crdtmesh.v1.FieldPaths"> & {
+  /**
+   * Each has the names that lead to a field, separated by U+001F. Lists add no name, and the keys of a map are `*`.
+   *
+   * @generated from field: repeated string paths = 1;
+   */
+  paths: string[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.FieldPaths.
+ * Use `create(FieldPathsSchema)` to create a new message.
+ */
+export const FieldPathsSchema: GenMessage<FieldPaths> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_actors, 15);
 
 /**
  * Brings the host's copy of one actor's state up to date. The host applies the mutations of its own turns itself.
@@ -884,7 +911,7 @@ export type StateUpdate = Message<"crdtmesh.v1.StateUpdate"> & {
  * Use `create(StateUpdateSchema)` to create a new message.
  */
 export const StateUpdateSchema: GenMessage<StateUpdate> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 15);
+  messageDesc(file_crdtmesh_v1_actors, 16);
 
 /**
  * @generated from message crdtmesh.v1.SetChange
@@ -906,7 +933,7 @@ export type SetChange = Message<"crdtmesh.v1.SetChange"> & {
  * Use `create(SetChangeSchema)` to create a new message.
  */
 export const SetChangeSchema: GenMessage<SetChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 16);
+  messageDesc(file_crdtmesh_v1_actors, 17);
 
 /**
  * The result of one turn of a streaming action. The action is called once per item, with the metadata
@@ -985,7 +1012,7 @@ export type StreamItem = Message<"crdtmesh.v1.StreamItem"> & {
  * Use `create(StreamItemSchema)` to create a new message.
  */
 export const StreamItemSchema: GenMessage<StreamItem> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 17);
+  messageDesc(file_crdtmesh_v1_actors, 18);
 
 /**
  * The status with which an action failed a call. Wire-compatible with google.rpc.Status.
@@ -1016,7 +1043,7 @@ export type CallStatus = Message<"crdtmesh.v1.CallStatus"> & {
  * Use `create(CallStatusSchema)` to create a new message.
  */
 export const CallStatusSchema: GenMessage<CallStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 18);
+  messageDesc(file_crdtmesh_v1_actors, 19);
 
 /**
  * Why an action refused a call, as one of the details of its status. Wire-compatible with google.rpc.ErrorInfo.
@@ -1049,7 +1076,7 @@ export type RefusalInfo = Message<"crdtmesh.v1.RefusalInfo"> & {
  * Use `create(RefusalInfoSchema)` to create a new message.
  */
 export const RefusalInfoSchema: GenMessage<RefusalInfo> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 19);
+  messageDesc(file_crdtmesh_v1_actors, 20);
 
 /**
  * @generated from message crdtmesh.v1.DeleteActorsRequest
@@ -1068,7 +1095,7 @@ export type DeleteActorsRequest = Message<"crdtmesh.v1.DeleteActorsRequest"> & {
  * Use `create(DeleteActorsRequestSchema)` to create a new message.
  */
 export const DeleteActorsRequestSchema: GenMessage<DeleteActorsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 20);
+  messageDesc(file_crdtmesh_v1_actors, 21);
 
 /**
  * @generated from message crdtmesh.v1.DeleteActorsResponse
@@ -1087,7 +1114,7 @@ export type DeleteActorsResponse = Message<"crdtmesh.v1.DeleteActorsResponse"> &
  * Use `create(DeleteActorsResponseSchema)` to create a new message.
  */
 export const DeleteActorsResponseSchema: GenMessage<DeleteActorsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 21);
+  messageDesc(file_crdtmesh_v1_actors, 22);
 
 /**
  * @generated from message crdtmesh.v1.StopActorsRequest
@@ -1106,7 +1133,7 @@ export type StopActorsRequest = Message<"crdtmesh.v1.StopActorsRequest"> & {
  * Use `create(StopActorsRequestSchema)` to create a new message.
  */
 export const StopActorsRequestSchema: GenMessage<StopActorsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 22);
+  messageDesc(file_crdtmesh_v1_actors, 23);
 
 /**
  * @generated from message crdtmesh.v1.StopActorsResponse
@@ -1125,7 +1152,7 @@ export type StopActorsResponse = Message<"crdtmesh.v1.StopActorsResponse"> & {
  * Use `create(StopActorsResponseSchema)` to create a new message.
  */
 export const StopActorsResponseSchema: GenMessage<StopActorsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 23);
+  messageDesc(file_crdtmesh_v1_actors, 24);
 
 /**
  * @generated from message crdtmesh.v1.SubscribeRequest
@@ -1149,7 +1176,7 @@ export type SubscribeRequest = Message<"crdtmesh.v1.SubscribeRequest"> & {
  * Use `create(SubscribeRequestSchema)` to create a new message.
  */
 export const SubscribeRequestSchema: GenMessage<SubscribeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 24);
+  messageDesc(file_crdtmesh_v1_actors, 25);
 
 /**
  * @generated from message crdtmesh.v1.ChannelMessage
@@ -1182,7 +1209,7 @@ export type ChannelMessage = Message<"crdtmesh.v1.ChannelMessage"> & {
  * Use `create(ChannelMessageSchema)` to create a new message.
  */
 export const ChannelMessageSchema: GenMessage<ChannelMessage> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 25);
+  messageDesc(file_crdtmesh_v1_actors, 26);
 
 /**
  * @generated from message crdtmesh.v1.ListActorsRequest
@@ -1201,7 +1228,7 @@ export type ListActorsRequest = Message<"crdtmesh.v1.ListActorsRequest"> & {
  * Use `create(ListActorsRequestSchema)` to create a new message.
  */
 export const ListActorsRequestSchema: GenMessage<ListActorsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 26);
+  messageDesc(file_crdtmesh_v1_actors, 27);
 
 /**
  * @generated from message crdtmesh.v1.ListActorsResponse
@@ -1218,7 +1245,7 @@ export type ListActorsResponse = Message<"crdtmesh.v1.ListActorsResponse"> & {
  * Use `create(ListActorsResponseSchema)` to create a new message.
  */
 export const ListActorsResponseSchema: GenMessage<ListActorsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 27);
+  messageDesc(file_crdtmesh_v1_actors, 28);
 
 /**
  * @generated from message crdtmesh.v1.ActorInfo
@@ -1288,7 +1315,7 @@ export type ActorInfo = Message<"crdtmesh.v1.ActorInfo"> & {
  * Use `create(ActorInfoSchema)` to create a new message.
  */
 export const ActorInfoSchema: GenMessage<ActorInfo> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 28);
+  messageDesc(file_crdtmesh_v1_actors, 29);
 
 /**
  * Statistics of one action. The numbers are cumulative, so two responses give a rate.
@@ -1324,7 +1351,7 @@ export type ActionTimes = Message<"crdtmesh.v1.ActionTimes"> & {
  * Use `create(ActionTimesSchema)` to create a new message.
  */
 export const ActionTimesSchema: GenMessage<ActionTimes> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 29);
+  messageDesc(file_crdtmesh_v1_actors, 30);
 
 /**
  * @generated from message crdtmesh.v1.JobStep
@@ -1355,7 +1382,7 @@ export type JobStep = Message<"crdtmesh.v1.JobStep"> & {
  * Use `create(JobStepSchema)` to create a new message.
  */
 export const JobStepSchema: GenMessage<JobStep> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 30);
+  messageDesc(file_crdtmesh_v1_actors, 31);
 
 /**
  * @generated from message crdtmesh.v1.JobRequest
@@ -1405,7 +1432,7 @@ export type JobRequest = Message<"crdtmesh.v1.JobRequest"> & {
  * Use `create(JobRequestSchema)` to create a new message.
  */
 export const JobRequestSchema: GenMessage<JobRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 31);
+  messageDesc(file_crdtmesh_v1_actors, 32);
 
 /**
  * @generated from message crdtmesh.v1.JobState
@@ -1491,7 +1518,7 @@ export type JobState = Message<"crdtmesh.v1.JobState"> & {
  * Use `create(JobStateSchema)` to create a new message.
  */
 export const JobStateSchema: GenMessage<JobState> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 32);
+  messageDesc(file_crdtmesh_v1_actors, 33);
 
 /**
  * @generated from message crdtmesh.v1.RebuildRequest
@@ -1522,7 +1549,7 @@ export type RebuildRequest = Message<"crdtmesh.v1.RebuildRequest"> & {
  * Use `create(RebuildRequestSchema)` to create a new message.
  */
 export const RebuildRequestSchema: GenMessage<RebuildRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 33);
+  messageDesc(file_crdtmesh_v1_actors, 34);
 
 /**
  * @generated from message crdtmesh.v1.RebuildProgress
@@ -1555,7 +1582,7 @@ export type RebuildProgress = Message<"crdtmesh.v1.RebuildProgress"> & {
  * Use `create(RebuildProgressSchema)` to create a new message.
  */
 export const RebuildProgressSchema: GenMessage<RebuildProgress> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 34);
+  messageDesc(file_crdtmesh_v1_actors, 35);
 
 /**
  * @generated from message crdtmesh.v1.HistoryRequest
@@ -1601,7 +1628,7 @@ export type HistoryRequest = Message<"crdtmesh.v1.HistoryRequest"> & {
  * Use `create(HistoryRequestSchema)` to create a new message.
  */
 export const HistoryRequestSchema: GenMessage<HistoryRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 35);
+  messageDesc(file_crdtmesh_v1_actors, 36);
 
 /**
  * @generated from message crdtmesh.v1.HistoryResponse
@@ -1640,7 +1667,7 @@ export type HistoryResponse = Message<"crdtmesh.v1.HistoryResponse"> & {
  * Use `create(HistoryResponseSchema)` to create a new message.
  */
 export const HistoryResponseSchema: GenMessage<HistoryResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 36);
+  messageDesc(file_crdtmesh_v1_actors, 37);
 
 /**
  * @generated from message crdtmesh.v1.HistoryEvent
@@ -1692,7 +1719,7 @@ export type HistoryEvent = Message<"crdtmesh.v1.HistoryEvent"> & {
  * Use `create(HistoryEventSchema)` to create a new message.
  */
 export const HistoryEventSchema: GenMessage<HistoryEvent> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 37);
+  messageDesc(file_crdtmesh_v1_actors, 38);
 
 /**
  * @generated from message crdtmesh.v1.PublishRequest
@@ -1740,7 +1767,7 @@ export type PublishRequest = Message<"crdtmesh.v1.PublishRequest"> & {
  * Use `create(PublishRequestSchema)` to create a new message.
  */
 export const PublishRequestSchema: GenMessage<PublishRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 38);
+  messageDesc(file_crdtmesh_v1_actors, 39);
 
 /**
  * @generated from message crdtmesh.v1.PublishResponse
@@ -1759,7 +1786,7 @@ export type PublishResponse = Message<"crdtmesh.v1.PublishResponse"> & {
  * Use `create(PublishResponseSchema)` to create a new message.
  */
 export const PublishResponseSchema: GenMessage<PublishResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 39);
+  messageDesc(file_crdtmesh_v1_actors, 40);
 
 /**
  * @generated from message crdtmesh.v1.ConsumeBatch
@@ -1838,7 +1865,7 @@ export type ConsumeBatch = Message<"crdtmesh.v1.ConsumeBatch"> & {
  * Use `create(ConsumeBatchSchema)` to create a new message.
  */
 export const ConsumeBatchSchema: GenMessage<ConsumeBatch> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 40);
+  messageDesc(file_crdtmesh_v1_actors, 41);
 
 /**
  * @generated from message crdtmesh.v1.Taken
@@ -1869,7 +1896,7 @@ export type Taken = Message<"crdtmesh.v1.Taken"> & {
  * Use `create(TakenSchema)` to create a new message.
  */
 export const TakenSchema: GenMessage<Taken> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 41);
+  messageDesc(file_crdtmesh_v1_actors, 42);
 
 /**
  * @generated from message crdtmesh.v1.KeptMessage
@@ -1921,7 +1948,7 @@ export type KeptMessage = Message<"crdtmesh.v1.KeptMessage"> & {
  * Use `create(KeptMessageSchema)` to create a new message.
  */
 export const KeptMessageSchema: GenMessage<KeptMessage> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 42);
+  messageDesc(file_crdtmesh_v1_actors, 43);
 
 /**
  * @generated from message crdtmesh.v1.CreateSubscriptionRequest
@@ -1950,7 +1977,7 @@ export type CreateSubscriptionRequest = Message<"crdtmesh.v1.CreateSubscriptionR
  * Use `create(CreateSubscriptionRequestSchema)` to create a new message.
  */
 export const CreateSubscriptionRequestSchema: GenMessage<CreateSubscriptionRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 43);
+  messageDesc(file_crdtmesh_v1_actors, 44);
 
 /**
  * @generated from message crdtmesh.v1.CreateSubscriptionResponse
@@ -1969,7 +1996,7 @@ export type CreateSubscriptionResponse = Message<"crdtmesh.v1.CreateSubscription
  * Use `create(CreateSubscriptionResponseSchema)` to create a new message.
  */
 export const CreateSubscriptionResponseSchema: GenMessage<CreateSubscriptionResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 44);
+  messageDesc(file_crdtmesh_v1_actors, 45);
 
 /**
  * @generated from message crdtmesh.v1.UnsubscribeRequest
@@ -1996,7 +2023,7 @@ export type UnsubscribeRequest = Message<"crdtmesh.v1.UnsubscribeRequest"> & {
  * Use `create(UnsubscribeRequestSchema)` to create a new message.
  */
 export const UnsubscribeRequestSchema: GenMessage<UnsubscribeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 45);
+  messageDesc(file_crdtmesh_v1_actors, 46);
 
 /**
  * @generated from message crdtmesh.v1.UnsubscribeResponse
@@ -2015,7 +2042,7 @@ export type UnsubscribeResponse = Message<"crdtmesh.v1.UnsubscribeResponse"> & {
  * Use `create(UnsubscribeResponseSchema)` to create a new message.
  */
 export const UnsubscribeResponseSchema: GenMessage<UnsubscribeResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 46);
+  messageDesc(file_crdtmesh_v1_actors, 47);
 
 /**
  * @generated from message crdtmesh.v1.ReleasePage
@@ -2039,7 +2066,7 @@ export type ReleasePage = Message<"crdtmesh.v1.ReleasePage"> & {
  * Use `create(ReleasePageSchema)` to create a new message.
  */
 export const ReleasePageSchema: GenMessage<ReleasePage> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 47);
+  messageDesc(file_crdtmesh_v1_actors, 48);
 
 /**
  * A state or an item of queued work. Its actor and action have the names that the release uses.
@@ -2084,7 +2111,7 @@ export type StoredItem = Message<"crdtmesh.v1.StoredItem"> & {
  * Use `create(StoredItemSchema)` to create a new message.
  */
 export const StoredItemSchema: GenMessage<StoredItem> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 48);
+  messageDesc(file_crdtmesh_v1_actors, 49);
 
 /**
  * @generated from message crdtmesh.v1.ListCallsRequest
@@ -2103,7 +2130,7 @@ export type ListCallsRequest = Message<"crdtmesh.v1.ListCallsRequest"> & {
  * Use `create(ListCallsRequestSchema)` to create a new message.
  */
 export const ListCallsRequestSchema: GenMessage<ListCallsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 49);
+  messageDesc(file_crdtmesh_v1_actors, 50);
 
 /**
  * @generated from message crdtmesh.v1.ListCallsResponse
@@ -2127,7 +2154,7 @@ export type ListCallsResponse = Message<"crdtmesh.v1.ListCallsResponse"> & {
  * Use `create(ListCallsResponseSchema)` to create a new message.
  */
 export const ListCallsResponseSchema: GenMessage<ListCallsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 50);
+  messageDesc(file_crdtmesh_v1_actors, 51);
 
 /**
  * @generated from message crdtmesh.v1.OpenCall
@@ -2178,7 +2205,7 @@ export type OpenCall = Message<"crdtmesh.v1.OpenCall"> & {
  * Use `create(OpenCallSchema)` to create a new message.
  */
 export const OpenCallSchema: GenMessage<OpenCall> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 51);
+  messageDesc(file_crdtmesh_v1_actors, 52);
 
 /**
  * @generated from service crdtmesh.v1.Actors
