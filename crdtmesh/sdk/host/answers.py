@@ -24,7 +24,19 @@ _FAILURES_PER_BATCH: Final = 128  # failures per message; limited because each t
 class Answers:
     """The results of turns that are not sent yet, and the numbers that stand for their type URLs on this stream."""
 
-    __slots__ = ("_effects", "_failures", "_mutations", "_names", "_payloads", "_steps", "_turns", "_type_urls")
+    __slots__ = (
+        "_busy_s",
+        "_effects",
+        "_failures",
+        "_is_report_due",
+        "_mutations",
+        "_names",
+        "_payloads",
+        "_started",
+        "_steps",
+        "_turns",
+        "_type_urls",
+    )
 
     def __init__(self) -> None:
         self._turns: list[int] = []
@@ -35,9 +47,18 @@ class Answers:
         self._failures: list[pb.TurnFailure] = []
         self._steps: dict[int, pb.JobStep] = {}
         self._names: Numbers[str] = Numbers("")
+        self._started = 0
+        self._busy_s = 0.0
+        self._is_report_due = False
 
     def __len__(self) -> int:
-        return len(self._turns) + len(self._failures) + len(self._steps)
+        return len(self._turns) + len(self._failures) + len(self._steps) + self._is_report_due
+
+    def record_starts(self, count: int, busy_s: float, *, is_due: bool) -> None:
+        """Adds to the report of started turns. It goes with the next message, or with `is_due` even on its own."""
+        self._started += count
+        self._busy_s += busy_s
+        self._is_report_due |= is_due and self._started > 0
 
     def add(
         self, turn: int, type_url: str, payload: bytes, mutations: bytes, effects: pb.TurnEffects | None = None
@@ -94,6 +115,8 @@ class Answers:
         effects, self._effects = self._effects, {}
         failures, self._failures = self._failures, []
         steps, self._steps = self._steps, {}
+        started, busy_us = self._started, int(self._busy_s * 1e6)
+        self._started, self._busy_s, self._is_report_due = 0, 0.0, False
         sizes = [len(payload) + len(did) for payload, did in zip(payloads, mutations, strict=True)]
         if effects:
             sizes = [
@@ -113,7 +136,9 @@ class Answers:
                 failures=failures[:_FAILURES_PER_BATCH] or None,
                 effects=[effects[turn] for turn in turns[cut] if turn in effects] if effects else None,
                 steps=steps.values() or None,
+                started=started,
+                busy_us=busy_us,
             )
-            failures, steps = failures[_FAILURES_PER_BATCH:], {}
+            failures, steps, started, busy_us = failures[_FAILURES_PER_BATCH:], {}, 0, 0
         for start in range(0, len(failures), _FAILURES_PER_BATCH):
             yield pb.HostBatch(failures=failures[start : start + _FAILURES_PER_BATCH])

@@ -1,7 +1,7 @@
 """Host session: one `ActorHost.Connect` stream, from the registration to its end.
 
-`turns` runs the turns. One task at a time reads (the leader, see `turns`), and one writes. All answers since the last
-write go out as one message.
+`turns` runs the turns. One task reads (`inbox`), one at a time starts turns (the leader, see `turns`), and one writes.
+All answers since the last write go out as one message.
 """
 
 from __future__ import annotations
@@ -22,11 +22,14 @@ from crdtmesh.sdk.actors.json_schema import action_schemas
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.system import ActorSpec, System
 from crdtmesh.sdk.errors import RegistrationRefused
+from crdtmesh.sdk.host.actor_records import Waiting
 from crdtmesh.sdk.host.actor_table import StreamError
 from crdtmesh.sdk.host.calls import HostCalls
+from crdtmesh.sdk.host.inbox import Inbox
 from crdtmesh.sdk.host.job_turns import JobHandlers
 from crdtmesh.sdk.host.turns import Turns
 from crdtmesh.sdk.live.base import LiveState
+from crdtmesh.sdk.transport.blocked_loop import BLOCKED_S
 from crdtmesh.sdk.transport.shortcut import ShortCall, open_stream
 from crdtmesh.version import __version__
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
@@ -99,6 +102,10 @@ class HostSession:
         self._is_leaving = False
         self._has_left = False
         self._end: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._now_s = asyncio.get_running_loop().time
+        # When the host last knew of everything that the node had sent, and when it last recorded its starts.
+        self._caught_up_s = self._recorded_s = self._now_s()
+        self._is_report_wanted = False
         self.is_registered = False
         self._on_registered = on_registered
 
@@ -116,7 +123,9 @@ class HostSession:
         try:
             await self._register()
             writer = asyncio.create_task(self._write())
-            self._turns.spawn(self._lead())
+            inbox = Inbox(self._call, self._preview)
+            self._turns.spawn(self._read(inbox))
+            self._turns.spawn(self._lead(inbox))
             await self._end
         finally:
             self._call.cancel()
@@ -153,8 +162,9 @@ class HostSession:
 
     async def _register(self) -> None:
         request, node_pid = registration(self._system), int(os.environ.get(NODE_PID_VARIABLE, "0"))
+        schemas = action_schemas(self._system)
         await self._call.write(
-            pb.HostBatch(register=request, schemas=action_schemas(self._system), returns_turns=True, node_pid=node_pid)
+            pb.HostBatch(register=request, schemas=schemas, returns_turns=True, reports_starts=True, node_pid=node_pid)
         )
         first = await self._call.read()
         if first is grpc.aio.EOF or not first.HasField("registered"):
@@ -172,32 +182,48 @@ class HostSession:
         self._on_registered()
         self._turns.accept(first)
 
-    async def _lead(self) -> None:
-        """Reads batches from the node and starts their turns.
+    async def _read(self, inbox: Inbox) -> None:
+        try:
+            await inbox.read()
+        except Exception as error:
+            self._finish(error)
+        else:
+            self._finish(None)
 
-        If a handler suspends, this task stays with that turn, and a new task takes over the reading.
+    def _preview(self, batch: pb.TurnBatch) -> None:
+        """Handles the parts of a batch that must not wait for the turns before it."""
+        for notice in batch.notices:
+            logs.event(log, logging.WARNING, "host.notice", text=notice)
+        if batch.cancelled:
+            self._turns.skip(batch.cancelled)
+
+    async def _lead(self, inbox: Inbox) -> None:
+        """Takes the node's batches and starts their turns.
+
+        If a handler suspends, this task stays with that turn, and a new task takes over.
         """
         try:
             while True:
-                waiting = self._turns.run()
-                self._answer()
+                waiting = self._start_turns()
                 if waiting is not None:
-                    self._turns.spawn(self._lead())
+                    self._turns.spawn(self._lead(inbox))
                     break
+                if self._recorded_s > self._caught_up_s + BLOCKED_S:
+                    await inbox.catch_up()
+                    self._caught_up_s = self._now_s()
                 if self._turns.has_more:
                     await asyncio.sleep(0)  # lets the writer run
                     continue
                 while self._turns.open_count > TURNS_OPEN_MAX:
                     self._has_room.clear()
                     await self._has_room.wait()
-                batch = await self._call.read()
-                if batch is grpc.aio.EOF:
-                    self._finish(None)
-                    return
-                for notice in batch.notices:
-                    logs.event(log, logging.WARNING, "host.notice", text=notice)
+                is_idle = not inbox
+                batch, arrived_s = await inbox.take()
+                if is_idle:
+                    self._caught_up_s = self._recorded_s = arrived_s
                 if not self._has_left:
-                    self._turns.accept(batch)
+                    self._turns.accept(batch, arrived_s)
+                    self._is_report_wanted = batch.wants_report
                 if batch.left:
                     self._leave()
         except Exception as error:
@@ -209,6 +235,17 @@ class HostSession:
             self._finish(StreamError("the reading task was cancelled"))
             raise
         await self._turns.finish(waiting)
+
+    def _start_turns(self) -> Waiting | None:
+        """Starts the next part of the batch as `Turns.run` does, and sends the results with a report of the starts."""
+        turns = self._turns
+        before = turns.unstarted_count
+        waiting = turns.run()
+        began_s, self._recorded_s = self._recorded_s, self._now_s()
+        is_due = self._is_report_wanted and not turns.has_more
+        turns.answers.record_starts(before - turns.unstarted_count, self._recorded_s - began_s, is_due=is_due)
+        self._answer()
+        return waiting
 
     async def _write(self) -> None:
         """Sends queued turn results until the stream ends."""

@@ -3,10 +3,10 @@
 This module decides the order of turns (sequential per actor, concurrent across actors) and the task in which each runs.
 `actor_table` has the actors and their states, `turn_results` commits or rolls back, and `host_session` has the stream.
 
-A turn needs no task of its own unless its handler suspends. Turns run inside the task that reads the stream, the
+A turn needs no task of its own unless its handler suspends. Turns run inside the task that takes the batches, the
 *leader*, which calls the handler and steps a coroutine once. Nearly all turns finish in that step. A coroutine that
 suspends keeps the task in which it started, so that `asyncio.timeout`, `TaskGroup` and other users of the current task
-work correctly: the old leader becomes that turn's task, and a new leader continues reading. Each turn has its own copy
+work correctly: the old leader becomes that turn's task, and a new leader takes over. Each turn has its own copy
 of the context variables. A large batch is processed in parts, so that the first answers are sent while the rest are
 computed.
 
@@ -22,7 +22,7 @@ import logging
 import math
 import threading
 import types
-from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -75,6 +75,7 @@ class Turns:
     Attributes:
         shutdown: set when the host or its node begins to shut down; handlers can read it.
         jobs: the turns of jobs that are running and not cancelled.
+        unstarted_count: the turns of the last batch that are neither started nor queued at their actor.
     """
 
     def __init__(
@@ -99,7 +100,8 @@ class Turns:
         self._answered = answered
         self._columns: Iterator[tuple[int, int, int, int, bytes, int]] = iter(())
         self._part = self._columns
-        self._unstarted = 0
+        self.unstarted_count = 0
+        self._arrived_s = 0.0
         self._extras: Mapping[int, pb.TurnExtra] = {}
         self._cancelled: set[int] = set()
         self._running: dict[int, asyncio.Task[None] | None] = {}
@@ -123,12 +125,12 @@ class Turns:
     @property
     def has_more(self) -> bool:
         """Whether the node's last batch has turns that are not started yet."""
-        return self._unstarted > 0
+        return self.unstarted_count > 0
 
-    def accept(self, batch: pb.TurnBatch) -> None:
+    def accept(self, batch: pb.TurnBatch, arrived_s: float | None = None) -> None:
         """Takes a batch from the node: applies its new actor numbers, passivations, states and cancellations.
 
-        Its turns are started by `run`.
+        Its turns are started by `run`. Their timeouts count from `arrived_s`, by the loop's clock, or else from now.
 
         Raises:
             StreamError: the batch is malformed, or a state has the wrong type.
@@ -155,24 +157,37 @@ class Turns:
             _column(batch.timeout_ms, count, 0),
             strict=True,
         )
-        self._unstarted = count
+        self.unstarted_count = count
+        self._arrived_s = self._now_s() if arrived_s is None else arrived_s
         self._part = itertools.islice(self._columns, TURNS_AT_ONCE)
         if batch.cancelled:
+            self._cancelled.difference_update(batch.cancelled)  # see `skip`
             # The node merges a turn and its cancellation into one batch if both were queued for this host.
             self._cancelled.update(set(batch.cancelled).intersection(turns))
             self._cancel(batch.cancelled)
         if batch.recalled:
             self._give_back(batch.recalled)
 
+    def skip(self, turns: Iterable[int]) -> None:
+        """Keeps turns from starting, because a batch that has not been accepted yet cancels them."""
+        self._cancelled.update(turns)
+
     def run(self) -> Waiting | None:
-        """Starts the turns in the next part of the batch, in order.
+        """Starts the turns in the next part of the batch, in order. The part ends early if they block for long.
 
         Returns:
-            None if the whole part was started, or else a suspended turn. The calling task then belongs to that turn and
+            None if the part has ended, or else a suspended turn. The calling task then belongs to that turn and
                 must call `finish`, and another task must call `run` for the rest of the part.
         """
+        now_s = self._now_s()
+        part_ends_s = now_s + BLOCKED_S
         for turn, actor, action, type_handle, payload, timeout_ms in self._part:
-            if turn in self._cancelled:
+            self.unstarted_count -= 1
+            extra = self._extras.get(turn) if self._extras else None
+            timeout_s = timeout_ms / 1_000 if timeout_ms else None
+            if timeout_s is not None and (extra is None or not extra.is_queued):  # queued work has no waiting caller
+                timeout_s -= now_s - self._arrived_s
+            if turn in self._cancelled or (timeout_s is not None and timeout_s <= 0):
                 self._skip(turn)
                 continue
             route = self._table.routes.get(actor << 16 | action)
@@ -183,7 +198,6 @@ class Turns:
             type_url = self._table.type_urls.get(type_handle)
             if type_url is None:
                 raise StreamError(f"type URL handle {type_handle} is not bound")
-            extra = self._extras.get(turn) if self._extras else None
             if extra is not None:
                 if JOB_METADATA in extra.metadata and route.record.spec.state is None:
                     # A job may run for days, so it gets its own turn queue and does not block the actor.
@@ -191,21 +205,21 @@ class Turns:
                 elif route.takes_steps:
                     route = self._streams.route(route, extra)
             if route.record.is_busy:
-                deadline = self._now_s() + timeout_ms / 1_000 if timeout_ms else None
+                deadline = None if timeout_s is None else now_s + timeout_s
                 route.record.queue.append(Turn(route, turn, type_url, payload, deadline, extra))
                 self._running[turn] = None
                 continue
-            timeout_s = timeout_ms / 1_000 if timeout_ms else None
-            began_s = 0.0 if extra is None else self._now_s()
             waiting = self._begin(route, turn, type_url, payload, extra, timeout_s=timeout_s)
             if waiting is not None:
                 self._arm(turn, timeout_s)
                 return waiting
-            if extra is not None and self._now_s() > began_s + BLOCKED_S:
+            began_s, now_s = now_s, self._now_s()
+            if extra is not None and now_s > began_s + BLOCKED_S:
                 # Queue the actor's further turns, so that the node can recall them. Durable turns have extras.
                 route.record.is_busy = True
                 self.spawn(self._run_queue(route.record, has_blocked=True))
-        self._unstarted -= TURNS_AT_ONCE
+            if now_s > part_ends_s:
+                break
         self._part = itertools.islice(self._columns, TURNS_AT_ONCE)
         return None
 
@@ -257,11 +271,13 @@ class Turns:
 
     async def _run_queue(self, record: ActorRecord, *, has_blocked: bool = False) -> None:
         """Processes an actor's queue until it is empty or a turn suspends. That turn then keeps this task."""
+        began_s = self._now_s()
         while record.queue:
             if has_blocked:
                 has_blocked = False
                 self._answered()
                 await catch_up()
+                began_s = self._now_s()
                 continue
             item = record.queue.popleft()
             if isinstance(item, StateChange | OpaqueChange):
@@ -274,7 +290,6 @@ class Turns:
             if item.turn in self._cancelled or (left is not None and left <= 0):
                 self._skip(item.turn)
                 continue
-            began_s = self._now_s()
             waiting = self._begin(item.route, item.turn, item.type_url, item.payload, item.extra, timeout_s=left)
             if waiting is not None:
                 self._answered()

@@ -154,6 +154,7 @@ async def test_deadline_cancels_a_turn_that_waits(node: Node) -> None:
 async def test_cancelled_turns_stop_whether_running_or_queued(node: Node, caplog: pytest.LogCaptureFixture) -> None:
     async with running(node) as host:
         running_turn, queued = await host.send(("list", "deadline", "milk"), ("list", "add", "eggs"))
+        await host.call("echo", "say", "the first turn has started")
         await host.stream.send(pb.TurnBatch(cancelled=[running_turn, queued, 999]))
         assert "the caller stopped waiting" == await host.answer(running_turn)
         assert "before the turn started" in str(await host.answer(queued))
