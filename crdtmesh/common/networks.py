@@ -98,6 +98,19 @@ def is_loopback_peer(text: str) -> bool:
     return (mapped or address).is_loopback
 
 
+def is_own_address(text: str) -> bool:
+    """Whether an IP address belongs to this machine. The system sends from such an address when it sends to it."""
+    try:
+        if is_loopback_peer(text):
+            return True
+        host = text.removeprefix("::ffff:")
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.connect((host, PORT_MAX))  # only chooses a route, and sends nothing
+            return bool(probe.getsockname()[0] == probe.getpeername()[0])
+    except (OSError, ValueError):
+        return False
+
+
 def address_failure(error: OSError) -> str:
     """Returns the system's message for an address error, without the address that asyncio prepends."""
     number = error.errno or 0  # negative for resolver errors, which `strerror` does not know

@@ -4,6 +4,8 @@ On loopback and Unix sockets every caller is `local` and has an operator's right
 machine. Other callers, and requests from a web page or a proxy, need credentials: a token or a certificate names the
 caller and its role, and an access ticket lists its rights. Policies restrict calls to actors at every endpoint.
 
+A node that is revoked refuses callers on other machines, because nothing that it stores can reach another node.
+
 Each refusal is counted, and logged at a limited rate as the audit event `access.refused`.
 """
 
@@ -19,6 +21,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, NamedTuple, NoReturn
 
+from crdtmesh.common.networks import is_own_address
+from crdtmesh.edge.outage import Outage
 from crdtmesh.edge.policies import Attempt, Policies, describe
 from crdtmesh.identity.errors import TicketExpired
 from crdtmesh.identity.names import Name, parse
@@ -39,6 +43,8 @@ PROXY_FIELDS: Final = ("x-forwarded-for", "forwarded", "via", "x-real-ip", "x-fo
 # The number of clients whose request rate is tracked. Each takes 200 bytes.
 BUDGETS_MAX: Final = 4_096
 
+NODE_REVOKED: Final = "this node is revoked, and serves only its own machine; use another node of the cluster"
+
 
 @dataclass(frozen=True, slots=True)
 class Principal:
@@ -51,6 +57,7 @@ class Principal:
         ticket: the access ticket that limits the caller's rights, if it used one.
         ticket_text, certificate: the ticket or the client certificate as it was presented, to check it again later.
         holder: the name in that certificate.
+        address: the caller's IP address; empty if its requests are forwarded, so that their origin is not known.
     """
 
     role: str
@@ -60,6 +67,7 @@ class Principal:
     ticket_text: str = field(default="", compare=False, repr=False)
     holder: Name | None = field(default=None, compare=False)
     certificate: bytes = field(default=b"", compare=False, repr=False)
+    address: str = field(default="", compare=False, repr=False)
 
     def __str__(self) -> str:
         return f"{self.role}/{self.name}" if self.name else self.role
@@ -183,6 +191,10 @@ class Forbidden(Exception):
         self.is_too_often = is_too_often
 
 
+class NodeRevoked(Forbidden):
+    """The request was refused because of this node, so the caller should use another."""
+
+
 class Refusal(NamedTuple):
     """Why a call may not be made, with the code that its caller gets."""
 
@@ -238,6 +250,10 @@ class Access:
     Attributes:
         needs_certificate: whether every non-local client must present a certificate, even if it has other credentials.
         has_loopback: whether guarded endpoints also listen on 127.0.0.1 without TLS, where every caller is local.
+        has_one_address: whether the ports with TLS listen on one address beyond loopback. A connection from loopback
+            is then relayed, by a proxy or by `SharedPort`.
+        is_node_revoked: returns whether this node knows that it is revoked.
+        outage: the outage of the node's store.
         ticket_keys: returns the keys for access tickets. The first key signs, and all of them verify.
     """
 
@@ -260,6 +276,9 @@ class Access:
         self.is_public = is_public
         self.needs_certificate = False
         self.has_loopback = False
+        self.has_one_address = False
+        self.is_node_revoked: Callable[[], bool] = bool
+        self.outage = Outage()
         self.ticket_keys: Callable[[], Sequence[bytes]] = tuple
         self.aliases: Aliases | None = None
         self._cluster = cluster
@@ -283,6 +302,7 @@ class Access:
         certificate: bytes = b"",
         host: str = "",
         foreign: str = "",
+        address: str = "",
     ) -> None:
         """Identifies the caller of a request, and checks that its role may use the method.
 
@@ -295,6 +315,7 @@ class Access:
             host: the client's address, for the log.
             foreign: the name of a header which shows that a web page or a proxy sent the request; empty if there is
                 none.
+            address: see `Principal`.
 
         Raises:
             Forbidden: the request must not be served.
@@ -303,7 +324,7 @@ class Access:
             _CURRENT.set(LOCAL)
             return
         try:
-            principal = self._principal(authorization, uris, certificate)
+            principal = self._principal(authorization, uris, certificate, address)
         except TicketExpired as expired:
             self.record_refusal("ticket_expired", host=host, method=method)
             raise Forbidden(str(expired), is_expired=True) from None
@@ -321,14 +342,23 @@ class Access:
         if principal.role not in METHODS.get(method, _OPERATORS):
             self.record_refusal("role", host=host, method=method, caller=str(principal))
             raise Forbidden(f"{principal} may not do this; its role does not allow it")
+        if method != "http/metrics" and self.turns_away(principal):
+            self.record_refusal("node_revoked", host=host, method=method, caller=str(principal))
+            raise NodeRevoked(NODE_REVOKED)
         # Calls to actors count toward the rate in `check_call`, one by one.
         if method not in _CALLS and not self._is_affordable(principal):
             self.record_refusal("rate", host=host, method=method, caller=str(principal))
             raise Forbidden(f"more than {self._rate_max} requests in a second", is_too_often=True)
         _CURRENT.set(principal)
 
+    def turns_away(self, principal: Principal) -> bool:
+        """Whether this node is revoked, and the caller is not known to be on its machine."""
+        return principal is not LOCAL and self.is_node_revoked() and not is_own_address(principal.address)
+
     def lets(self, method: str) -> bool:
         """Counts a request toward the caller's rate, and returns whether it is allowed. Records no refusal."""
+        if self.outage.refusal:
+            return False
         principal = current()
         return principal is LOCAL or (
             principal.role in METHODS.get(method, _OPERATORS) and self._is_affordable(principal)
@@ -358,7 +388,10 @@ class Access:
             self._streams.pop(end, None)
 
     def recheck(self) -> None:
-        """Ends streams whose token or certificate has expired or is revoked, or whose ticket is void."""
+        """Ends streams whose token or certificate has expired or is revoked, or whose ticket is void.
+
+        A revoked node also ends the streams of callers on other machines.
+        """
         for end, principal in list(self._streams.items()):
             if principal.token and self._entry(principal.token) is None:
                 self.record_refusal("token_ended", caller=str(principal))
@@ -368,6 +401,9 @@ class Access:
                 end()
             elif self._has_expired_certificate(principal):
                 self.record_refusal("certificate_expired", caller=str(principal))
+                end()
+            elif self.turns_away(principal):
+                self.record_refusal("node_revoked", caller=str(principal))
                 end()
 
     def readmitted_key(self, caller: str) -> str:
@@ -496,11 +532,11 @@ class Access:
         """Returns whether a ticket's key has been removed. Its expiry does not matter to an open stream."""
         return bool(principal.ticket_text) and read_ticket(principal.ticket_text, self.ticket_keys(), now_s=0) is None
 
-    def _principal(self, authorization: str, uris: Iterable[str], certificate: bytes) -> Principal | None:
+    def _principal(self, authorization: str, uris: Iterable[str], certificate: bytes, address: str) -> Principal | None:
         names = list(uris)
         name = parse(names[0]) if len(names) == 1 else None
         # The certificate is recorded even beside a token, because an endpoint may require both.
-        principal = partial(Principal, holder=name, certificate=certificate)
+        principal = partial(Principal, holder=name, certificate=certificate, address=address)
         scheme, _, token = authorization.partition(" ")
         if scheme.lower() == "bearer" and is_ticket(token.strip()):
             ticket = read_ticket(token.strip(), self.ticket_keys(), now_s=self._wall_s())

@@ -68,6 +68,11 @@ class DocumentAuthorizer:
             raise Forbidden(f"the ticket is not for the document {system}/{key}"[:256])
         return may_write
 
+    @property
+    def is_node_revoked(self) -> bool:
+        """Whether this node knows that it is revoked."""
+        return self._access.is_node_revoked()
+
     def lasting(self, end: Callable[[], object]) -> AbstractContextManager[None]:
         """Returns a context in which `end` is called if the token of the last `admit` becomes invalid."""
         return self._access.lasting(end)

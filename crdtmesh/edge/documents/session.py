@@ -7,7 +7,7 @@ import contextlib
 from typing import Final
 
 from crdtmesh.crdts.errors import CodecError
-from crdtmesh.edge.access import Forbidden
+from crdtmesh.edge.access import NODE_REVOKED, Forbidden, NodeRevoked
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.authorization import DocumentAuthorizer
 from crdtmesh.edge.documents.connection import INTERNAL_ERROR, TRY_AGAIN, Connection, Wait
@@ -108,6 +108,8 @@ class EditorSession:
             self._rights.enter_context(self._authorizer.lasting(self._revoke))
             participant = Participant(self._connection, key, may_write)
             document = await self._documents.join(name, participant)
+        except NodeRevoked as refused:
+            self._refuse(key, TRY_AGAIN, str(refused))
         except Forbidden as refused:
             code = UNAUTHORIZED if refused.is_anonymous else TRY_AGAIN if refused.is_too_often else FORBIDDEN
             self._refuse(key, code, str(refused))
@@ -124,7 +126,10 @@ class EditorSession:
         return False
 
     def _revoke(self) -> None:
-        self._connection.close(UNAUTHORIZED, "the token that opened this is no longer valid")
+        if self._authorizer.is_node_revoked:
+            self._connection.close(TRY_AGAIN, NODE_REVOKED)
+        else:
+            self._connection.close(UNAUTHORIZED, "the token that opened this is no longer valid")
 
     def _refuse(self, key: str | None, code: int, reason: str) -> None:
         refusal = messages.denied(reason, is_keyed=key is not None)

@@ -1,4 +1,4 @@
-"""Guards incoming gRPC calls: rejects unauthorized callers and unparsable messages.
+"""Guards incoming gRPC calls: rejects unauthorized callers, unparsable messages, and work that needs a failed store.
 
 An unparsable message ends its call as a client error. By itself, gRPC would report a server error with an unknown
 outcome, and log a traceback each time. Only unparsable single requests are counted here; a stream of requests is left
@@ -10,11 +10,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
+from urllib.parse import unquote
 
 import grpc
 from google.protobuf.message import DecodeError
 
-from crdtmesh.edge.access import PROXY_FIELDS, Access, Forbidden
+from crdtmesh.common.call_metadata import VIA_METADATA
+from crdtmesh.edge.access import NODE_REVOKED, PROXY_FIELDS, Access, Forbidden, NodeRevoked, current
 from crdtmesh.edge.grpc_api.context import CallerContext, Context
 from crdtmesh.edge.grpc_api.errors import abort
 from crdtmesh.edge.grpc_api.shortcuts import Shortcuts
@@ -26,6 +28,16 @@ MALFORMED: Final = "malformed_message"
 # Headers that mark a request from a web page or a proxy. A gRPC-Web proxy forwards the page's `origin`.
 _FOREIGN: Final = ("origin", *PROXY_FIELDS)
 _FOREIGN_NAMES: Final = frozenset(_FOREIGN)
+# Headers that mark a request which a proxy or another mesh has forwarded.
+_FORWARDED: Final = frozenset({VIA_METADATA, *PROXY_FIELDS})
+
+MOVABLE_HEADER: Final = "crdtmesh-movable"
+"""Sent by a host that has another address, and therefore wants to be sent away if this node steps aside."""
+
+_HOST_STREAM: Final = "crdtmesh.v1.ActorHost/Connect"
+_STORE_SERVICES: Final = ("crdtmesh.v1.State/", "crdtmesh.v1.Actors/")
+# The runtime itself decides which calls need the store, and a wait for a job lasts until its client is dismissed.
+_SERVED_WITHOUT_STORE: Final = frozenset({"crdtmesh.v1.Actors/Invoke", "crdtmesh.v1.Actors/Job"})
 
 # Called with a reason and a detail when incoming data is rejected.
 OnRejected = Callable[[str, str], None]
@@ -107,12 +119,16 @@ class GuardedServer:
         if handler.request_streaming:
             parse, serialize = _batch_reader(handler.request_deserializer), handler.response_serializer
             behavior = self._shortcuts.passing(handler.stream_stream, parse, serialize)
+            if method == _HOST_STREAM:
+                behavior = self._dismissible(behavior)
             return grpc.stream_stream_rpc_method_handler(_forgetting(self._entered(method, behavior)), parse, serialize)
         if handler.response_streaming:
             # Authorize before parsing, so that no work is spent on an unauthenticated client's message.
             behavior = self._entered(method, self._unary(handler.unary_stream, handler.request_deserializer))
             return grpc.unary_stream_rpc_method_handler(_forgetting(behavior), None, handler.response_serializer)
-        behavior = self._counted(self._entered(method, self._unary(handler.unary_unary, handler.request_deserializer)))
+        needs_store = method.startswith(_STORE_SERVICES) and method not in _SERVED_WITHOUT_STORE
+        behavior = self._unary(handler.unary_unary, handler.request_deserializer, needs_store=needs_store)
+        behavior = self._counted(self._entered(method, behavior))
         return grpc.unary_unary_rpc_method_handler(_forgetting(behavior), None, handler.response_serializer)
 
     def _counted(self, behavior: Behavior) -> Behavior:
@@ -126,6 +142,21 @@ class GuardedServer:
 
         return serve
 
+    def _dismissible(self, behavior: Behavior) -> Behavior:
+        """Wraps the stream of a host, so that a movable host is sent away while this node has stepped aside."""
+        outage = self._access.outage
+
+        async def serve(request: Any, context: CallerContext) -> Any:
+            if MOVABLE_HEADER not in dict(context.invocation_metadata() or ()):
+                return await behavior(request, context)
+            if not outage.is_aside:
+                ending = _Ending()
+                with ending, outage.dismissing(ending.end):
+                    return await behavior(request, context)
+            return await abort(context, ErrorCode.STORAGE_FAILED, outage.refusal, status=grpc.StatusCode.UNAVAILABLE)
+
+        return serve
+
     def _entered(self, method: str, behavior: Behavior) -> Behavior:
         """Wraps a method so that only authorized callers reach it. On a public endpoint it is returned unwrapped."""
         is_open = self._access.is_open
@@ -136,62 +167,54 @@ class GuardedServer:
             headers = dict(context.invocation_metadata() or ())
             if is_open and _FOREIGN_NAMES.isdisjoint(headers):
                 return await behavior(request, context)
-            foreign = next(filter(headers.__contains__, _FOREIGN), "")
             try:
-                await self._enter(method, context, str(headers.get("authorization", "")), foreign)
+                await self._enter(method, context, headers)
             except grpc.aio.AbortError:
                 self._shortcuts.forget(str(headers.get(SHORTCUT_METADATA, "")))
                 raise
-            task = asyncio.current_task()
-            assert task is not None
-            is_ended = False
-
-            def end() -> None:
-                nonlocal is_ended
-                is_ended = task.cancel()
-
-            try:
-                with self._access.lasting(end):
-                    return await behavior(request, context)
-            except asyncio.CancelledError:
-                if not is_ended:
-                    raise
-                status = grpc.StatusCode.UNAUTHENTICATED
-                await abort(
-                    context,
-                    ErrorCode.FORBIDDEN,
-                    "the certificate or token is no longer valid",
-                    Outcome.UNKNOWN,
-                    status=status,
-                )
+            ending = _Ending()
+            with ending, self._access.lasting(ending.end):
+                return await behavior(request, context)
+            if self._access.turns_away(current()):
+                # Without an error code, clients of every version take this for a lost connection, and move on.
+                await context.abort(grpc.StatusCode.UNAVAILABLE, NODE_REVOKED)
+            message, status = "the certificate or token is no longer valid", grpc.StatusCode.UNAUTHENTICATED
+            return await abort(context, ErrorCode.FORBIDDEN, message, Outcome.UNKNOWN, status=status)
 
         return serve
 
-    async def _enter(self, method: str, context: CallerContext, authorization: str, foreign: str) -> None:
+    async def _enter(self, method: str, context: CallerContext, headers: Mapping[str, Any]) -> None:
         host = context.peer()
         security = context.auth_context()
         names = security.get("x509_subject_alternative_name", ())
         # A proxy in the same pod also connects from loopback, but to the port with TLS.
         is_plain = b"insecure" in security.get("transport_security_type", ())
-        is_loopback = self._access.has_loopback and is_plain and host.startswith("ipv4:127.")
+        is_from_loopback = host.startswith("ipv4:127.")
+        is_loopback = self._access.has_loopback and is_plain and is_from_loopback
+        is_forwarded = (self._access.has_one_address and is_from_loopback) or not _FORWARDED.isdisjoint(headers)
         uris = [name.decode(errors="replace") for name in names if name.startswith(b"spiffe://")]
         try:
             self._access.enter(
                 method,
                 is_local=is_loopback or host.startswith("unix:"),
-                authorization=authorization,
+                authorization=str(headers.get("authorization", "")),
                 uris=uris,
                 certificate=b"".join(security.get("x509_pem_cert", ())),
                 host=host,
-                foreign=foreign,
+                foreign=next(filter(headers.__contains__, _FOREIGN), ""),
+                address="" if is_forwarded else _address_of(host),
             )
+        except NodeRevoked as refused:
+            await abort(context, ErrorCode.STORAGE_FAILED, str(refused), status=grpc.StatusCode.UNAVAILABLE)
         except Forbidden as refused:
             code = ErrorCode.LIMIT_REACHED if refused.is_too_often else ErrorCode.FORBIDDEN
             status = grpc.StatusCode.UNAUTHENTICATED if refused.is_anonymous else None
             await abort(context, code, str(refused), status=status)
 
-    def _unary(self, behavior: Behavior, parse: Callable[[bytes], Any]) -> Callable[[bytes, Context], Awaitable[Any]]:
+    def _unary(self, behavior: Behavior, parse: Callable[[bytes], Any], *, needs_store: bool = False) -> Behavior:
         async def serve(data: bytes, context: Context) -> Any:
+            if needs_store and (refusal := self._access.outage.refusal):
+                await abort(context, ErrorCode.STORAGE_FAILED, refusal)
             try:
                 request = parse(data)
             except DecodeError as error:
@@ -200,6 +223,31 @@ class GuardedServer:
             return await behavior(request, context)
 
         return serve
+
+
+class _Ending:
+    """A block of the current task that `end` interrupts. The task continues after the block."""
+
+    def __init__(self) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._task = task
+        self._is_ended = False
+
+    def end(self) -> None:
+        """Interrupts the block."""
+        self._is_ended = self._task.cancel()
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> bool:
+        return self._is_ended and kind is asyncio.CancelledError
+
+
+def _address_of(peer: str) -> str:
+    """Returns the IP address in gRPC's name of a peer, such as `ipv6:%5B::1%5D:5000`."""
+    return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
 
 
 def _forgetting(behavior: Behavior) -> Behavior:

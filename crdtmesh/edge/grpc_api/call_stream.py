@@ -68,7 +68,8 @@ class CallStream:
             self._engine.caller_names.note(caller, str(principal))
         try:
             async with companion(self._pump.run()) as writer:
-                await each(requests, partial(self._take, caller))
+                with self._access.outage.dismissing(self._dismiss_for_outage):
+                    await each(requests, partial(self._take, caller))
                 while self._engine.runtime.awaits_replies(caller):
                     self._replied.clear()
                     await self._replied.wait()
@@ -124,10 +125,14 @@ class CallStream:
 
     def dismiss(self) -> None:
         """Tells the client that the node accepts no more calls, so that the client ends the stream itself."""
+        self._ask_to_move(ErrorCode.DRAINING, "the node is shutting down")
+
+    def _dismiss_for_outage(self) -> None:
+        self._ask_to_move(ErrorCode.STORAGE_FAILED, self._access.outage.refusal)
+
+    def _ask_to_move(self, code: ErrorCode, message: str) -> None:
         refused = ReplyColumns()
-        refused.failures.append(
-            CallFailure(LAST_ID, ErrorCode.DRAINING, Outcome.NOT_APPLIED, "the node is shutting down")
-        )
+        refused.failures.append(CallFailure(LAST_ID, code, Outcome.NOT_APPLIED, message))
         self.deliver_replies(refused)
 
     def _permitted(self, calls: Iterable[tuple[Any, ...]]) -> Iterator[tuple[Any, ...]]:

@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from crdtmesh.edge.access import Access
+from crdtmesh.edge.access import Access, NodeRevoked
 from crdtmesh.edge.access import Forbidden as Refused
 from crdtmesh.edge.adapters import registration
 from crdtmesh.edge.contracts.services import Contracts
@@ -153,6 +153,8 @@ class HttpApi:
             if reply.pieces is not None:
                 pieces = while_authorized(self._access, reply.pieces, request)
                 reply = reply._replace(fields=(*reply.fields, _AT_ONCE), pieces=pieces)
+        except NodeRevoked as refused:
+            reply = route.tell(503, str(refused))
         except Refused as refused:
             status = 401 if refused.is_anonymous else 429 if refused.is_too_often else 403
             challenge = (("WWW-Authenticate", "Bearer"),) if refused.is_anonymous else ()

@@ -124,6 +124,7 @@ def enter_as(access: Access, method: str, request: Request, *, foreign: str, sho
         uris=() if name is None else (name.uri,),
         certificate=b"" if tls is None else tls.getpeercert(binary_form=True),
         host=_peer(request) or "",
+        address="" if proxy_field(request) else _peer(request) or "",
     )
 
 

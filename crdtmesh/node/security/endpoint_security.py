@@ -5,6 +5,7 @@ They are open on loopback or with `--insecure`. Otherwise they use TLS, with a t
 
 from __future__ import annotations
 
+import ipaddress
 import logging
 import ssl
 from collections.abc import Mapping
@@ -84,6 +85,7 @@ class EndpointSecurity:
         )
         self.access.needs_certificate = self._is_guarded and self._asks_for_certificates
         self.access.has_loopback = config.api_loopback and is_exposed
+        self.access.has_one_address = is_exposed and not ipaddress.ip_address(config.api_address).is_unspecified
         if self._is_guarded:
             self._tokens = read_tokens(config.identity.tokens)
             self.reload_certificates()

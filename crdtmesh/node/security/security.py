@@ -108,6 +108,7 @@ class NodeSecurity:
         )
         self._warnings += self.endpoints.warnings
         self.access.ticket_keys = TicketKeys(config.identity.ticket_key, lambda: self.keyring)
+        self.access.is_node_revoked = lambda: self.links is not None and self._is_banned()
         if config.insecure:
             if not is_loopback(config.bind):
                 self._warnings.append(meaning := Condition.OPEN_TO_PEERS.says())

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.edge.access import METHODS, Access, Forbidden, current
+from crdtmesh.edge.access import METHODS, Access, Forbidden, NodeRevoked, current
 from crdtmesh.edge.policies import Policies, Policy
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.tickets import Ticket, sign_ticket
@@ -55,6 +55,47 @@ def test_invalid_token_gets_no_access(authorization: str) -> None:
 
     assert refused.value.is_anonymous
     assert {"access.refused.unauthenticated": 1} == access.counters()
+
+
+def revoked() -> Access:
+    access = guarded()
+    access.is_node_revoked = lambda: True
+    return access
+
+
+@pytest.fixture
+def one_address(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("crdtmesh.edge.access.is_own_address", lambda address: address == "192.0.2.1")
+
+
+@pytest.mark.usefixtures("one_address")
+@pytest.mark.parametrize("address", ["192.0.2.2", ""], ids=["another machine", "forwarded"])
+def test_revoked_node_refuses_other_machines_except_for_metrics(address: str) -> None:
+    shown = {"authorization": f"Bearer {TOKEN}", "address": address}
+    with pytest.raises(NodeRevoked, match="this node is revoked"):
+        entered(revoked(), "crdtmesh.v1.Actors/InvokeStream", **shown)
+    assert "client/till" == entered(revoked(), "http/metrics", **shown)
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "::ffff:127.0.0.1"])
+def test_revoked_node_serves_its_own_machine(address: str) -> None:
+    assert "local" == entered(revoked(), is_local=True)
+    assert "client/till" == entered(revoked(), authorization=f"Bearer {TOKEN}", address=address)
+
+
+@pytest.mark.usefixtures("one_address")
+@pytest.mark.parametrize(("address", "expected"), [("192.0.2.1", []), ("192.0.2.2", ["ended"])])
+def test_node_that_learns_of_its_revocation_ends_the_streams_of_other_machines(address: str, expected: list) -> None:
+    access, ended = guarded(), []
+
+    def stream() -> None:
+        access.enter("crdtmesh.v1.State/Watch", is_local=False, authorization=f"Bearer {TOKEN}", address=address)
+        with access.lasting(lambda: ended.append("ended")):
+            access.is_node_revoked = lambda: True
+            access.recheck()
+
+    contextvars.copy_context().run(stream)
+    assert expected == ended
 
 
 def test_token_expires() -> None:

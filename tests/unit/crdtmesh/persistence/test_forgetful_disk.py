@@ -22,7 +22,7 @@ from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 
 folder, disk, *steps = sys.argv[1:]
 done = queue.Queue()
-options = SqliteOptions(directory=pathlib.Path(folder), node="a", cluster="c")
+options = SqliteOptions(directory=pathlib.Path(folder), node="a", cluster="c", awaits_disk="retried" in steps)
 store = SqliteStore(options, lambda seq, error: done.put(error))
 store.open()
 print(*(record.data.decode() for record in records_of(store.load())), flush=True)
@@ -108,6 +108,11 @@ def test_what_a_store_shows_after_a_kill_in_a_sync_is_on_disk(machine: Machine) 
     (shown, *_) = machine.run()
     assert "milk never synced" == shown, "the unsynced row is read from the page cache"
     assert shown == machine.cut_power()
+
+
+def test_commit_that_is_repeated_after_a_failed_sync_is_on_disk_once(machine: Machine) -> None:
+    assert ["", "done", "done", "done"] == machine.run("milk", "fail", "retried", "tea")
+    assert "milk retried tea" == machine.cut_power()
 
 
 def test_what_a_store_shows_after_a_failed_sync_is_on_disk(machine: Machine) -> None:
