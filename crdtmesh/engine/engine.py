@@ -83,6 +83,7 @@ class Engine:
         requests: awaitable requests to the replica and its peers.
         single_calls: the number of unary calls in flight. The endpoints maintain it.
         caller_names: the names of authenticated callers. The endpoints record them.
+        ignores_replication: whether the peers' messages for the replica are dropped, as if they had been lost.
         commits: receives completions from the store's thread.
         client_rejected: counts a protocol violation by a client or host, and logs it at a bounded rate.
     """
@@ -125,6 +126,7 @@ class Engine:
         self._timer = DeadlineTimer(self._loop, self.wake)
         self._batching_timer: asyncio.TimerHandle | None = None
         self.single_calls = 0
+        self.ignores_replication = False
         self.caller_names = CallerNames()
         runtime.name_callers(self.caller_names.of)
         self._flushed: list[asyncio.Future[None]] = []
@@ -263,7 +265,7 @@ class Engine:
         """Passes a peer's message to the runtime or the replica, depending on its channel."""
         if channel is Channel.INVOKE:
             self.woken().peer_message(peer, payload)
-        else:
+        elif not self.ignores_replication:
             self.replica.receive(payload, peer, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
             self.wake()
 

@@ -11,7 +11,6 @@ import contextlib
 import dataclasses
 import logging
 import shlex
-import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
@@ -297,8 +296,7 @@ class NodeStorage:
                 _await_store(engine)
             elif was_unreachable and not is_unreachable and store.failure is None:
                 logs.event(_LOG, logging.INFO, "store.reachable", store=self.location)
-            if is_unreachable:
-                engine.replica.lease.restart_grace(time.monotonic_ns())
+            engine.replica.lease.suspend(is_suspended=is_unreachable)
             if len(key_ids) > 1 and len(store.key_ids) == 1:
                 logs.event(_LOG, logging.INFO, "store.encrypted", key=store.key_ids[0])
             was_unreachable, key_ids = is_unreachable, store.key_ids

@@ -60,7 +60,7 @@ class LeaseState(enum.Enum):
     """Which durable work (stored tasks such as durable calls and jobs) a node may start."""
 
     WAITING = enum.auto()
-    """No durable work may start: the node is catching up, or has lacked a majority for less than `GRACE_NS`."""
+    """No durable work may start: the node is catching up or suspended, or has only just lost its majority."""
     CURRENT = enum.auto()
     """The node has a majority and has caught up with it, so it may start the durable work that it owns."""
     ISOLATED = enum.auto()
@@ -109,7 +109,7 @@ class Lease:
         self.version = 0
         self.voters: frozenset[str] = frozenset()
         self.majority = 1
-        self._is_held = False
+        self._is_held = self._is_suspended = False
         self._expects_voters = False
         self._wanted_until_ns = self._renew_ns = 0
         # When this node noticed that it has no majority, and when a link last went down.
@@ -158,13 +158,16 @@ class Lease:
             self._kernel.timers.arm_by((Timer.LEASE, None), now_ns)
         self._wanted_until_ns = now_ns + WANTED_NS
 
-    def restart_grace(self, now_ns: int) -> None:
-        """Begins `GRACE_NS` again. Call it repeatedly while the store is unreachable.
+    def suspend(self, *, is_suspended: bool) -> None:
+        """Withholds the lease while the store does not work. Afterwards the node catches up, and `GRACE_NS` begins.
 
         Renewals wait for the store, so its outage looks like a partition. This node would then run the work that its
         peers take over, and could not even record that.
         """
-        self._lost_ns = self._unlinked_ns = now_ns
+        if is_suspended != self._is_suspended:
+            self._is_suspended = is_suspended
+            self._lost_ns = self._unlinked_ns = self._kernel.now_ns
+            self._needed_round = self.begin_catch_up()
 
     def begin_catch_up(self) -> int:
         """Starts to fetch the events that the linked peers have now. Returns the round to pass to `has_caught_up`.
@@ -303,6 +306,8 @@ class Lease:
             self._round = self._needed_round = self._round + 1
 
     def _state_now(self, *, is_wanted: bool) -> LeaseState:
+        if self._is_suspended:
+            return LeaseState.WAITING
         if self._has_majority:
             is_current = self.state is LeaseState.CURRENT or self.has_caught_up(self._needed_round)
             return LeaseState.CURRENT if is_current else LeaseState.WAITING

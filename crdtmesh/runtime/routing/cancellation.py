@@ -50,22 +50,39 @@ class CallCancellation:
                 if turn.is_void:  # its caller has already got `undone`, but the host may still hang on it
                     self._abandon(turn)
                 continue
-            if turn.phase is TurnPhase.QUEUED:
-                self._take_out(turn)
-                message = "the deadline passed before the call reached a host"
-                if turn.place_until_ns and self._kernel.awaits_rights(turn.call[1]):
-                    message = RIGHTS_AWAITED
-                elif turn.place_until_ns and turn.activation is None:
-                    message += "; no host of its actor was reachable"
-                self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
-            elif turn.phase is TurnPhase.READ_PENDING or turn.kind is TurnKind.READ:
-                message = "the deadline passed before the state could be read"
-                self._replies.report_failure(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
-            else:
-                message = "the deadline passed; the call may have had its effect, or still get it"
-                self._replies.report_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
-                self._abandon(turn)
+            self._end(turn, ErrorCode.TIMEOUT, self._timeout_message(turn))
         self._resume_unblocked()
+
+    def fail_waiting(self, message: str) -> None:
+        """Ends the calls for which clients and peers wait, because the store does not work. They may still commit."""
+        for turn in list(self._live.values()):
+            caller = turn.caller
+            if not (caller is None or caller.is_node or turn.is_one_way or turn.kind is TurnKind.OWN):
+                self._end(turn, ErrorCode.STORAGE_FAILED, message)
+        self._resume_unblocked()
+
+    def _end(self, turn: Turn, code: ErrorCode, message: str) -> None:
+        """Fails a call with the outcome that its phase allows."""
+        if turn.phase is TurnPhase.QUEUED:
+            self._take_out(turn)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+        elif _only_reads(turn):
+            self._replies.report_failure(turn, code, Outcome.NOT_APPLIED, message)
+        else:
+            self._replies.report_failure(turn, code, Outcome.UNKNOWN, message)
+            self._abandon(turn)
+
+    def _timeout_message(self, turn: Turn) -> str:
+        if turn.phase is not TurnPhase.QUEUED:
+            if _only_reads(turn):
+                return "the deadline passed before the state could be read"
+            return "the deadline passed; the call may have had its effect, or still get it"
+        if turn.place_until_ns and self._kernel.awaits_rights(turn.call[1]):
+            return RIGHTS_AWAITED
+        message = "the deadline passed before the call reached a host"
+        if turn.place_until_ns and turn.activation is None:
+            message += "; no host of its actor was reachable"
+        return message
 
     def detach_one_way(self, caller: Caller) -> None:
         """Detaches the one-way calls of a caller that has disconnected, so that they still run."""
@@ -126,3 +143,7 @@ class CallCancellation:
             self._remote_calls.cancel(turn)
             turn.phase = TurnPhase.DONE
             del self._live[turn.number]
+
+
+def _only_reads(turn: Turn) -> bool:
+    return turn.phase is TurnPhase.READ_PENDING or turn.kind is TurnKind.READ

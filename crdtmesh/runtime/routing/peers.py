@@ -43,9 +43,9 @@ MESSAGE_BYTES_SOFT: Final = 256 << 10
 # Estimated overhead of a call or reply: numbers, indices and headers.
 ITEM_BYTES: Final = 32
 
-# The errors with which a peer declines a call, because it has no host for the actor or is shutting down. If the call
-# did not run there, another node may run it.
-MOVED: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.DRAINING})
+# The errors with which a peer declines a call, because it has no host for the actor, is shutting down or cannot
+# write. If the call did not run there, another node may run it.
+MOVED: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.DRAINING, ErrorCode.STORAGE_FAILED})
 
 
 class PeerCalls:

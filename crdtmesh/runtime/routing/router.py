@@ -23,7 +23,14 @@ from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
-from crdtmesh.runtime.definition import OPAQUE_TYPE, READ_ACTIONS, STATE_TYPE_PREFIX, ActorDefinition, StateKind
+from crdtmesh.runtime.definition import (
+    MESH_SYSTEM,
+    OPAQUE_TYPE,
+    READ_ACTIONS,
+    STATE_TYPE_PREFIX,
+    ActorDefinition,
+    StateKind,
+)
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import COMMANDS, CONFIRM, DURABLE_TIMEOUT_BIT, ONE_WAY_TIMEOUT_MS, CallExtra
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
@@ -55,6 +62,7 @@ class Router:
         remote_calls: the calls for systems in other meshes.
         cancellation: times out and cancels calls.
         is_draining: the node is shutting down, and admits only its own calls.
+        store_refusal, is_aside: see `Runtime.store_changed`.
     """
 
     def __init__(
@@ -87,6 +95,8 @@ class Router:
         self.remote_calls = RemoteCalls(kernel, replies, routes, self._unplaced, turns.deadlines)
         self.cancellation = CallCancellation(kernel, replies, turns, routes, lifecycle, remote_calls=self.remote_calls)
         self.is_draining = False
+        self.store_refusal = ""
+        self.is_aside = False
 
     # --- in
 
@@ -115,6 +125,9 @@ class Router:
         if call_id in caller.calls or is_refused or len(self._live) >= options.calls_max + reserve:
             self.refuse(caller, call_id)
             return None
+        if self.store_refusal and not caller.is_node and not self._serves_without_store(call):
+            self._replies.refuse(caller, call_id, ErrorCode.STORAGE_FAILED, self.store_refusal)
+            return None
         terms = None if (extra := call[6]) is None or TERMS.isdisjoint(extra.metadata) else extra
         if terms is not None and (problem := terms_problem(terms)) is not None:
             self._replies.refuse(caller, call_id, ErrorCode.INVALID_REQUEST, problem)
@@ -139,6 +152,14 @@ class Router:
         caller.calls[call_id] = self._live[number] = turn
         self._deadlines.add(turn.deadline_ns, number)
         return turn
+
+    def _serves_without_store(self, call: CallTuple) -> bool:
+        """Whether a call only waits for a job, or is for a stateless actor that no other node could serve."""
+        _, actor, action, *_, extra = call
+        if actor.system == MESH_SYSTEM:
+            return True
+        is_plain = bool(action) and (extra is None or not extra.scheduled_ms)
+        return is_plain and not self.is_aside and not self._instances.has_state(actor)
 
     def refuse(self, caller: Caller, call_id: int) -> None:
         """Fails a call that cannot be admitted, with the reason."""

@@ -46,12 +46,22 @@ def test_minority_waits_for_the_grace_period_and_is_then_isolated() -> None:
 def test_grace_period_begins_only_after_an_outage_of_the_store() -> None:
     mesh = holding("abc")
     cut(mesh, "a", "bc")
-    for _ in range(3):
-        mesh["a"].replica.lease.restart_grace(mesh.now_ns)
-        run(mesh, 9)
-        assert LeaseState.WAITING is states(mesh)[0]
+    mesh["a"].replica.lease.suspend(is_suspended=True)
+    run(mesh, 30)
+    assert LeaseState.WAITING is states(mesh)[0]
+    mesh["a"].replica.lease.suspend(is_suspended=False)
+    run(mesh, 9)
+    assert LeaseState.WAITING is states(mesh)[0]
     run(mesh, 2)
     assert LeaseState.ISOLATED is states(mesh)[0]
+
+
+def test_sole_voter_has_no_lease_during_an_outage_of_its_store() -> None:
+    mesh = holding("a")
+    for is_suspended, expected in ((True, LeaseState.WAITING), (False, LeaseState.CURRENT)):
+        mesh["a"].replica.lease.suspend(is_suspended=is_suspended)
+        run(mesh, 1)
+        assert [expected] == states(mesh)
 
 
 def test_each_of_two_voters_survives_the_other() -> None:
