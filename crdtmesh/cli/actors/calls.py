@@ -7,12 +7,14 @@ import datetime as dt
 import itertools
 import json
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from crdtmesh.cli.actors.dead_letters import Selection, selection_options
 from crdtmesh.cli.support.client import DefaultGroup, client_command, fail, system_name
 from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.identity.names import ROLES
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -20,6 +22,8 @@ if TYPE_CHECKING:
 
 IDS_PER_REQUEST: Final = 1_000
 """The most ids that a node accepts in one request. `calls` can list ten times as many."""
+
+_HEAD: Final = ("ID", "KIND", "PHASE", "CALL", "AT", "AGAIN", "BY", "REASON")
 
 
 @click.group(cls=DefaultGroup, default="list", name="calls")
@@ -41,8 +45,7 @@ async def list_calls(client: Client, *, output: str, limit: int) -> None:
         more = {"has_more": True} if len(calls) < total else {}
         click.echo(json.dumps({"calls": [dataclasses.asdict(call) for call in calls], **more}))
         return
-    head = ("ID", "KIND", "PHASE", "CALL", "AT", "AGAIN", "BY", "REASON")
-    echo_table(head, [_row(call) for call in calls])
+    echo_table(_HEAD, [_row(call) for call in calls])
     if len(calls) < total:
         echo(f"{len(calls)} of {total}; raise --limit to see more", err=True)
 
@@ -60,24 +63,43 @@ def _row(call: KeptCall) -> tuple[str, ...]:
 
 
 @command.command(name="retry")
-@click.argument("ids", metavar="ID...", nargs=-1, required=True)
+@selection_options
 @client_command
-async def retry(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
-    """Retry dead letters, or the event at which a projection is stuck."""
-    ids = tuple(dict.fromkeys(ids))
-    _tell("retried", ids, await _in_batches(client.retry_calls, ids), output)
+async def retry(client: Client, *, output: str, **selected: Any) -> None:
+    """Retry dead letters, or the event at which a projection is stuck.
+
+    Name them by their ids, or select dead letters with the options.
+    """
+    await _change(client, "retried", client.retry_calls, Selection(**selected), output)
 
 
 @command.command(name="drop")
-@click.argument("ids", metavar="ID...", nargs=-1, required=True)
+@selection_options
 @client_command
-async def drop(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
+async def drop(client: Client, *, output: str, **selected: Any) -> None:
     """Remove waiting calls, dead letters or schedules.
 
-    A schedule that an actor declares ends when you remove it from the actor's code.
+    Name them by their ids. The options select only dead letters. A schedule that an actor declares ends when you
+    remove it from the actor's code.
     """
-    ids = tuple(dict.fromkeys(ids))
-    _tell("dropped", ids, await _in_batches(client.drop_calls, ids), output)
+    await _change(client, "dropped", client.drop_calls, Selection(**selected), output)
+
+
+@command.command(name="forget")
+@click.argument("name")
+@client_command
+async def forget(client: Client, *, output: str, name: str) -> None:
+    """Forget the unconfirmed calls of another mesh that is permanently gone.
+
+    NAME is the name of its token or certificate. Single-writer actors free that memory with their next write. If the
+    mesh returns after all, the calls that it has not confirmed may run again.
+    """
+    from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import ForgetSiteRequest
+
+    role, _, rest = name.strip().partition("/")
+    name = rest if rest and role in ROLES else name.strip()  # lists and logs show ROLE/NAME
+    await client.unary("Actors.ForgetSite", ForgetSiteRequest(name=name), None)
+    echo(json.dumps({"forgotten": name}) if output == "json" else f"the unconfirmed calls of {name} are forgotten")
 
 
 @command.command(name="cancel")
@@ -93,6 +115,28 @@ async def cancel(client: Client, *, output: str, system: str, call_id: str) -> N
     if not await client.cancel_call(system, call_id):
         fail(f"no call {call_id!r} is waiting in system {system!r}; it may have started or ended", output=output)
     click.echo(json.dumps({"cancelled": call_id}) if output == "json" else "cancelled")
+
+
+async def _change(
+    client: Client, done: str, change: Callable[..., Awaitable[list[bool]]], selection: Selection, output: str
+) -> None:
+    """Retries or drops the named calls or the selected dead letters. `done` is the verb for the report."""
+    selection.check()
+    if selection.ids:
+        ids = tuple(dict.fromkeys(selection.ids))
+        _tell(done, ids, await _in_batches(change, ids), output)
+        return
+    letters = await selection.dead_letters(client, need_arguments=done == "retried")
+    ids = tuple(dict.fromkeys(letter.id for letter in letters))
+    if not selection.dry_run:  # a dead letter that has expired meanwhile is no error
+        ids = tuple(itertools.compress(ids, await _in_batches(change, ids)))
+    if output == "json":
+        click.echo(json.dumps({done: ids, "dry_run": selection.dry_run}))
+    elif selection.dry_run:
+        echo_table(_HEAD, [_row(letter) for letter in letters])
+        click.echo(f"{len(ids)} would be {done}; nothing was changed")
+    else:
+        click.echo(f"{done} {len(ids)}")
 
 
 async def _in_batches(change: Callable[..., Awaitable[list[bool]]], ids: tuple[str, ...]) -> list[bool]:
