@@ -6,7 +6,14 @@ import hashlib
 from collections.abc import Callable
 from typing import NamedTuple
 
-from crdtmesh.common.call_metadata import CALLER_METADATA, EXISTING_METADATA, VIA_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import (
+    CALLER_METADATA,
+    EXISTING_METADATA,
+    RECEIPT_METADATA,
+    SITE_METADATA,
+    VIA_METADATA,
+    WAITING_METADATA,
+)
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import FAMILY_CHARS, NESTED_METADATA, parse_nested
 from crdtmesh.runtime.address import ActorAddress
@@ -84,9 +91,14 @@ def split_unsupported(batch: RemoteBatch) -> tuple[RemoteBatch, list[CallFailure
 
 
 class StreamCodec:
-    """Encodes the calls and decodes the replies of one stream, on which each name is sent only once."""
+    """Encodes the calls and decodes the replies of one stream, on which each name is sent only once.
 
-    def __init__(self, origin: Origin) -> None:
+    Args:
+        knows_sites: the node has version 0.4.0. An older node would pass a call's site and receipt on to its effects.
+    """
+
+    def __init__(self, origin: Origin, *, knows_sites: bool) -> None:
+        self._omitted = () if knows_sites else (RECEIPT_METADATA, SITE_METADATA)
         self.headers = ((VIA_METADATA, origin.name),)
         self._origin = origin
         self._ours = NameBinder()
@@ -109,7 +121,10 @@ class StreamCodec:
         )
         for number, extra in zip(ids, extras, strict=True):
             if extra is not None:
-                message.extras.add(id=number, metadata=self._origin.metadata(extra))
+                metadata = self._origin.metadata(extra)
+                for key in self._omitted:
+                    metadata.pop(key, None)
+                message.extras.add(id=number, metadata=metadata)
         return message
 
     def decode(self, batch: actors_pb2.ReplyBatch) -> tuple[list[tuple[int, str, bytes]], list[CallFailure]]:

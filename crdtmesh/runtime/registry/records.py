@@ -12,7 +12,7 @@ from types import MappingProxyType
 from typing import Final
 
 from crdtmesh.common.call_metadata import CONSUMER_METADATA, STORE_METADATA, WAITING_METADATA
-from crdtmesh.common.levels import level_in
+from crdtmesh.common.levels import OPERATION_METADATA, level_in
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.replication.agreement.ballots import Ballot
@@ -174,8 +174,10 @@ class Turn:
     def nested(self) -> NestedCall | None:
         """The calling host's description, if this is a nested call with an operation id."""
         extra = self.call[6]
-        text = None if extra is None else extra.metadata.get(NESTED_METADATA)
-        return None if text is None else parse_nested(text, self.operation_id)
+        if extra is None or NESTED_METADATA not in extra.metadata:
+            return None
+        # `operation_id` differs from the given id if the call comes from another mesh.
+        return parse_nested(extra.metadata[NESTED_METADATA], extra.metadata.get(OPERATION_METADATA, ""))
 
     @property
     def id_source(self) -> IdSource:

@@ -33,13 +33,13 @@ SENT_BYTES_MAX: Final = 16 * 1024 * 1024  # the largest message that a node acce
 # Limit on a received message. An entry may have 64 MiB, and its protobuf encoding is at most twice as large.
 _RECEIVED_BYTES_MAX: Final = 128 * 1024 * 1024
 
+PING_TIMEOUT_S: Final = 5.0
+
 _OPTIONS: Final = (
     ("grpc.max_receive_message_length", _RECEIVED_BYTES_MAX),
     ("grpc.max_send_message_length", SENT_BYTES_MAX),
-    # Detects within 15 s that a node vanished without closing its connection. Nodes allow one ping every 5 s.
+    # With `PING_TIMEOUT_S`, detects within 15 s that a node has vanished. Nodes allow one ping every 5 s.
     ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 5_000),
-    ("grpc.http2.ping_timeout_ms", 5_000),
     ("grpc.http2.max_pings_without_data", 0),
     # Without this, the channels of a process share one reconnect backoff of up to two minutes.
     ("grpc.use_local_subchannel_pool", 1),
@@ -156,7 +156,7 @@ class Credentials:
             )
 
 
-def _secure_channel(address: str, credentials: Credentials) -> Any:
+def _secure_channel(address: str, credentials: Credentials, options: Sequence[tuple[str, object]]) -> Any:
     credentials.check()
     own = None if credentials.certificate is None else pem(_read(credentials.certificate))
     secured = grpc.ssl_channel_credentials(pem(_read(credentials.authority)), own, own)
@@ -164,7 +164,7 @@ def _secure_channel(address: str, credentials: Credentials) -> Any:
         secured = grpc.composite_channel_credentials(secured, grpc.access_token_call_credentials(credentials.token))
     # Verify the certificate against this fixed name instead of the host name. Every node's certificate includes it, so
     # a node can be reached by any address.
-    options = (*_OPTIONS, ("grpc.ssl_target_name_override", SERVER_NAME))
+    options = (*options, ("grpc.ssl_target_name_override", SERVER_NAME))
     return grpc.aio.secure_channel(target_of(address), secured, options=options)
 
 
@@ -231,13 +231,16 @@ def claim_process() -> None:
     _Process.connected_pid = os.getpid()
 
 
-async def open_channel(address: str, *, timeout_s: float, credentials: Credentials | None = None) -> Any:
+async def open_channel(
+    address: str, *, timeout_s: float, credentials: Credentials | None = None, ping_timeout_s: float = PING_TIMEOUT_S
+) -> Any:
     """Returns a connected channel, which the caller must close.
 
     Args:
         address: in a format that `target_of` accepts.
         timeout_s: how long to wait, in seconds.
         credentials: for `tls:`; the default is `Credentials.from_environment`.
+        ping_timeout_s: after how many seconds an unanswered ping closes the connection.
 
     Raises:
         NotConnected: no node responds at the address. The subclass `NotTrusted` means that retrying won't help.
@@ -248,10 +251,12 @@ async def open_channel(address: str, *, timeout_s: float, credentials: Credentia
     claim_process()
     # gRPC reads this at startup. Its fork handlers do not work with its asyncio API, and crash some forked processes.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
+    ping_ms = int(ping_timeout_s * 1_000)
+    options = (*_OPTIONS, ("grpc.keepalive_timeout_ms", ping_ms), ("grpc.http2.ping_timeout_ms", ping_ms))
     if address.startswith(_TLS):
-        channel = _secure_channel(address, credentials or Credentials.from_environment())
+        channel = _secure_channel(address, credentials or Credentials.from_environment(), options)
     else:
-        channel = grpc.aio.insecure_channel(target_of(address), options=_OPTIONS)
+        channel = grpc.aio.insecure_channel(target_of(address), options=options)
     try:
         async with asyncio.timeout(timeout_s):
             await _ready(channel, address, str(credentials.authority) if credentials else "CRDTMESH_AUTHORITY")

@@ -8,11 +8,11 @@ import grpc.aio
 import pytest
 
 from crdtmesh.node.background import end_task
-from crdtmesh.node.remote import connection
+from crdtmesh.node.remote import connection, stream
 from crdtmesh.node.remote.batches import Origin
 from crdtmesh.node.remote.credentials import CredentialFiles
 from crdtmesh.sdk.errors import NotTrusted
-from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc, cluster_pb2, cluster_pb2_grpc
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, cluster_pb2, cluster_pb2_grpc
 
 
 class HungNode(actors_pb2_grpc.ActorsServicer, cluster_pb2_grpc.ClusterServicer):
@@ -25,14 +25,17 @@ class HungNode(actors_pb2_grpc.ActorsServicer, cluster_pb2_grpc.ClusterServicer)
         await asyncio.Event().wait()
 
     async def Members(self, request: object, context: object) -> cluster_pb2.MembersResponse:  # noqa: N802
+        return cluster_pb2.MembersResponse()
+
+    async def Probe(self, request: object, context: object) -> actors_pb2.ProbeResponse:  # noqa: N802
         if self.is_hung:
             await asyncio.Event().wait()
-        return cluster_pb2.MembersResponse()
+        return actors_pb2.ProbeResponse()
 
 
 async def test_stream_to_a_hung_node_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connection, "CHECK_PERIOD_S", 0.01)
-    monkeypatch.setattr(connection, "PROBE_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(stream, "CHECK_PERIOD_S", 0.01)
+    monkeypatch.setattr(stream, "PROBE_TIMEOUT_S", 0.05)
     node = HungNode()
     server = grpc.aio.server()
     actors_pb2_grpc.add_ActorsServicer_to_server(node, server)
