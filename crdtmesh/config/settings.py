@@ -66,6 +66,7 @@ COUNTS: Final[Mapping[str, tuple[int, int]]] = {
     "expected_nodes": (0, EXPECTED_NODES_MAX),
     "activations_max": (1, COUNT_MAX),
     "memory_mb_max": (0, COUNT_MAX),
+    "remote_backlog_max": (0, COUNT_MAX),
     "api_rate_max": (0, API_RATE_MAX),
     "push_interval_ms": (0, PUSH_INTERVAL_MS_MAX),
     "ttl_wait_s": (0, TTL_WAIT_S_MAX),
@@ -163,6 +164,8 @@ class NodeConfig:
         remote: `SYSTEM=tls:HOST:PORT` of actor systems in other meshes. Further addresses follow after commas.
         remote_dir: their credentials: the CA in `SYSTEM.pem`, and `SYSTEM.token` or `SYSTEM.client.pem`. Default:
             `IDENTITY_DIR/remote`.
+        remote_backlog_max: the most durable calls that may wait for one remote system. Further calls are refused, and
+            none is dropped. 0 means no limit.
     """
 
     name: str = field(default_factory=_default_name)
@@ -222,6 +225,7 @@ class NodeConfig:
     certificate_renewal: bool = True
     remote: tuple[str, ...] = ()
     remote_dir: Path | None = None
+    remote_backlog_max: int = 0
 
     def __post_init__(self) -> None:
         for key in ("name", "cluster", "system"):

@@ -352,6 +352,7 @@ _EXPECTED: Final[Mapping[str, str]] = {
     "api_loopback": "expected true or false",
     "expected_nodes": "expected a number of nodes",
     "activations_max": "expected a number of actors",
+    "remote_backlog_max": "expected a number of calls",
     **dict.fromkeys(("memory_mb_max", "document_mb_max"), "expected a number of megabytes"),
     "api_rate_max": "expected a number of requests in a second",
     "push_interval_ms": "expected a number of milliseconds",

@@ -347,13 +347,20 @@ def note_issued(folder: IdentityFolder, holder: Name, certificate: bytes) -> Non
 
 def issued_names(folder: IdentityFolder) -> frozenset[str]:
     """The SPIFFE URIs for which certificates were issued here."""
+    return frozenset(issued_expiries_s(folder))
+
+
+def issued_expiries_s(folder: IdentityFolder) -> dict[str, int]:
+    """Returns when the latest certificate that was issued here for each SPIFFE URI expires; 0 if that is unknown."""
     if not folder.issued.exists():
-        return frozenset()
-    names = set()
+        return {}
+    expiries_s = {}
     for line in folder.issued.read_bytes().splitlines():
         with contextlib.suppress(ValueError, KeyError, TypeError):
-            names.add(json.loads(line)["name"])
-    return frozenset(names)
+            entry = json.loads(line)
+            expiries_s[entry["name"]] = 0
+            expiries_s[entry["name"]] = int(dt.datetime.fromisoformat(entry["expires"]).timestamp())
+    return expiries_s
 
 
 def _text(message: dict[str, Any], key: str) -> bytes:

@@ -99,6 +99,7 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "drain_timeout_s": "How long a shutdown waits for running jobs and calls, in seconds.",
     "remote": "An actor system in another mesh: billing=tls:10.0.0.5:9980; may be repeated, also for one system.",
     "remote_dir": "Directory with SYSTEM.pem (its CA) and SYSTEM.token for each. Default: IDENTITY_DIR/remote.",
+    "remote_backlog_max": "Refuse new durable calls for a remote system while this many wait; 0 means no limit.",
     "log_level": "Minimum level of log messages.",
 }
 """Help texts of the settings. Defaults that are plain values are taken from `NodeConfig`."""
@@ -107,7 +108,7 @@ _METAVARS: Final[Mapping[str, str]] = {
     "bind": "ADDRESS",
     "certificate_renewal": "true|false",
     **dict.fromkeys(("advertise", "api_bind"), "IP"),
-    **dict.fromkeys(("api_rate_max", "expected_nodes", "activations_max"), "N"),
+    **dict.fromkeys(("api_rate_max", "expected_nodes", "activations_max", "remote_backlog_max"), "N"),
     "store": "URL",
     "remote": "SYSTEM=ADDRESS",
     "store_pool": "NAME",

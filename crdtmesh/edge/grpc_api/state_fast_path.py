@@ -129,6 +129,8 @@ class StateFastPath:
         key = EntryKey(system, self._aliases.key(system, name.key), name.type or type_name)
         if key.system == MESH_SYSTEM or not key.key or SEPARATOR in key.key or not key.type_name:
             return None
+        if system in self._engine.runtime.remote_systems.names:  # the ordinary path adds a warning
+            return None
         registry.get(key.type_name)
         return key
 

@@ -38,7 +38,7 @@ async def watch(engine: Engine, request: state_pb2.WatchStateRequest, context: C
     interval_ms = request.interval_ms if request.HasField("interval_ms") else INTERVAL_MS_DEFAULT
     stream = engine.watches.open(selection, interval_ns=interval_ms * _MS_NS, token=request.resume_token)
     try:
-        await _serve(stream, context)
+        await _serve(stream, context, engine.runtime.remote_systems.state_warning(selection.system))
     finally:
         # gRPC cancels the call when its client disconnects.
         stream.close()
@@ -49,7 +49,7 @@ def stored_prefix(engine: Engine, system: str, prefix: str) -> str:
     return engine.runtime.instances.aliases.key(system, prefix) if INSTANCE_SEPARATOR in prefix else prefix
 
 
-async def _serve(stream: WatchStream, context: Context) -> None:
+async def _serve(stream: WatchStream, context: Context, warning: str) -> None:
     while True:
         batch, token = await stream.next()
         # `context.write` below waits for flow control, so a slow reader delays only its own watch.
@@ -59,6 +59,8 @@ async def _serve(stream: WatchStream, context: Context) -> None:
         )
         message = await asyncio.to_thread(_batch_to_proto, batch, token) if is_large else _batch_to_proto(batch, token)
         if message.changes or batch.begins or batch.completes or not batch.events:
+            if not stream.messages:
+                message.warning = warning
             await context.write(message)
             stream.messages += 1
         stream.done()

@@ -6,6 +6,7 @@ import contextlib
 import os
 from pathlib import Path
 
+from crdtmesh.identity.errors import IdentityError
 from crdtmesh.sdk.errors import NotTrusted
 from crdtmesh.sdk.transport.connection import Credentials, read_token
 
@@ -35,6 +36,16 @@ class CredentialFiles:
         """Returns the cause and the remedy if the other mesh rejects these credentials."""
         kind, path = ("token", self._token) if credentials.token else ("certificate", self._certificate)
         return f"the {kind} in {path} has expired, was revoked, or is unknown there; replace it"
+
+    def expiries_s(self) -> dict[Path, float]:
+        """Returns when the client certificate and the other mesh's CA expire. The connection reports unusable files."""
+        from crdtmesh.identity.certificates import load_all, validity
+
+        found = {}
+        for path, decisive in ((self._certificate, min), (self._authority, max)):
+            with contextlib.suppress(OSError, IdentityError):
+                found[path] = decisive(validity(each).end_s for each in load_all(path.read_bytes()))
+        return found
 
     def contents(self) -> dict[Path, bytes]:
         """Returns the readable files. Unlike their times, this stays equal when Kubernetes rewrites a volume."""

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 from collections import Counter
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from crdtmesh.config.remotes import nats_advice
 from crdtmesh.config.settings import NodeConfig
@@ -14,12 +15,17 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.node.background import end_task, start_task
 from crdtmesh.node.remote.batches import Origin
 from crdtmesh.node.remote.mesh_id import MeshId
+from crdtmesh.node.security.expiry import date_text, ends_soon
 from crdtmesh.node.warnings.active import ActiveWarnings
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability.remotes import RemoteRow
 
 if TYPE_CHECKING:
     from crdtmesh.node.remote.connection import Connection
+    from crdtmesh.node.remote.credentials import CredentialFiles
+
+# A line that is down overnight is normal, and a backlog that outlasts a working day is not.
+BACKLOG_WARNING_S: Final = 24 * 3_600
 
 
 class Gateway:
@@ -34,6 +40,7 @@ class Gateway:
         settings_key = mesh_key + config.cluster.encode()
         self._origin = Origin(f"{config.cluster}/{config.name}", lambda: settings_key + mesh_id.read().encode())
         self._connections: dict[str, Connection] = {}
+        self._files: dict[str, CredentialFiles] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._noted = ActiveWarnings()
 
@@ -49,7 +56,7 @@ class Gateway:
 
         folder = self._config.remote_dir or self._config.identity.path / "remote"
         for system, addresses in self._config.remote_systems.items():
-            files = CredentialFiles(folder, system)
+            files = self._files[system] = CredentialFiles(folder, system)
             self._connections[system] = Connection(system, addresses, files, self._origin, self._engine)
             self._tasks.append(start_task(self._connections[system].run(), name=f"remote {system}"))
         self._engine.hooks.remote_calls_queued = lambda system: self._connections[system].wake()
@@ -90,8 +97,17 @@ class Gateway:
     def warnings(self) -> Iterator[str]:
         """Yields the warnings for `status`."""
         yield from self._noted.shown()
-        for row in map(self._row, sorted(self._systems.names)):
+        for row in self.rows():
             if row.problem and row.connected:
                 yield Condition.REMOTE_THROUGH_PEER.says(system=row.system, problem=row.problem)
             elif row.problem:
                 yield Condition.REMOTE_UNAVAILABLE.says(system=row.system, problem=row.problem)
+            if row.oldest_s >= BACKLOG_WARNING_S:
+                hours = int(row.oldest_s // 3_600)
+                yield Condition.REMOTE_BACKLOG_OLD.says(system=row.system, count=row.backlog, hours=hours)
+        for system in sorted(self._systems.with_local_state & self._systems.names):
+            yield Condition.REMOTE_STATE_IS_LOCAL.says(system=system)
+        for system, files in self._files.items():
+            for path, end_s in files.expiries_s().items():
+                if ends_soon(end_s, now_s=time.time()):
+                    yield Condition.REMOTE_CERTIFICATE_ENDS.says(system=system, path=path, at=date_text(end_s))

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
+from crdtmesh.identity.names import Name, parse
 from crdtmesh.identity.tokens import TokenEntry
 from crdtmesh.node.warnings.table import Condition
 
@@ -37,6 +38,19 @@ def token_warnings(tokens: Iterable[TokenEntry], *, now_s: float) -> Iterator[st
     ending = [token for token in tokens if abs(token.expires_s - now_s) < TOKEN_WARNING_DAYS * _DAY_S]
     if ending:
         yield Condition.TOKENS_END.says(tokens=_earliest((token.expires_s, token.name) for token in ending))
+
+
+def client_warnings(
+    expiries_s: Mapping[str, int], is_revoked: Callable[[Name], bool], *, now_s: float
+) -> Iterator[str]:
+    """Yields one warning about all client certificates, by SPIFFE URI, that end soon or have ended recently."""
+    ending = []
+    for uri, end_s in expiries_s.items():
+        holder = parse(uri) if abs(end_s - now_s) < TOKEN_WARNING_DAYS * _DAY_S else None
+        if holder is not None and holder.role != "node" and not is_revoked(holder):
+            ending.append((end_s, f"{holder.role}/{holder.name}"))
+    if ending:
+        yield Condition.CLIENT_CERTIFICATES_END.says(clients=_earliest(ending))
 
 
 def peer_warnings(expiries_s: Mapping[str, int]) -> Iterator[str]:

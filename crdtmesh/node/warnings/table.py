@@ -189,6 +189,10 @@ class Condition(Enum):
         "a revocation has ordered a new gossip key, which is not in {path}: check that this node can replace that file "
         "and reach another member, or copy the file from one. If all nodes say this, repeat crdtmesh members revoke",
     )
+    CLIENT_CERTIFICATES_END = _Row(
+        "client certificates expire: {clients}; replace them with crdtmesh certs issue --renew, or end them with "
+        "crdtmesh revoke",
+    )
     TOKENS_END = _Row(
         "client tokens expire: {tokens}; replace them with crdtmesh tokens issue, or remove them with crdtmesh tokens "
         "revoke",
@@ -303,6 +307,18 @@ class Condition(Enum):
     )
     REMOTE_THROUGH_PEER = _Row(
         "this node reaches remote system {system!r} only through other nodes: {problem:.1000}",
+    )
+    REMOTE_BACKLOG_OLD = _Row(
+        "{count} durable calls wait for remote system {system!r}, the oldest for {hours} hours; crdtmesh calls shows "
+        "why, and the setting remote_backlog_max limits their number",
+    )
+    REMOTE_STATE_IS_LOCAL = _Row(
+        "a client has used locks, counters, live copies or other state of remote system {system!r}; they act on this "
+        "mesh, and the other mesh does not see them",
+    )
+    REMOTE_CERTIFICATE_ENDS = _Row(
+        "the certificate in {path} is valid until {at}, and calls to remote system {system!r} need it; replace it with "
+        "a new one from that mesh",
     )
     NATS_IGNORED = _Row(
         "{variable} is ignored, because nodes do not use NATS: {advice}", THIS_RUN, "remote.nats_ignored"
