@@ -56,8 +56,13 @@ async def test_a_new_project_passes_its_test_and_runs_its_actor(installed: Path,
 
     created = json.loads(await python("crdtmesh", "new", "my-inn", "--format", "json", folder=tmp_path))
     assert "1 passed" in await python("pytest", folder=project)
-    # Install the project as its Containerfile does.
-    await python("pip", "install", "--no-deps", "--no-build-isolation", "--target", str(installed), ".", folder=project)
+    # The project needs no index for crdtmesh, and runs on the wheel that it carries.
+    (wheel,) = (project / "vendor").iterdir()
+    environment["PYTHONPATH"] = target = str(tmp_path / "deployed")
+    install = ("pip", "install", "--no-deps", "--no-build-isolation", "--no-compile", "--target", target)
+    await python(*install, ".", str(wheel), folder=project)
+    (required,) = (Path(target) / "my_inn-0.1.0.dist-info").glob("METADATA")
+    assert f"@ {wheel.as_uri()}\n" in required.read_text()
     arguments = ("--discovery", "none", "--actors", created["actors"])
     node = LocalNode("inn", tmp_path, cluster="new", arguments=arguments, environment=environment)
     await node.start()

@@ -8,16 +8,16 @@ import keyword
 import re
 import shlex
 import unicodedata
-from importlib import resources
+from importlib import metadata, resources
 from pathlib import Path
 from string import Template
 from typing import Final
 
 import click
 
+from crdtmesh.cli.actors.own_wheel import own_wheel
 from crdtmesh.cli.support.options import format_option
 from crdtmesh.errors import ConfigError
-from crdtmesh.version import __version__
 
 # The template of each file. Templates have the suffix `.in`, so that tools do not take them for files of this package.
 _TEMPLATES: Final = {
@@ -26,6 +26,8 @@ _TEMPLATES: Final = {
     "Containerfile": "Containerfile.in",
     "README.md": "README.md.in",
     "actorhost.yaml": "actorhost.yaml.in",
+    "deploy/crdtmesh.service": "crdtmesh.service.in",
+    "deploy/crdtmesh.sysusers": "crdtmesh.sysusers.in",
     "pyproject.toml": "pyproject.toml.in",
     "$package/__init__.py": "package.py.in",
     "$package/actors.py": "actors.py.in",
@@ -39,13 +41,15 @@ _NAME_CHARS_MAX: Final = 48  # with the suffix "-app", the limit for the name of
 @click.argument("folder", metavar="NAME", type=click.Path(path_type=Path))
 @format_option
 def command(folder: Path, output: str) -> None:
-    """Create a Python project with an actor, a test and deployment files.
+    """Create a Python project with an actor, a test, and files to deploy it by systemd or Kubernetes.
 
-    NAME is a new or empty folder. Its last part also names the package, the actor system and the ActorHost.
+    NAME is a new or empty folder. Its last part also names the package, the actor system and the ActorHost. It must not
+    be the name of an installed package. The project gets a wheel of this crdtmesh, so that it installs on any machine.
     """
     name = _project_name(folder.resolve().name)
     package = name.replace("-", "_")
-    files = _render(name=name, package=package, version=__version__)
+    wheel, content = own_wheel()
+    files = _render(name=name, package=package, wheel=wheel) | {f"vendor/{wheel}": content}
     try:
         _write(folder, files)
     except OSError as error:
@@ -69,30 +73,42 @@ def _project_name(folder_name: str) -> str:
             f"NAME: expected at most {_NAME_CHARS_MAX} characters that begin with a Latin letter, such as my-shop, "
             f"got {folder_name!r:.80}"
         )
-    return f"{name}-app" if _is_taken(name.replace("-", "_")) else name
+    package = name.replace("-", "_")
+    if _is_installed(package):
+        raise ConfigError(f"NAME: {name} would hide the installed package of that name; choose another, as my-{name}")
+    return f"{name}-app" if _is_taken(package) else name
+
+
+def _is_installed(package: str) -> bool:
+    """Whether pip has installed a distribution or an importable package of this name, such as `grpcio` or `grpc`."""
+    if package in {"crdtmesh", "gossip"} or any(metadata.distributions(name=package)):
+        return True
+    found = importlib.util.find_spec(package)
+    places = [] if found is None else [found.origin or "", *(found.submodule_search_locations or ())]
+    return any(Path(place).parent.name in {"site-packages", "dist-packages"} for place in places)
 
 
 def _is_taken(package: str) -> bool:
     """Whether a package of this name could not be imported, or would hide a module such as `queue`."""
-    if keyword.iskeyword(package) or package in {"google", "tests"}:
+    if keyword.iskeyword(package) or package == "tests":
         return True
     found = importlib.util.find_spec(package)
     return found is not None and found.origin is not None  # a mere folder has no origin
 
 
-def _render(**names: str) -> dict[str, str]:
-    """Returns the text of each file by its relative path."""
+def _render(**names: str) -> dict[str, bytes]:
+    """Returns the content of each file by its relative path."""
     templates = resources.files("crdtmesh.cli.actors") / "project"
     return {
-        Template(path).substitute(names): Template((templates / source).read_text("utf-8")).substitute(names)
+        Template(path).substitute(names): Template((templates / source).read_text("utf-8")).substitute(names).encode()
         for path, source in _TEMPLATES.items()
     }
 
 
-def _write(folder: Path, files: dict[str, str]) -> None:
+def _write(folder: Path, files: dict[str, bytes]) -> None:
     if folder.exists() and any(folder.iterdir()):
         raise ConfigError(f"{folder} is not empty; name a new or empty folder")
-    for relative, text in files.items():
+    for relative, content in files.items():
         path = folder / relative
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text, encoding="utf-8")
+        path.write_bytes(content)

@@ -12,6 +12,11 @@ from crdtmesh.cli.node import controller
 from crdtmesh.errors import ConfigError
 
 
+@pytest.fixture(autouse=True)
+def _empty_wheel(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("crdtmesh.cli.actors.new.own_wheel", lambda: ("crdtmesh-1-py3-none-any.whl", b""))
+
+
 def new(folder: Path | str) -> dict:
     return json.loads(CliRunner().invoke(command, [str(folder), "--format", "json"], catch_exceptions=False).stdout)
 
@@ -30,6 +35,16 @@ def test_name_is_made_valid_for_python_and_kubernetes(tmp_path: Path, typed: str
     assert f"example.com/{name}:0.1.0" in rendered.stdout
 
 
+def test_unit_is_that_of_the_manual_with_the_actors_of_the_project(tmp_path: Path) -> None:
+    new(tmp_path / "inn")
+    for file, own in [("crdtmesh.service", ["#", "Description", "ExecStart"]), ("crdtmesh.sysusers", [])]:
+        made = (tmp_path / "inn" / "deploy" / file).read_text().splitlines()
+        documented = (Path(__file__).parents[4] / "deploy" / "systemd" / file).read_text().splitlines()
+        changed = [line for line, other in zip(made, documented, strict=True) if line != other]
+        assert own == [line.split()[0].partition("=")[0] for line in changed]
+    assert "up --bind 0.0.0.0 --actors inn.actors:system\n" in (tmp_path / "inn/deploy/crdtmesh.service").read_text()
+
+
 def test_empty_current_folder_is_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "inn").mkdir()
     monkeypatch.chdir(tmp_path / "inn")
@@ -38,7 +53,8 @@ def test_empty_current_folder_is_used(tmp_path: Path, monkeypatch: pytest.Monkey
 
 @pytest.mark.parametrize(
     ("typed", "message"),
-    [(".", "not empty"), ("notes", "Not a directory"), ("42", "Latin letter"), ("x" * 49, "at most 48")],
+    [(".", "not empty"), ("notes", "Not a directory"), ("42", "Latin letter"), ("x" * 49, "at most 48")]
+    + [(name, "installed package") for name in ("Click", "grpc", "grpcio", "google", "gossip", "typing-extensions")],
 )
 def test_refusal_changes_nothing(tmp_path: Path, typed: str, message: str) -> None:
     (tmp_path / "notes").write_text("mine")
