@@ -8,6 +8,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError as ProtobufError
 
+from crdtmesh.common.field_paths import declared_paths
 from crdtmesh.crdts.errors import CodecError, CrdtError
 from crdtmesh.edge.adapters import registration
 from crdtmesh.edge.adapters.turn_messages import BadAnswer, decode_answer
@@ -132,6 +133,12 @@ TARGETS: Final = (
     Target("mutations", ("crdtmesh.wire.values",), lambda: [b"\x0a\x05\x0a\x03add"], _mutations),
     Target("payload", ("crdtmesh.wire.",), lambda: [b'\x0a\x04[{}]\x6a\x0f{"in":{"0":{}}}'], _payload),
     Target("registration", ("crdtmesh.edge.adapters.registration",), _registrations, _registration),
+    Target(
+        "field_paths",
+        ("crdtmesh.common.field_paths",),
+        lambda: [b'{"$ref":"#/$defs/A","$defs":{"A":{"properties":{"a":{"additionalProperties":{"items":[{}]}}}}}}'],
+        lambda data: declared_paths(data.decode("utf-8", "replace")),
+    ),
     Target("turn_answer", ("crdtmesh.wire.",), _turn_answers, _turn_answer),
     Target(
         "http_answer",

@@ -18,6 +18,7 @@ from crdtmesh.edge.adapters.registration import DefinitionReader, accepted, defi
 from crdtmesh.edge.adapters.turn_messages import BadAnswer, workflow_from
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.context import Context
+from crdtmesh.edge.grpc_api.declared_fields import DeclaredFields
 from crdtmesh.edge.grpc_api.pump import Pump
 from crdtmesh.edge.grpc_api.shortcuts import each, passed
 from crdtmesh.edge.grpc_api.tasks import companion
@@ -62,6 +63,7 @@ class HostStream:
         self._read_definitions = read_definitions
         self._engine = engine
         self._schemas = ActionSchemas() if schemas is None else schemas
+        self._fields = DeclaredFields(engine)
         self._context = context
         self._names = BoundNames(ActorAddress)
         self._binder = NameBinder()
@@ -96,6 +98,7 @@ class HostStream:
             return
         try:
             self._schemas.tell(first.register.actor_system.name, first.schemas)
+            self._fields.register(first.register.actor_system.name, first.schemas)
             run = self._engine.replica.replica_id.hex()
             aliases = self._engine.runtime.instances.aliases.encoded()
             await self._context.write(
@@ -301,9 +304,7 @@ class HostStream:
                     type_url=type_urls,
                     payload=columns.payloads[cut],
                     timeout_ms=columns.timeouts_ms[cut],
-                    extras=[_extra(turn, extras[turn]) for turn in columns.turns[cut] if turn in extras]
-                    if extras
-                    else None,
+                    extras=self._extras(columns, cut, extras) if extras else None,
                     # Cancellations go in the last batch, because they may refer to any of these turns.
                     cancelled=cancelled if cancelled and cut is parts[-1] else None,
                 )
@@ -312,6 +313,17 @@ class HostStream:
                 yield actors_pb2.TurnBatch(recalled=columns.recalled)
         if is_last:
             yield actors_pb2.TurnBatch(left=True)
+
+    def _extras(self, columns: TurnColumns, cut: slice, extras: dict[int, CallExtra]) -> list[actors_pb2.TurnExtra]:
+        messages = []
+        for turn, actor, action in zip(columns.turns[cut], columns.actors[cut], columns.actions[cut], strict=True):
+            if turn in extras:
+                message = _extra(turn, extras[turn])
+                if message.is_queued and (paths := self._fields.of_others(actor, action)) is not None:
+                    message.other_fields.SetInParent()
+                    message.other_fields.paths.extend(paths)
+                messages.append(message)
+        return messages
 
     def _numbered(self, states: list[tuple[ActorAddress, actors_pb2.StateUpdate]]) -> list[actors_pb2.StateUpdate]:
         """Gives each state update its actor's handle (the number that names the actor on this stream).

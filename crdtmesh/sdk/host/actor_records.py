@@ -117,9 +117,10 @@ class Route:
         if extra is not None and self.action.name == _RESOLVE_ACTION:
             type_url, payload = self._present_sibling(type_url, payload, extra)
         is_queued = extra is not None and extra.is_queued
+        other_fields = extra.other_fields.paths if extra is not None and extra.HasField("other_fields") else None
         if extra is not None and is_queued and JOB_ENDED_METADATA in extra.metadata:
-            return self.action.signature.read_outcome(type_url, payload)
-        arguments = self.action.signature.read(type_url, payload, is_queued=is_queued)
+            return self.action.signature.read_outcome(type_url, payload, other_fields)
+        arguments = self.action.signature.read(type_url, payload, is_queued=is_queued, other_fields=other_fields)
         if is_json and len(payload) <= _ARGUMENTS_SIZE_BYTES_MAX and _SCALARS.issuperset(map(type, arguments)):
             if len(self.arguments) >= _ARGUMENTS_MAX:
                 self.arguments.clear()
