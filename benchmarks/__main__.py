@@ -38,6 +38,7 @@ BENCHMARKS: Final = (
     "convergence",
     "stores",
     "scale",
+    "returning",
     "mesh_bytes",
     "crdt_apply",
     "crdt_core",

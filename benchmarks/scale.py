@@ -119,6 +119,7 @@ def fill(folder: Path, keys: int, *, node: str = "a", cluster: str = CLUSTER) ->
                 replica.persisted(output.seq, now_ns=0)
                 is_writing = True
             replica.take_events()
+            is_writing = is_writing or replica.has_news
 
     for number in range(keys):
         replica.update(key_of(number), [operation_of(number)], ticket=None, wall_ms=WALL_MS)

@@ -7,6 +7,7 @@ module.
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import islice
 from typing import Final
 
@@ -27,6 +28,7 @@ from crdtmesh.replication.push.tree import Relay, RelayBatch
 from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.named_rows import NamedRows
+from crdtmesh.replication.state.operation_ids import EXPIRY_MARK, IDS_MARK, SEPARATOR
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
@@ -73,6 +75,8 @@ class EventWriter:
         # The log rows in the next disk write: their number, and their weight toward the next checkpoint. A checkpoint
         # that starts with that write must not delete them.
         self._log_rows = self._log_bytes = 0
+        # True if the next disk write is to include a slice of the running checkpoint.
+        self._has_slice = False
 
     # --- local events
 
@@ -174,40 +178,52 @@ class EventWriter:
     # --- reporting changes
 
     def announce(self, changes: Sequence[Change], size_bytes: int) -> None:
-        """Emits `Changed` for each entry that a message changed.
+        """Emits `Changed` for each entry that a message of `size_bytes` changed."""
+        if not changes:
+            return
+        self._record_changes(changes, size_bytes)
+        self._kernel.events.extend([Changed(entry.key, touched, False, entry.version) for entry, touched in changes])
+        if changes[0][0].key.system == MESH_SYSTEM:
+            self._kernel.recheck_voter_lists()
 
-        Also updates each entry's expiry schedule, the disk format that it needs, and its size estimate. The estimate
-        grows by an equal share of the message's size (`size_bytes`).
+    def _record_changes(self, changes: Sequence[Change], size_bytes: int) -> None:
+        """Updates each entry's expiry schedule, the disk format that it needs, and its size estimate.
+
+        The estimate grows by an equal share of the message's size.
         """
         for entry, _ in changes:
             entry.size_bytes += size_bytes // len(changes)
             self._expiry.on_changed(entry)
             self.formats.check(entry.name, entry.store)
-        if changes:
-            self._kernel.events.extend(
-                [Changed(entry.key, touched, False, entry.version) for entry, touched in changes]
-            )
-            if changes[0][0].key.system == MESH_SYSTEM:
-                self._kernel.recheck_voter_lists()
 
-    def announce_rows(self, shard: Shard, rows: NamedRows) -> None:
-        """Emits `Changed` for entries that arrived as encoded rows: at once, or in steps if there are many.
+    def announce_transfer(self, shard: Shard, changes: Sequence[Change], rows: NamedRows, size_bytes: int) -> None:
+        """Emits `Changed` for the entries of a shard transfer: at once, or in steps if there are many.
 
-        Changes of `_mesh` are never delayed, because they decide who votes and who owns work.
+        Changes of `_mesh` and of durable work are never delayed, because they decide who votes and what work is left.
+
+        Args:
+            rows: further entries, which arrived as encoded rows.
         """
         self.formats.check_rows(shard, rows)
-        changes = _changes_of(shard.system, rows)
-        if shard.system == MESH_SYSTEM:
-            self._kernel.recheck_voter_lists()
-        if shard.system == MESH_SYSTEM or len(rows) <= ANNOUNCED_PER_STEP:
-            self._kernel.events.extend(changes)
-        else:
-            self._kernel.emit(ChangesDelayed(shard.system, rows.has))
-            self._delayed.append(changes)
-            self.announce_delayed()
+        if shard.system == MESH_SYSTEM or len(changes) + len(rows) <= ANNOUNCED_PER_STEP:
+            self.announce(changes, size_bytes)
+            self._kernel.events.extend(_changes_of(shard.system, {}, rows))
+            if shard.system == MESH_SYSTEM:
+                self._kernel.recheck_voter_lists()
+            return
+        self._record_changes(changes, size_bytes)
+        versions: dict[EntryKey, int] = {}
+        for entry, touched in changes:
+            if _may_be_delayed(entry.key.key):
+                versions[entry.key] = entry.version
+            else:
+                self._kernel.emit(Changed(entry.key, touched, False, entry.version))
+        self._kernel.emit(ChangesDelayed(shard.system, partial(_version_in, versions, rows)))
+        self._delayed.append(_changes_of(shard.system, versions, rows))
+        self.announce_delayed()
 
     def announce_delayed(self) -> None:
-        """Emits the next few of the `Changed` events that `announce_rows` has delayed."""
+        """Emits the next few of the `Changed` events that `announce_transfer` has delayed."""
         kernel = self._kernel
         changes = list(islice(self._delayed[0], ANNOUNCED_PER_STEP))
         kernel.events.extend(changes)
@@ -227,7 +243,7 @@ class EventWriter:
     def flush(self) -> None:
         """Passes the buffered records to the disk as one commit, if they must be written now.
 
-        They must if their delay is over, if a reply or message waits for them, or if a checkpoint is running. Also
+        They must if their delay is over, if a reply or message waits for them, or if a checkpoint may go on. Also
         forwards the batch of events for the tree neighbours, once it is due and on disk.
         """
         kernel = self._kernel
@@ -245,16 +261,32 @@ class EventWriter:
     def _close_group(self) -> Persist | None:
         if self._unsent:
             self.encode_unsent()
-        barrier = self._kernel.barrier
+        barrier, pacer, checkpoints = self._kernel.barrier, self._kernel.pacer, self.checkpoints
+        awaits_slice = checkpoints.is_running and not self._has_slice
+        if awaits_slice and (checkpoints.is_behind or pacer.admits(FlushStep.EVENT_WRITER, self._grant_slice)):
+            self._grant_slice()
         is_due = self._is_settling or self._postponed_bytes >= POSTPONED_BYTES_MAX
-        if not (is_due or barrier.is_open_awaited or self.checkpoints.is_running):
+        if not (is_due or barrier.is_open_awaited or self._has_slice):
             return None
-        for record in self.checkpoints.records(self._kernel.systems, self._log_rows, self._log_bytes):
-            barrier.postpone(record)
+        if self._has_slice or not checkpoints.is_running:
+            self._has_slice = False
+            systems, is_busy = self._kernel.systems, pacer.is_busy(self._kernel.now_ns)
+            for record in checkpoints.records(systems, self._log_rows, self._log_bytes, is_busy=is_busy):
+                barrier.postpone(record)
         self._log_rows = self._log_bytes = self._postponed_bytes = 0
         self._is_settling = False
         self._kernel.timers.cancel((Timer.WRITE, None))
-        return barrier.close_group()
+        group = barrier.close_group()
+        if group is None and checkpoints.is_drafting:
+            pacer.postpone(FlushStep.EVENT_WRITER, self._grant_slice)  # no finished commit will wake the driver
+        return group
+
+    def _grant_slice(self) -> None:
+        kernel = self._kernel
+        if self.checkpoints.is_running:
+            self._has_slice = True
+            kernel.pacer.spend(kernel.pacer.step_entries, now_ns=kernel.now_ns)
+            kernel.due.add(FlushStep.EVENT_WRITER)
 
     def encode_unsent(self) -> None:
         """Encodes, logs and sends the local events that were queued since the last call."""
@@ -320,7 +352,18 @@ class EventWriter:
                         outbox.push(head + body, peer)
 
 
-def _changes_of(system: str, rows: NamedRows) -> Iterator[Changed]:
+def _may_be_delayed(key: str) -> bool:
+    """Returns True for the key of an ordinary entry, of an expiry time or of operation ids."""
+    return SEPARATOR not in key or EXPIRY_MARK in key or key.endswith(IDS_MARK)
+
+
+def _version_in(versions: dict[EntryKey, int], rows: NamedRows, key: EntryKey) -> int:
+    return ROW_VERSION if rows.has(key.key, key.type_name) else versions.get(key, 0)
+
+
+def _changes_of(system: str, versions: dict[EntryKey, int], rows: NamedRows) -> Iterator[Changed]:
     # Not a generator expression, which mypyc would evaluate at once.
+    for key, version in versions.items():
+        yield Changed(key, WHOLE, False, version)
     for name in rows.names():
         yield Changed(EntryKey(system, *name), WHOLE, False, ROW_VERSION)

@@ -5,20 +5,20 @@ entries) may be trimmed. This module drives both, from timers (`on_maintenance`)
 (`Receiver`). A peer that lacks events which were already trimmed from the index gets a shard transfer (`transfer`).
 """
 
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.messages import PackedDigest, Vectors, unpack_digests
 from crdtmesh.replication.anti_entropy.read_repair import NO_SESSION
 from crdtmesh.replication.anti_entropy.repair import Repairer
 from crdtmesh.replication.ended_runs import push_order
 from crdtmesh.replication.event_writer import EventWriter
-from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.offloaded_messages import OffloadedMessages
+from crdtmesh.replication.pacing import RANGES_PER_ENTRY
 from crdtmesh.replication.push.recent_frames import describe_run
 from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.replay import apply_events, apply_repair
@@ -28,6 +28,9 @@ from crdtmesh.replication.state.stability import Trimmer
 from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import MaintenanceTask
 from crdtmesh.replication.transfer.transfer import Transfer
+
+# A busy node spends much of its time in checkpoints, so a trim that waited a whole interval might never get its turn.
+_TRIM_RETRY_NS: Final = 100_000_000
 
 
 class Exchange:
@@ -66,8 +69,9 @@ class Exchange:
         self.on_maintenance: Final[Mapping[MaintenanceTask, Callable[[], None]]] = {
             MaintenanceTask.ROUND: self._begin_round,
             MaintenanceTask.LACK: repairer.request_missing,
-            MaintenanceTask.TRIM: self._trim,
+            MaintenanceTask.TRIM: self.trim_now,
         }
+        self._untrimmed: deque[Shard] = deque()
         # Shards that anti-entropy skips, because a large message that is being decoded may contain their missing
         # events. The value is when skipping began, or when the shard was last compared.
         self._skipped: dict[tuple[str, int], int] = {}
@@ -78,22 +82,30 @@ class Exchange:
         """Starts an anti-entropy round, repeats incomplete catch-up requests, and advances the shard transfers."""
         self._repairer.begin_round(self._event_writer.relay, self._quorum.awaited_peers())
         self._quorum.ask_again()
+        self._transfer_overfull()
         self._transfer.advance()
 
     def trim_now(self) -> None:
-        """Trims the indexes without waiting for the next interval."""
-        self.trimmer.next_ns = self._kernel.now_ns
-        self._trim()
+        """Starts to drop old events from the shards' dot-to-entry indexes."""
+        self._untrimmed = deque(self.trimmer.begin(self._systems, now_ns=self._kernel.now_ns))
+        self._continue_trimming()
 
-    def _trim(self) -> None:
-        """Drops old events from the shards' dot-to-entry indexes, unless a checkpoint or transfer uses them."""
-        is_writing, transfer = self._event_writer.checkpoints.is_running, self._transfer
-        trimmed = self.trimmer.tick(
-            self._systems, is_held=lambda shard: is_writing or transfer.holds(shard), now_ns=self._kernel.now_ns
-        )
-        for shard in trimmed:
-            self._repairer.trimmed(shard)
-        self._kernel.maintenance.arm(MaintenanceTask.TRIM, self.trimmer.next_ns)
+    def _continue_trimming(self) -> None:
+        """Trims the next shards, except those that a transfer uses. Starts again after a running checkpoint."""
+        kernel = self._kernel
+        if self._untrimmed and self._event_writer.checkpoints.is_running:
+            kernel.maintenance.arm(MaintenanceTask.TRIM, kernel.now_ns + _TRIM_RETRY_NS)
+            return
+        kernel.maintenance.arm(MaintenanceTask.TRIM, self.trimmer.next_ns)
+        while self._untrimmed and kernel.pacer.admits(MaintenanceTask.TRIM, self._continue_trimming):
+            shard = self._untrimmed.popleft()
+            if self._transfer.holds(shard):
+                continue
+            trims, ranges = shard.trims, len(shard.index)
+            self.trimmer.trim(shard, kernel.now_ns)
+            if shard.trims != trims:
+                kernel.pacer.spend(ranges // RANGES_PER_ENTRY, now_ns=kernel.now_ns)
+                self._repairer.trimmed(shard)
 
     # --- peer messages, by kind
 
@@ -189,17 +201,17 @@ class Exchange:
             if repair.session != NO_SESSION:
                 self._repairer.reset_backoff()
             self._event_writer.log(frame.message)
+        if repair.session != NO_SESSION:
+            self._kernel.pacer.spend(len(repair.entries), now_ns=self._kernel.now_ns)
         if repair.wants_ack:
-            self._kernel.send_body(
-                source, wire.Kind.ACK, body_of(ReplicaTable(), wire.ACK.write, wire.Ack(repair.session, repair.chunk))
-            )
+            self._kernel.acknowledge(source, wire.Ack(repair.session, repair.chunk))
         if repair.applied is not None:
             self._compare([(shard, repair.applied)], source, is_back=True)
 
     def on_ack(self, source: str, ack: wire.Ack) -> None:
         """Handles an ACK for a chunk of a repair or a shard transfer, and sends the next chunks."""
         self._repairer.on_ack(source, ack)
-        self._transfer_overfull(source)
+        self._transfer_overfull()
         self._transfer.outgoing.on_ack(source, ack)
         self._transfer.advance()
 
@@ -222,7 +234,7 @@ class Exchange:
             elif not outgoing.serves(source, shard):
                 reachable.append((shard, theirs))
         self._repairer.on_vectors(source, reachable, is_back=is_back)
-        self._transfer_overfull(source)
+        self._transfer_overfull()
         self._transfer.advance()
 
     # --- internals
@@ -246,10 +258,11 @@ class Exchange:
         self._event_writer.log_push(message, system.name, [event for _, event in events])
         apply_events(self._event_writer, events, len(message))
 
-    def _transfer_overfull(self, peer: str) -> None:
+    def _transfer_overfull(self) -> None:
         """Starts a shard transfer for each repair that omitted entries because they did not fit in a message."""
-        for session in self._repairer.overfull:
-            self._transfer.outgoing.begin(peer, session.shard, session.theirs)
+        for peer, session in self._repairer.overfull:
+            if peer in self._kernel.outbox:
+                self._transfer.outgoing.begin(peer, session.shard, session.theirs)
         self._repairer.overfull.clear()
 
     def _is_skipped(self, shard: Shard | None) -> bool:

@@ -7,13 +7,16 @@ dependencies.
 """
 
 from collections.abc import Callable, Hashable
+from functools import partial
 from typing import Any, Final
 
 from crdtmesh.crdts.core.clock import LOGICAL_BITS
 from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication import messages
 from crdtmesh.replication.errors import ReplicaIdLost, StorageFailed
+from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.log.commit_barrier import CommitBarrier, OwnCopy
 from crdtmesh.replication.options import ReplicationOptions
@@ -31,6 +34,7 @@ from crdtmesh.replication.outputs import (
     Rejected,
     ReplicaIdNeeded,
 )
+from crdtmesh.replication.pacing import Pacer
 from crdtmesh.replication.push.outbox import Outbox
 from crdtmesh.replication.state.expiry import NEVER_DUE_MS
 from crdtmesh.replication.state.shard import Shard
@@ -57,6 +61,7 @@ class Kernel:
         maintenance: deadlines of the maintenance tasks that keep replicas converged.
         due: the components that have work to do before the next disk write. Only these are flushed. A
             component adds itself, or the code that changes its inputs adds it.
+        pacer: divides background work into steps.
         ticket_handlers: callbacks by type of ticket. A ticket is a handle for awaiting the disk or a quorum. Its
             callback receives the ticket and the reason for a failure, or None on success. Tickets without a callback
             belong to the driver.
@@ -87,6 +92,7 @@ class Kernel:
         self.timers: Final[Timers[TimerKey]] = Timers()
         self.maintenance: Final[Timers[MaintenanceTask]] = Timers()
         self.due: Final[set[FlushStep]] = set()
+        self.pacer: Final = Pacer(options.step_entries, self.timers, self.due)
         self.ticket_handlers: Final[dict[type, Callable[[Any, str | None], None]]] = {}
         self.barrier: Final = CommitBarrier()
         self.group: Persist | None = None
@@ -111,9 +117,10 @@ class Kernel:
 
     @property
     def has_news(self) -> bool:
-        """Whether there are events to report, payloads to send, records to write, or quorum requests to advance."""
+        """Whether there are events to report, payloads to send, records to write, or other work to advance."""
         is_written = self.barrier.is_open_awaited and not self.is_tainted
-        return is_written or bool(self.events) or self.outbox.has_due(self.now_ns) or FlushStep.COORDINATOR in self.due
+        has_work = FlushStep.COORDINATOR in self.due or self.pacer.is_due
+        return is_written or has_work or bool(self.events) or self.outbox.has_due(self.now_ns)
 
     # --- outputs for the driver
 
@@ -235,6 +242,13 @@ class Kernel:
         """Adds a header to a body and passes it to `send`. `system` is empty if the message concerns no system."""
         self.send(peer, messages.header(kind, self.options.shards, system) + body)
 
+    def acknowledge(self, peer: str, ack: messages.Ack) -> None:
+        """Acknowledges a chunk of a repair or shard transfer once background work may go on, which paces its sender."""
+        body = body_of(ReplicaTable(), messages.ACK.write, ack)
+        send = partial(self.send_body, peer, messages.Kind.ACK, body)
+        if self.pacer.admits((messages.Kind.ACK, peer, ack.session), send):
+            send()
+
     # --- records for the disk
 
     def keep(self, record: Record) -> None:
@@ -275,6 +289,7 @@ class Kernel:
             return
         self.is_tainted = True
         self.read_only_reason = reason
+        self.pacer.drop_waiting()
         for group in self.barrier.abandon():
             for ticket in group.tickets:
                 self._complete(ticket, reason)

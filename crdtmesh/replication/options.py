@@ -150,6 +150,8 @@ class ReplicationOptions:
             and causal contexts.
         repair_chunks_in_flight: number of full chunks that may be in flight to one peer without an acknowledgement. The
             defaults give 768 KiB, about the bandwidth-delay product of 100 Mbit/s and 60 ms.
+        step_entries: small entries that background work handles before the loop serves other inputs (`pacing`). The
+            default takes about 10 ms. It also limits the entries in one chunk of a repair or shard transfer.
         outgoing_bytes_per_peer_max: limit on the pushes queued for one peer. Further pushes are dropped, and
             anti-entropy repairs the peer.
         checkpoint_log_bytes: log size that starts a checkpoint, as weighted by `log.checkpoint.counted_bytes`. 1 MiB is
@@ -157,7 +159,7 @@ class ReplicationOptions:
             rewrites hot entries more often.
         checkpoint_log_rows: number of log rows that starts a checkpoint.
         checkpoint_slice_entries: entries that a checkpoint encodes per flush, which bounds the pause (about 5 µs per
-            small entry). Entries that are already encoded do not count.
+            small entry). Entries that are already encoded do not count. A busy node encodes a quarter as many.
         checkpoint_slice_bytes: encoded bytes that a checkpoint writes per flush.
         decoded_entries_max: small entries that stay decoded in memory. The others are kept as encoded rows.
         index_runs_max: limit on the dot ranges in one shard's index from dots to entries, at 20 bytes each. Above it,
@@ -197,6 +199,7 @@ class ReplicationOptions:
     repair_sessions_max: int = 3
     repair_chunk_bytes: int = 192 * 1024
     repair_chunks_in_flight: int = 4
+    step_entries: int = 256
     outgoing_bytes_per_peer_max: int = OUTGOING_BYTES_PER_PEER_MAX
     checkpoint_log_bytes: int = 1024 * 1024
     checkpoint_log_rows: int = 5_000
@@ -231,6 +234,7 @@ class ReplicationOptions:
             "repair_sessions_max",
             "repair_chunk_bytes",
             "repair_chunks_in_flight",
+            "step_entries",
             "outgoing_bytes_per_peer_max",
             "checkpoint_log_bytes",
             "checkpoint_log_rows",

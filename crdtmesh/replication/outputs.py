@@ -185,17 +185,17 @@ ROW_VERSION: Final = 1
 
 
 class ChangesDelayed(NamedTuple):
-    """A shard transfer has added many entries, at `ROW_VERSION`. Their `Changed` events follow in later ticks.
+    """A shard transfer has changed many entries. Their `Changed` events follow in later ticks.
 
-    These events may come after the events of newer versions. A consumer that relies on the absence of an entry must
+    These events may come after the events of newer versions. A consumer that relies on an entry being unchanged must
     check it now.
 
     Attributes:
-        is_added: takes a key and a type name, and returns True for the added entries.
+        version_of: returns the new version of an entry, or 0 if the entry is not among them.
     """
 
     system: str
-    is_added: Callable[[str, str], bool]
+    version_of: Callable[[EntryKey], int]
 
 
 class CaughtUp(NamedTuple):

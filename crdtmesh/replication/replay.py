@@ -13,7 +13,7 @@ from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.shard import NOTHING_READY, Change, Ready, Shard
 from crdtmesh.replication.state.systems import System, Systems
 from crdtmesh.replication.transfer import messages as shard_wire
-from crdtmesh.replication.transfer.receiver import take_over
+from crdtmesh.replication.transfer.merge import Merge
 
 FORMS: Final[Mapping[wire.Kind, wire.Form]] = {**wire.FORMS, **shard_wire.FORMS}
 
@@ -68,7 +68,7 @@ class Replay:
         states = [state for stage in stages for state in stage.entries]
         rows = [NamedRows(stage.rows) for stage in stages]
         spans = [span for stage in stages for span in stage.spans]
-        take_over(system.shard(takeover.shard), takeover, states, rows, spans)
+        Merge(system.shard(takeover.shard), takeover, states, rows, spans).commit()
 
 
 def apply_events(

@@ -150,9 +150,11 @@ class Replica:
             Timer.BASES: lambda _: self._bases.check(),
             Timer.SUCCESSION: lambda _: self.succession.check(),
             Timer.ANNOUNCE: lambda _: self._event_writer.announce_delayed(),
+            Timer.BACKGROUND: lambda _: kernel.due.add(FlushStep.BACKGROUND),
             Timer.AGE: lambda _: self.bootstrap.record_doubled_age(),
         }
         self._on_flush: Final[Mapping[FlushStep, Callable[[], None]]] = {
+            FlushStep.BACKGROUND: lambda: kernel.pacer.flush(kernel.now_ns),
             **self._quorum.on_flush,
             FlushStep.TOKENS: self._tokens.flush,
             FlushStep.EVENT_WRITER: self._event_writer.flush,
@@ -767,8 +769,10 @@ class Replica:
         """Sets the monotonic time, which is used to decide when a stored operation id is old enough to be removed.
 
         Call it before an update that does not directly follow a `tick`. An idle node without peers may not have ticked
-        for hours, and the next tick would then remove the new id at once.
+        for hours, and the next tick would then remove the new id at once. The call also makes background work yield to
+        requests for a while.
         """
+        self._kernel.pacer.on_request(now_ns)
         self._expiry.now_ns = now_ns
 
     def tick(self, *, now_ns: int, wall_ms: int) -> None:

@@ -17,6 +17,7 @@ __all__ = ["BY_VOTER_LISTS", "NEVER_NS", "FlushStep", "MaintenanceTask", "Timer"
 class FlushStep(enum.IntEnum):
     """The components that may have work to do before the next disk write, in the order in which they run."""
 
+    BACKGROUND = enum.auto()
     RECOVERY = enum.auto()
     HANDOVER = enum.auto()
     VOTER = enum.auto()
@@ -59,6 +60,8 @@ class Timer(enum.IntEnum):
     """Claims and confirms ended runs, so that counters can fold their totals (`ended_runs.succession`)."""
     ANNOUNCE = enum.auto()
     """Emits the next `Changed` events of a large shard transfer."""
+    BACKGROUND = enum.auto()
+    """Ends the pause after a step of background work (`pacing`)."""
 
 
 TimerKey = tuple[Timer, Hashable]

@@ -12,7 +12,6 @@ from crdtmesh.common.silence import Silence
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.outputs import (
-    ROW_VERSION,
     ChangesDelayed,
     CommitFailed,
     Committed,
@@ -585,10 +584,10 @@ class Runtime:
                 self._stranded.changed(key)
 
     def changes_delayed(self, event: ChangesDelayed) -> None:
-        """Reports added states to their activations at once, because a state may come from a higher ballot."""
+        """Reports transferred states to their activations at once, because a state may come from a higher ballot."""
         for key in list(self._lifecycle.by_key):
-            if key.system == event.system and event.is_added(key.key, key.type_name):
-                self.state_changed(key, WHOLE, ROW_VERSION)
+            if key.system == event.system and (version := event.version_of(key)):
+                self.state_changed(key, WHOLE, version)
 
     def _aliases_changed(self) -> None:
         self.instances.aliases.load()

@@ -63,6 +63,7 @@ class HandoverMesh:
             shards=1,
             repair_chunk_bytes=self.rng.choice((300, 1_000, 3_000)),
             repair_chunks_in_flight=self.rng.choice((1, 4)),
+            step_entries=(4, 12, 256)[seed % 3],
             audit_interval_ns=2 * SECOND_NS,
         )
         # The elements that were added and not removed, by key.
@@ -146,6 +147,12 @@ class HandoverMesh:
         ways = [way for way, payloads in self._links.items() if payloads]
         if ways:
             self._deliver(self.rng.choice(ways))
+        elif working := self._working():
+            self._flush(self.rng.choice(working))
+
+    def _working(self) -> list[str]:
+        """Returns the nodes whose background work, such as the merge of a shard, needs another step."""
+        return [name for name, replica in self.replicas.items() if replica.has_news]
 
     def _break(self) -> None:
         if self._links:
@@ -258,10 +265,12 @@ class HandoverMesh:
         self._flush(target)
 
     def _arrive(self) -> None:
-        """Lets all messages arrive, at one instant."""
-        while ways := [way for way, payloads in self._links.items() if payloads]:
+        """Lets all messages arrive and all background work end, at one instant."""
+        while (ways := [way for way, payloads in self._links.items() if payloads]) or self._working():
             for way in ways:
                 self._deliver(way)
+            for name in self._working():
+                self._flush(name)
 
     def _pass(self, ms: int) -> None:
         self.now_ns += ms * MILLISECOND_NS

@@ -61,6 +61,7 @@ class History:
                 checkpoint_slice_entries=rng.choice((1, 100)),
                 repair_chunk_bytes=rng.choice((1, 100, 10_000)),
                 repair_chunks_in_flight=rng.choice((1, 2)),
+                step_entries=(1, 256)[self.seed // 2 % 2],
                 trim_runs_min=1,
                 trim_interval_ns=rng.choice((SECOND_NS, 3600 * SECOND_NS)),
                 audit_interval_ns=3 * SECOND_NS,

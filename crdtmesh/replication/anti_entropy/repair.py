@@ -82,8 +82,8 @@ class Repairer:
     Attributes:
         catch_up: decides whether this replica has the events that its peers had.
         history: knows which applied events are too old for their pushes to be still in flight.
-        overfull: repairs that omitted entries too large for a message, so that the peer needs the whole shard.
-            `Exchange` drains this list.
+        overfull: repairs that omitted entries too large or too many for a message, each with its peer, which needs the
+            whole shard. `Exchange` drains this list.
     """
 
     def __init__(self, kernel: Kernel, rng: random.Random) -> None:
@@ -96,7 +96,7 @@ class Repairer:
         # Cached hash of each shard's set of applied events, with the shard revision for which it was computed.
         self._digests: dict[ShardName, tuple[int, bytes]] = {}
         self.catch_up: Final = CatchUp(kernel)
-        self.overfull: Final[list[RepairSession]] = []
+        self.overfull: Final[list[tuple[str, RepairSession]]] = []
         self._grace = Grace(options)
         self.history: Final = AppliedHistory(self._grace)
         # The peers that may have missed pushes, and since when. Their repairs include even recent events.
@@ -385,9 +385,7 @@ class Repairer:
         """
         if in_full:
             return self._session(shard, theirs, wants_back=not is_back and not theirs.issubset(shard.applied))
-        missing = self.history.older_than_grace(shard, now_ns).difference(theirs).intervals()
-        owners = (number for first, last in missing for _, _, number in shard.owners_within(first, last))
-        return self._session(shard, theirs, wants_back=False, only=owners)
+        return self._session(shard, theirs, wants_back=False, events=self.history.older_than_grace(shard, now_ns))
 
     def on_ack(self, peer: str, ack: wire.Ack) -> None:
         """Sends the next chunks of a repair after the peer has acknowledged a chunk. An unexpected ACK is ignored."""
@@ -405,7 +403,7 @@ class Repairer:
             self._continue(peer, stream)
 
     def _session(
-        self, shard: Shard, theirs: CausalContext, *, wants_back: bool, only: Iterable[int] | None = None
+        self, shard: Shard, theirs: CausalContext, *, wants_back: bool, events: CausalContext | None = None
     ) -> RepairSession:
         return RepairSession(
             shard,
@@ -413,14 +411,20 @@ class Repairer:
             self._next_session(),
             chunk_bytes=self._options.repair_chunk_bytes,
             wants_back=wants_back,
-            only=only,
+            events=events,
             options=self._options,
         )
 
     def _continue(self, peer: str, stream: Stream) -> None:
         bytes_max = self._options.repair_chunk_bytes * self._options.repair_chunks_in_flight
-        while stream.may_send(bytes_max):
-            session, repair, body = stream.begin(self._kernel.systems.clock.time, bytes_max)
+        pacer, now_ns = self._kernel.pacer, self._kernel.now_ns
+        while stream.may_send(bytes_max) and pacer.admits((wire.Kind.REPAIR, peer), partial(self._resume, peer)):
+            session = stream.current
+            if not session.is_prepared:
+                pacer.spend(session.prepare(pacer.step_entries), now_ns=now_ns)
+                continue
+            repair, body = stream.begin(self._kernel.systems.clock.time, bytes_max)
+            pacer.spend(session.chunk_work, now_ns=now_ns)
             if body is None:
                 encode = partial(encode_lacking, repair, session.theirs)
                 self._kernel.emit(DeferredMessage(encode, partial(self._on_written, peer, repair)))
@@ -429,11 +433,16 @@ class Repairer:
         if not stream.sessions:
             self._streams.pop(peer, None)
 
+    def _resume(self, peer: str) -> None:
+        if (stream := self._streams.get(peer)) is not None:
+            stream.progress_ns = self._kernel.now_ns
+            self._continue(peer, stream)
+
     def _send(self, peer: str, stream: Stream, encoded: bytes | None) -> None:
         """Sends a peer the next chunk of entries of its repair, encoding the chunk first if `encoded` is None."""
         session, body = stream.end(encoded)
         if session.is_overfull:
-            self.overfull.append(session)
+            self.overfull.append((peer, session))
         self._kernel.send_body(peer, wire.Kind.REPAIR, body, session.shard.system)
 
     def _digest(self, systems: Systems, name: str) -> Digest:

@@ -17,17 +17,25 @@ chunk is lost, the chunks that arrived are still applied, and the next round sen
 """
 
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy.missing_parts import encode_lacking
-from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PAYLOAD_BYTES_MAX, REPAIR_BYTES_MAX, ReplicationOptions
+from crdtmesh.replication.options import (
+    ENTRIES_PER_SHARD_MAX,
+    OFFLOAD_BYTES_MIN,
+    PAYLOAD_BYTES_MAX,
+    REPAIR_BYTES_MAX,
+    ReplicationOptions,
+)
+from crdtmesh.replication.pacing import RANGES_PER_ENTRY
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_sizes import length_of, measure
 from crdtmesh.replication.state.events import EntryName, EntryState, covers
+from crdtmesh.replication.state.index_walk import IndexWalk
 from crdtmesh.replication.state.rows import name_in
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.unknown_types import type_of
@@ -38,6 +46,13 @@ from crdtmesh.replication.state.unknown_types import type_of
 _MEASURED_ABOVE_BYTES: Final = 4096
 
 _RUN_BYTES: Final = 8
+
+# Encoding and applying this many of an entry's dot ranges takes about as long as the entry itself.
+_RUNS_PER_ENTRY: Final = 8
+
+# Limit on the entries that multi-key events tie together in one message, which both sides handle in one step. More are
+# sent as a shard transfer.
+_TIED_ENTRIES_MAX: Final = 1_024
 
 Runs = list[tuple[Dot, Dot]]
 
@@ -52,10 +67,13 @@ class RepairSession:
         chunk_bytes: target size of the entries in one chunk.
         wants_back: True if the peer has events that this replica lacks. The last chunk then requests them.
         only: the shard-local numbers of the entries to send; entries changed atomically with them are added. If None,
-            all entries for which the peer lacks events are sent.
-        options: define which entries are large. If None, all chunks are encoded on the loop.
+            all entries for which the peer lacks one of `events` are sent.
+        events: the events that the peer is to get; all applied events if None.
+        options: define which entries are large, and how many fit a step. If None, all chunks are encoded on the loop,
+            and only their size is limited.
 
     Attributes:
+        chunk_work: the cost of the latest chunk, in small entries (`pacing`).
         is_done: whether the entries of the last chunk have been selected.
         is_overfull: True if entries that must be sent together exceed one message, so that the peer needs the whole
             shard.
@@ -65,12 +83,17 @@ class RepairSession:
         "_base",
         "_chunk_bytes",
         "_dots",
+        "_dots_walk",
+        "_missing",
+        "_missing_walk",
         "_next_chunk",
         "_options",
         "_queue",
+        "_queued",
         "_seen",
         "_sent",
         "_wants_back",
+        "chunk_work",
         "is_done",
         "is_overfull",
         "number",
@@ -87,6 +110,7 @@ class RepairSession:
         chunk_bytes: int,
         wants_back: bool,
         only: Iterable[int] | None = None,
+        events: CausalContext | None = None,
         options: ReplicationOptions | None = None,
     ) -> None:
         self.shard = shard
@@ -102,16 +126,52 @@ class RepairSession:
         self._dots: dict[int, Runs] = {}
         self._sent: set[int] = set()
         self._next_chunk = 0
+        self.chunk_work = 0
+        self._queue = deque(dict.fromkeys(only or ()))
+        self._queued: set[int] = set()
+        self._missing = CausalContext(shard.table)
         if only is None:
-            missing = shard.indexed(shard.applied.difference(theirs)).intervals()
-            only = (number for first, last in missing for _, _, number in shard.owners_within(first, last))
-        self._queue = deque(dict.fromkeys(only))
-        self._refresh()
+            self._missing = (shard.applied if events is None else events).difference(theirs)
+        # The index is read only when it is this session's turn, because a peer may lack a million events in each shard.
+        self._missing_walk: IndexWalk | None = None
+        self._dots_walk: IndexWalk | None = None
 
     @property
     def has_nothing(self) -> bool:
         """Whether there is nothing to send and nothing to request."""
-        return not self._queue and not self._wants_back
+        return not self._queue and not self._missing and not self._wants_back
+
+    @property
+    def is_prepared(self) -> bool:
+        """Whether the entries to send, and their dots, have been found in the index."""
+        return self._dots_walk is not None and self._dots_walk.is_done
+
+    def prepare(self, work_max: int) -> int:
+        """Reads the next part of the index. Returns the cost in small entries, which is at most `work_max`.
+
+        The first chunk reads whatever is left.
+        """
+        ranges_max = work_max * RANGES_PER_ENTRY
+        if self._missing_walk is None:
+            self._missing_walk = IndexWalk(self.shard, self._missing)
+        owners = self._missing_walk.take(ranges_max)
+        for _, _, number in owners:
+            if number not in self._queued:
+                self._queued.add(number)
+                self._queue.append(number)
+        if not self._missing_walk.is_done:
+            return work_max
+        if self._dots_walk is None:
+            self._dots_walk = IndexWalk(self.shard, self.shard.known.difference(self._seen))
+            self._seen = self._seen.union(self.shard.known)
+        runs = self._dots_walk.take(ranges_max - len(owners))
+        for first, last, number in runs:
+            self._dots.setdefault(number, []).append((first, last))
+        return (len(owners) + len(runs)) // RANGES_PER_ENTRY
+
+    def bytes_for(self, work: int) -> int:
+        """Converts work to bytes, such that a step equals a chunk. Limits in bytes then bound the work too."""
+        return 0 if self._options is None else work * self._chunk_bytes // self._options.step_entries
 
     def chunk(self, clock: int, *, may_wait: bool) -> tuple[bytes, bool]:
         """Encodes the next chunk of entries without a thread. Returns the message body, and whether it wants an ACK."""
@@ -170,6 +230,8 @@ class RepairSession:
         replica may have learned that one of the peer's elements was removed. The peer's initial report of its applied
         events is still safe to use, because that set only grows.
         """
+        while not self.is_prepared:
+            self.prepare(ENTRIES_PER_SHARD_MAX)
         self._base = self.shard.known.intersection(self.theirs)
         for first, last in self.shard.indexed(self.shard.known.difference(self._seen)).intervals():
             for low, high, number in self.shard.owners_within(first, last):
@@ -180,9 +242,9 @@ class RepairSession:
         """Selects the entries of the next repair message. Entries that were changed atomically stay together."""
         numbers: dict[int, None] = {}
         spans: dict[tuple[Dot, Dot], None] = {}
-        size = 0
+        size = self.chunk_work = 0
         limit = self._chunk_bytes
-        while self._queue and size < limit:
+        while self._queue and max(size, self.bytes_for(self.chunk_work)) < limit:
             number = self._queue.popleft()
             if number in self._sent or number in numbers or not self.shard.entries.is_taken(number):
                 continue
@@ -190,6 +252,10 @@ class RepairSession:
             if numbers and size + cost > limit:
                 self._queue.appendleft(number)
                 break
+            if self._are_too_many(together):
+                self.is_overfull = True
+                self._queue.clear()  # the transfer brings them, and each would lead back to the same entries
+                return [], []
             if cost > REPAIR_BYTES_MAX:
                 self.is_overfull = True
                 self._sent.update(together)
@@ -197,19 +263,27 @@ class RepairSession:
                 continue
             numbers.update(dict.fromkeys(together))
             size += cost
+            self.chunk_work += sum([self._work(each) for each in together])
         return list(numbers), list(spans)
+
+    def _work(self, number: int) -> int:
+        """Returns the cost of sending or receiving an entry, in small entries. Its size is limited separately."""
+        return 1 + len(self._dots.get(number, ())) // _RUNS_PER_ENTRY
+
+    def _are_too_many(self, tied: Collection[int]) -> bool:
+        return self._options is not None and len(tied) > _TIED_ENTRIES_MAX
 
     def _closure(self, number: int, spans: dict[tuple[Dot, Dot], None]) -> tuple[list[int], int]:
         """Returns an entry, all entries linked to it by atomic multi-key updates, and their total size.
 
-        They must be sent in one message. Stops once they exceed `REPAIR_BYTES_MAX`.
+        They must be sent in one message. Stops once they are too many, or exceed `REPAIR_BYTES_MAX`.
         """
         found = {number: None}
         waiting = [number]
         counted: list[int] = []
         cost = 0
         is_exact = False
-        while waiting and cost <= REPAIR_BYTES_MAX:
+        while waiting and cost <= REPAIR_BYTES_MAX and not self._are_too_many(found):
             number = waiting.pop()
             counted.append(number)
             cost += self._cost(number, is_exact=is_exact)

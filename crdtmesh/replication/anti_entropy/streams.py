@@ -38,6 +38,11 @@ class Stream:
         self._in_flight = 0
         self._unasked = 0
 
+    @property
+    def current(self) -> RepairSession:
+        """The session that sends the next chunk."""
+        return next(iter(self.sessions.values()))
+
     def may_send(self, bytes_max: int) -> bool:
         """Returns True if there is a chunk to send and the window allows it.
 
@@ -48,16 +53,15 @@ class Stream:
             return False
         return self._in_flight < bytes_max or not any(sent.asks for sent in self._sent)
 
-    def begin(self, clock: int, bytes_max: int) -> tuple[RepairSession, wire.Repair, bytes | None]:
-        """Builds the next repair message. Returns its session, the message, and its encoded body.
+    def begin(self, clock: int, bytes_max: int) -> tuple[wire.Repair, bytes | None]:
+        """Builds the next repair message. Returns the message and its encoded body.
 
         The body is None if a thread must encode it.
         """
-        session = next(iter(self.sessions.values()))
         more = len(self.sessions) > 1
-        repair, body = session.draft(clock, may_wait=more and 4 * self._unasked >= bytes_max)
+        repair, body = self.current.draft(clock, may_wait=more and 4 * self._unasked >= bytes_max)
         self.draft = repair
-        return session, repair, body
+        return repair, body
 
     def end(self, encoded: bytes | None) -> tuple[RepairSession, bytes]:
         """Counts the message that `begin` built as in flight. Returns its session and the body to send."""
@@ -67,9 +71,10 @@ class Stream:
         body = session.written(draft, encoded)
         if session.is_done:
             del self.sessions[name]
-        self._sent.append(_Sent(session.number, session.sent_chunks - 1, len(body), draft.wants_ack))
-        self._in_flight += len(body)
-        self._unasked = 0 if draft.wants_ack else self._unasked + len(body)
+        size_bytes = max(len(body), session.bytes_for(session.chunk_work))
+        self._sent.append(_Sent(session.number, session.sent_chunks - 1, size_bytes, draft.wants_ack))
+        self._in_flight += size_bytes
+        self._unasked = 0 if draft.wants_ack else self._unasked + size_bytes
         return session, body
 
     def drop(self, name: ShardName) -> None:

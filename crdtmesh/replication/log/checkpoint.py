@@ -16,7 +16,8 @@
 1. It captures each shard's contexts (its applied, known and trimmed dots), and the length of the log.
 2. It writes the entries that were dirty at that time, a limited number per disk write. Large rows come later, from a
    thread.
-3. It writes the captured contexts and the new part of the index, and deletes the log up to the captured length.
+3. It encodes the new part of the index, in slices too. It then writes that and the captured contexts together, and
+   deletes the log up to the captured length.
 
 An entry on disk may be newer than the stored set of applied events. This is safe because the log still has the newer
 events, and applying them again changes nothing. After a crash during a checkpoint, the previous checkpoint's contexts
@@ -38,9 +39,11 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, n_of, replica_of
 from crdtmesh.persistence.base import Record, StateRecord, TrimLog
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.pacing import RANGES_PER_ENTRY
 from crdtmesh.replication.state.base_tree import StepRecord
 from crdtmesh.replication.state.durable_calls import JOB_PREFIX
 from crdtmesh.replication.state.entry import Entry
+from crdtmesh.replication.state.index_walk import IndexWalk
 from crdtmesh.replication.state.large_pieces import large_pieces
 from crdtmesh.replication.state.offloaded_rows import OffloadedRow
 from crdtmesh.replication.state.rows import CACHED_ROW_BYTES_MAX, write_row
@@ -55,8 +58,11 @@ PIECE_KIND: Final = b"p"
 INDEX_KIND: Final = b"i"
 SHARD_KIND: Final = b"s"
 
-# Dot ranges per row of the dot-to-entry index. At about 6 bytes each, a row is at most about 400 kB.
-_INDEX_ROW_RUNS: Final = 65_536
+# While requests arrive, a slice is this many times smaller, so that it delays a request by about 2 ms.
+_BUSY_SLICE_PART: Final = 4
+
+# Limit on the factor by which slices grow while a checkpoint is behind.
+_SLICE_GROWTH_MAX: Final = 8
 
 
 ShardName = tuple[str, int]
@@ -122,6 +128,49 @@ class _Covered(NamedTuple):
     trims: int
 
 
+class _IndexDraft:
+    """The rows that store the additions to a shard's dot-to-entry index since the last checkpoint.
+
+    They are encoded in slices, but written together, because they may replace rows that the stored contexts need. If
+    old events were dropped (trimmed) from the index since the last checkpoint, the whole index is rewritten.
+
+    Attributes:
+        covered: what the disk holds once the rows are written. The draft is outdated after another trim.
+        count: the number of the shard's index rows on disk after that.
+    """
+
+    __slots__ = ("_shard", "_spans", "_walk", "count", "covered", "records")
+
+    def __init__(self, mark: _Mark, before: _Covered | None, rows: int) -> None:
+        self._shard = shard = mark.shard
+        # A trim during the checkpoint shifts the positions in the list of multi-key events, so the captured count is no
+        # longer valid and the whole list is written. Writing events that are also in the log is harmless.
+        spans = mark.spans if mark.trims == shard.trims else len(shard.spans)
+        self.covered: Final = _Covered(mark.applied, mark.known, mark.low, spans, shard.trims)
+        self.records: Final[list[StateRecord]] = []
+        if before is None or before.trims != shard.trims:
+            new, first_span, rows = mark.known, 0, 0
+        else:
+            new, first_span = mark.known.difference(before.known), before.spans
+        self.count = rows
+        self._walk: Final = IndexWalk(shard, new)
+        self._spans: Final = deque(shard.spans.between(first_span, spans))
+
+    @property
+    def is_done(self) -> bool:
+        return self._walk.is_done and not self._spans
+
+    def add_row(self, ranges_max: int, shards: int) -> int:
+        """Encodes the next row. Returns the number of dot ranges in it."""
+        runs = self._walk.take(ranges_max)
+        spans = [self._spans.popleft() for _ in range(min(len(self._spans), ranges_max - len(runs)))]
+        if runs or spans:
+            key = _row_key(INDEX_KIND, self._shard, shards, self.count)
+            self.records.append(index_record(self._shard, key, runs, spans))
+            self.count += 1
+        return len(runs) + len(spans)
+
+
 def counted_bytes(size_bytes: int, events: int) -> int:
     """Returns a log row's weight toward the next checkpoint, which approximates its replay time.
 
@@ -143,7 +192,8 @@ class Checkpoints:
         self._log_bytes = 0
         # State of the running checkpoint: the captured shards, the entries to write, and the log rows to delete.
         self._marks: list[_Mark] = []
-        self._entries: deque[tuple[Shard, int]] = deque()
+        self._entries: deque[tuple[Shard, deque[int]]] = deque()
+        self._drafts: dict[ShardName, _IndexDraft] = {}
         self._awaited: deque[tuple[Shard, OffloadedRow]] = deque()
         self._mark_rows = 0
         # Per shard: the number of rows of its dot-to-entry index on disk, and what the last checkpoint stored.
@@ -161,22 +211,43 @@ class Checkpoints:
         """Whether a checkpoint is in progress."""
         return bool(self._marks)
 
-    def records(self, shards: Iterable[Shard], new_rows: int, new_bytes: int) -> Iterator[Record]:
+    @property
+    def is_drafting(self) -> bool:
+        """Whether the running checkpoint has written its entries, and encodes the index."""
+        return self.is_running and not self._entries and not self._awaited
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the next checkpoint is due already, so that pauses would let the log grow without bound."""
+        return self._backlog > 0
+
+    @property
+    def _backlog(self) -> int:
+        """The size of the log that the running checkpoint will leave, in multiples of the size that starts one."""
+        options = self._options
+        rows = self._log_rows - self._mark_rows
+        return max(rows // options.checkpoint_log_rows, self._log_bytes // options.checkpoint_log_bytes)
+
+    def records(self, shards: Iterable[Shard], new_rows: int, new_bytes: int, *, is_busy: bool) -> Iterator[Record]:
         """Yields the checkpoint records to include in the next disk write. Starts a checkpoint if one is due.
 
         Args:
             shards: all shards of the replica.
             new_rows: number of log rows in that write. A checkpoint that starts now does not delete them.
             new_bytes: the weight of these rows, according to `counted_bytes`.
+            is_busy: whether requests are arriving.
         """
         if not self._marks:
             options = self._options
             if self._log_rows < options.checkpoint_log_rows and self._log_bytes < options.checkpoint_log_bytes:
                 return
             self._begin(shards, new_rows, new_bytes)
-        yield from self._slice()
+        entries_max = self._options.checkpoint_slice_entries
+        if is_busy:
+            entries_max = max(1, entries_max * min(1 + self._backlog, _SLICE_GROWTH_MAX) // _BUSY_SLICE_PART)
+        yield from self._slice(entries_max)
         yield from self._finished_rows()
-        if not self._entries and not self._awaited:
+        if self.is_drafting and self._draft_indexes(self._options.step_entries * RANGES_PER_ENTRY // _BUSY_SLICE_PART):
             yield from self._finish()
 
     def _begin(self, shards: Iterable[Shard], new_rows: int, new_bytes: int) -> None:
@@ -185,14 +256,17 @@ class Checkpoints:
         for shard in shards:
             applied, known, low = shard.applied.copy(), shard.known.copy(), shard.low.copy()
             self._marks.append(_Mark(shard, applied, known, low, len(shard.spans), shard.trims))
-            self._entries.extend((shard, number) for number in shard.dirty)
-            shard.dirty = []
+            if shard.dirty:
+                self._entries.append((shard, deque(shard.dirty)))
+                shard.dirty = []
 
-    def _slice(self) -> Iterator[Record]:
+    def _slice(self, entries_max: int) -> Iterator[Record]:
         size = encoded = 0
-        options = self._options
-        while self._entries and size < options.checkpoint_slice_bytes and encoded < options.checkpoint_slice_entries:
-            shard, number = self._entries.popleft()
+        while self._entries and size < self._options.checkpoint_slice_bytes and encoded < entries_max:
+            shard, numbers = self._entries[0]
+            number = numbers.popleft()
+            if not numbers:
+                self._entries.popleft()
             row = _offload_row(shard, number)
             if row is not None:
                 self._awaited.append((shard, row))
@@ -215,6 +289,19 @@ class Checkpoints:
             else:  # the entry changed after it was copied; the older row is safe, because the log has the changes
                 yield StateRecord(_row_key(ENTRY_KIND, shard, self._shards, entry.number), row.data)
 
+    def _draft_indexes(self, ranges_max: int) -> bool:
+        """Encodes the next rows of the shards' indexes. Returns True once all of them are ready and current."""
+        for mark in self._marks:
+            name = mark.shard.system, mark.shard.number
+            draft = self._drafts.get(name)
+            if draft is None or draft.covered.trims != mark.shard.trims:
+                draft = self._drafts[name] = _IndexDraft(mark, self._written.get(name), self._index_rows.get(name, 0))
+            if not draft.is_done and ranges_max > 0:
+                ranges_max -= draft.add_row(ranges_max, self._shards)
+            if not draft.is_done:
+                return False
+        return True
+
     def _finish(self) -> Iterator[Record]:
         for mark in self._marks:
             if self._is_covered(mark):
@@ -225,7 +312,7 @@ class Checkpoints:
             yield shard_record(mark, self._shards)
         yield TrimLog(self._mark_rows)
         self._log_rows -= self._mark_rows
-        self._marks = []
+        self._marks, self._drafts = [], {}
 
     def _is_covered(self, mark: _Mark) -> bool:
         """Returns True if the last checkpoint already stored a shard's current sets of dots and dot-to-entry index."""
@@ -244,32 +331,14 @@ class Checkpoints:
         shard.entries.settle()
 
     def _index_records(self, mark: _Mark) -> Iterator[Record]:
-        """Yields the rows that store the additions to a shard's dot-to-entry index since the last checkpoint.
-
-        If old events were dropped (trimmed) from the index meanwhile, the whole index is rewritten.
-        """
-        shard = mark.shard
-        name = shard.system, shard.number
-        rows = self._index_rows.get(name, 0)
-        before = self._written.get(name)
-        # A trim during the checkpoint shifts the positions in the list of multi-key events, so the captured count is no
-        # longer valid and the whole list is written. Writing events that are also in the log is harmless.
-        spans = mark.spans if mark.trims == shard.trims else len(shard.spans)
-        if before is None or before.trims != shard.trims:
-            new, new_spans, count = mark.known, shard.spans.between(0, spans), 0
-        else:
-            new, new_spans, count = mark.known.difference(before.known), shard.spans.between(before.spans, spans), rows
-        runs = [run for first, last in shard.indexed(new).intervals() for run in shard.owners_within(first, last)]
-        for start in range(0, max(len(runs), 1), _INDEX_ROW_RUNS):
-            part = runs[start : start + _INDEX_ROW_RUNS]
-            if part or new_spans:
-                yield index_record(shard, _row_key(INDEX_KIND, shard, self._shards, count), part, new_spans)
-                count += 1
-                new_spans = []
-        for number in range(count, rows):
-            yield StateRecord(_row_key(INDEX_KIND, shard, self._shards, number), None)
-        self._index_rows[name] = count
-        self._written[name] = _Covered(mark.applied, mark.known, mark.low, spans, shard.trims)
+        """Yields the drafted rows of a shard's index, and the deletions of the rows that are left over."""
+        name = mark.shard.system, mark.shard.number
+        draft = self._drafts[name]
+        yield from draft.records
+        for number in range(draft.count, self._index_rows.get(name, 0)):
+            yield StateRecord(_row_key(INDEX_KIND, mark.shard, self._shards, number), None)
+        self._index_rows[name] = draft.count
+        self._written[name] = draft.covered
 
     def loaded(self, shards: Iterable[Shard], index_rows: dict[ShardName, int]) -> None:
         """Records the state on disk. Called after the state rows are loaded and before the log is replayed."""

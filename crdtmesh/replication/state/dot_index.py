@@ -66,6 +66,22 @@ class DotIndex:
                 first = lasts[position] + 1
             position += 1
 
+    def copy_from(self, other: "DotIndex", replica: int, first: int, last: int) -> None:
+        """Assigns the dots `first..last` of a replica as `other` does. It must have all of them, and this index none.
+
+        Complexity: O(ranges), in native code.
+        """
+        source = other._origins[replica]
+        low, high = bisect_left(source.lasts, first), bisect_right(source.firsts, last)
+        firsts, lasts = source.firsts[low:high], source.lasts[low:high]
+        firsts[0], lasts[-1] = first, last
+        origin = self._origins.setdefault(replica, _Origin())
+        at = bisect_left(origin.lasts, first)
+        origin.firsts[at:at] = firsts
+        origin.lasts[at:at] = lasts
+        origin.numbers[at:at] = source.numbers[low:high]
+        self._count += high - low
+
     def runs(self, replica: int, first: int, last: int) -> Iterator[Run]:
         """Yields the indexed ranges in ascending order, clipped to `first..last`. Complexity: O(log n + result)."""
         origin = self._origins.get(replica)

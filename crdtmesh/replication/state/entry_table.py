@@ -204,6 +204,10 @@ class EntryTable:
             decoded.queue[entry] = self.repack
             decoded.room -= 1
 
+    def untrack(self, entry: Entry) -> None:
+        """Keeps an entry decoded until it is tracked again."""
+        self._decoded.queue.pop(entry, None)
+
     def repack(self, entry: Entry) -> None:
         """Replaces a small decoded entry by its row, to save memory. If it is dirty, a checkpoint writes that row.
 

@@ -39,7 +39,10 @@ class Spans:
         return [self._runs[number] for _, _, number in runs]
 
     def above(self, low: CausalContext) -> "Spans":
-        """Returns a renumbered copy without the events whose last dot is in `low`."""
+        """Returns the events whose last dot is not in `low`, renumbered."""
+        index = self._index
+        if not any(next(index.runs(each, 1, low.greatest(each)), None) for each in index.replicas()):
+            return self
         left = Spans()
         for first, last in self._runs:
             if last not in low:

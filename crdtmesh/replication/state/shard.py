@@ -61,6 +61,7 @@ from crdtmesh.replication.state.multi_key_events import Spans
 from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.offloaded_rows import OffloadedRows
 from crdtmesh.replication.state.own_dots import OwnDots
+from crdtmesh.replication.state.prepared_joins import PreparedJoins
 from crdtmesh.replication.state.recent_changes import RecentChanges
 
 Change = tuple[Entry, Touched]
@@ -90,6 +91,7 @@ class Shard:
         mutation: this node's replica id and its next dot.
         predecessors: the ended runs whose counter totals local updates fold; None while folding is off. An update of a
             detached snapshot folds nothing, because the snapshot may lack their final totals.
+        prepared: the joins that an incoming shard transfer has computed ahead; None if there is no such transfer.
         revision: increases whenever `applied` grows or its encoding changes.
         dirty: the numbers of the entries that the next checkpoint must write.
         trims: increases whenever the index is trimmed.
@@ -108,6 +110,7 @@ class Shard:
         "number",
         "offloaded_rows",
         "predecessors",
+        "prepared",
         "revision",
         "spans",
         "system",
@@ -136,6 +139,7 @@ class Shard:
         self.spans = Spans()
         self.mutation = OwnDots(self.table, clock)
         self.predecessors: Predecessors | None = None
+        self.prepared: PreparedJoins | None = None
         self.revision = 0
         self.dirty: list[int] = []
         self.low = CausalContext(self.table)
@@ -371,6 +375,8 @@ class Shard:
 
     def _mark(self, entry: Entry) -> None:
         entry.row = b""
+        if self.prepared is not None:
+            self.prepared.discard(entry.number)
         if not entry.is_dirty:
             entry.is_dirty = True
             entry.is_untouched = False
@@ -388,7 +394,7 @@ class Shard:
         buckets: Sequence[int],
         rows: NamedRows = NO_ROWS,
     ) -> list[Change]:
-        """Atomically joins another replica's complete copy of this shard.
+        """Atomically joins another replica's complete copy of this shard. Also installs the joins in `prepared`.
 
         Args:
             offered: the dots that the sender knows, has applied and has trimmed from its index.
@@ -405,7 +411,8 @@ class Shard:
             StaleOffer: the offer has dots whose entries were not sent; nothing was changed.
             LimitExceeded: too many entries; nothing was changed.
         """
-        owned = CausalContext(self.table)
+        prepared = PreparedJoins(self.table) if self.prepared is None else self.prepared
+        owned = prepared.dots.copy()
         for state in states:
             owned.update(state.context)
         unowned = offered.known.difference(offered.low).difference(self.known).difference(owned)
@@ -416,18 +423,21 @@ class Shard:
         # All entries can share one context, because a dot of another entry is never live in this entry.
         scoped = offered.known.union(owned)
         stores = [state.store for state in states]
-        present = set(entries)
+        present = {*prepared.stores, *[entry.number for entry in entries]}
         members = self.fingerprints.members(buckets) if buckets else {}
-        for number in sorted(chain.from_iterable(members.values())):
+        for number in sorted(set(chain.from_iterable(members.values())) - present):
             entry = self.entries.numbered(number)
-            if entry is not None and entry not in present:
+            if entry is not None:
                 entries.append(entry)
                 stores.append(entry.data_type.bottom())
-        changes: list[Change] = []
+        changes = self._install(prepared)
         is_new = self.known.isdisjoint(scoped)
         for entry, store in zip(entries, stores, strict=True):
             self._join(entry, Delta(store, scoped), changes, is_new=is_new)
         changes += self._remove_late(offered.late, present)
+        for first, last in prepared.dots.difference(self.known).intervals():
+            self.index.copy_from(prepared.index, first >> DOT_BITS, first & N_MAX, last & N_MAX)
+        self.known.update(prepared.dots)
         for entry, state in zip(entries, states, strict=False):
             self._learn(entry, state.context)
         self._put_in(rows)
@@ -437,7 +447,29 @@ class Shard:
         self.trim(offered.low)
         return changes
 
+    def pin(self, entry: Entry) -> None:
+        """Keeps an entry decoded, and its number taken, until a prepared join replaces its state."""
+        self.entries.untrack(entry)
+        entry.is_untouched = False
+        self._recent.forget(entry.key)
+
+    def _install(self, prepared: PreparedJoins) -> list[Change]:
+        self.prepared = None
+        changes: list[Change] = []
+        for number, store in prepared.stores.items():
+            entry = self.entries.numbered(number)
+            assert entry is not None  # it is pinned
+            if store is not None:
+                entry.detach()
+                entry.store = store
+                entry.version += 1
+                changes.append((entry, WHOLE))
+            self._mark(entry)
+        return changes
+
     def _put_in(self, rows: NamedRows) -> None:
+        if not len(rows):
+            return
         for key in self._recent.recorded(self.system):
             if rows.has(key.key, key.type_name):
                 self._recent.forget(key)
@@ -446,7 +478,7 @@ class Shard:
         if self._fingerprints is not None:
             self._fingerprints.added(numbers)
 
-    def _remove_late(self, late: CausalContext, present: set[Entry]) -> list[Change]:
+    def _remove_late(self, late: CausalContext, present: set[int]) -> list[Change]:
         """Removes elements that arrived here during a shard transfer, but that the sender has already removed.
 
         `late` has the dots that arrived here after the two sides compared their entries, and that the sender knows. If
@@ -455,9 +487,9 @@ class Shard:
         """
         owners = {number for first, last in late.intervals() for _, _, number in self.owners_within(first, last)}
         changes: list[Change] = []
-        for number in sorted(owners):
+        for number in sorted(owners - present):
             entry = self.entries.numbered(number)
-            if entry is not None and entry not in present:
+            if entry is not None:
                 self._join(entry, Delta(entry.data_type.bottom(), late), changes)
         return changes
 

@@ -38,7 +38,7 @@ class Trimmer:
     """Drops events from each shard's dot-to-entry index once all voters and linked peers have applied them.
 
     Attributes:
-        next_ns: when `tick` next has work to do.
+        next_ns: when the next round of trimming is due.
         forced: number of times that the size or age limit trimmed the index, whether or not all members had applied the
             events.
     """
@@ -110,29 +110,13 @@ class Trimmer:
 
     # --- trimming
 
-    def tick(self, shards: Iterable[Shard], *, is_held: Callable[[Shard], bool], now_ns: int) -> list[Shard]:
-        """Drops old events from the shards' dot-to-entry indexes, once per `trim_interval_ns`. Skips small indexes.
-
-        Args:
-            shards: all shards of the replica.
-            is_held: returns True if a shard must not be trimmed now, because a transfer or checkpoint uses its index.
-
-        Returns:
-            The shards that were trimmed.
-        """
-        if now_ns < self.next_ns:
-            return []
+    def begin(self, shards: Iterable[Shard], *, now_ns: int) -> list[Shard]:
+        """Starts a round of trimming. Returns the shards to pass to `trim`, which are those with a large index."""
         self.next_ns = now_ns + self._options.trim_interval_ns
-        trimmed = []
-        for shard in shards:
-            if len(shard.index) >= self._options.trim_runs_min and not is_held(shard):
-                trims = shard.trims
-                self._trim(shard, now_ns)
-                if shard.trims != trims:
-                    trimmed.append(shard)
-        return trimmed
+        return [shard for shard in shards if len(shard.index) >= self._options.trim_runs_min]
 
-    def _trim(self, shard: Shard, now_ns: int) -> None:
+    def trim(self, shard: Shard, now_ns: int) -> None:
+        """Drops old events from a shard's index. No transfer or checkpoint may be using the index."""
         options = self._options
         shard.trim(self.floor(shard))
         samples = self._samples.setdefault((shard.system, shard.number), deque())

@@ -45,7 +45,7 @@ def can_detect(shard: Shard, low: CausalContext) -> bool:
     return low.issubset(shard.applied)
 
 
-def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) -> Compared:
+def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState], ahead: set[int] | None) -> Compared:
     """Finds the elements that either side of a shard transfer has lost rather than removed. Requires `can_detect`.
 
     Complexity: O(size of the entries).
@@ -54,9 +54,9 @@ def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) 
         shard: the local shard, before the join.
         applied: the events that the sender has applied.
         states: the sender's entries. Their contexts must include all their dots that are new here.
+        ahead: the result of `ahead_of`.
     """
     news = applied.difference(shard.applied)
-    is_ahead = _ahead_of(shard, applied)
     joined: list[EntryState] = []
     whole: list[EntryState] = []
     for state in states:
@@ -66,7 +66,7 @@ def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) 
         data_type, theirs = state.data_type, state.store
         entry = shard.entries.find(state.name)
         ours = data_type.bottom() if entry is None else entry.store
-        if is_ahead is None or (entry is not None and entry.number in is_ahead):
+        if ahead is None or (entry is not None and entry.number in ahead):
             # This replica has events of the entry that the sender lacks, and they may have removed elements. Take only
             # the sender's dots that are unknown here, so that removed elements do not come back.
             theirs = data_type.restrict(theirs, lambda dot: dot not in shard.known)
@@ -78,7 +78,7 @@ def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) 
     return Compared(tuple(joined), tuple(whole))
 
 
-def _ahead_of(shard: Shard, applied: CausalContext) -> set[int] | None:
+def ahead_of(shard: Shard, applied: CausalContext) -> set[int] | None:
     """Returns the numbers of the entries changed by events that the peer lacks; None if some are no longer indexed."""
     if not shard.low.issubset(applied):
         return None

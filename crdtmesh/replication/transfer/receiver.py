@@ -1,10 +1,10 @@
-"""Receiving side of a shard transfer: buffers (stages) the chunks, and then applies all of them atomically.
+"""Receiving side of a shard transfer: buffers (stages) the chunks, for `merge` to apply all of them atomically.
 
 `sender` describes the protocol. If a transfer is interrupted, its chunks are kept. The next transfer, from any peer,
 then requests only the buckets (groups of entries) that are still missing or whose hash has changed.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.context import CausalContext
@@ -12,13 +12,12 @@ from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import STAGED_BYTES_MAX, STAGED_KEPT_NS, ReplicationOptions
-from crdtmesh.replication.state.events import EntryName, EntryState, Offered
+from crdtmesh.replication.state.events import EntryState
 from crdtmesh.replication.state.fingerprints import bucket_of
 from crdtmesh.replication.state.named_rows import NamedRows
-from crdtmesh.replication.state.rows import context_of_foreign, read_row, require_below
-from crdtmesh.replication.state.shard import Change, Shard
+from crdtmesh.replication.state.rows import context_of_foreign, require_below
+from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
-from crdtmesh.replication.transfer import lost_parts
 from crdtmesh.replication.transfer import messages as shard_wire
 from crdtmesh.replication.transfer.sender import DECLINED, HASHED_PER_STEP
 
@@ -58,19 +57,9 @@ class Complete(NamedTuple):
     wants_back: bool
     began_ns: int
 
-
-class Taken(NamedTuple):
-    """The changes that a shard transfer made.
-
-    Attributes:
-        changes: the entries that changed, excluding those in `cold`.
-        cold: the entries that were added in their disk format, without decoding.
-        lost: the names of the entries whose lost parts were restored (`lost_parts`).
-    """
-
-    changes: list[Change]
-    cold: NamedRows
-    lost: list[EntryName]
+    def entry_count(self) -> int:
+        """Returns the number of entries that were sent."""
+        return len(self.states) + sum(map(len, self.rows))
 
 
 class Staging:
@@ -343,74 +332,3 @@ class Stagings:
         """Removes and returns a transfer whose last chunk has arrived."""
         self.count += 1
         return self._stagings.pop((shard.system, shard.number)).complete(shard)
-
-
-def take_over(
-    shard: Shard,
-    takeover: shard_wire.Takeover,
-    states: Iterable[EntryState],
-    rows: Iterable[NamedRows],
-    spans: Iterable[tuple[int, int]],
-) -> Taken:
-    """Applies a complete shard transfer, either from a peer or during log replay.
-
-    Raises:
-        StaleOffer: the transfer does not fit the shard's current state; nothing was changed.
-        LimitExceeded: too many entries; nothing was changed.
-    """
-    buckets = takeover.buckets
-    # If an entry was sent more than once, for example in a resumed transfer, the last state is the newest.
-    latest = {state.name: state for state in states}
-    cold, opened = _split_rows(shard, takeover, rows, latest)
-    latest.update(opened)
-    applied = takeover.known.difference(takeover.unapplied)
-    offered = Offered(takeover.known, applied, takeover.low, takeover.late)
-    found = lost_parts.Compared(tuple(latest.values()), ())
-    if lost_parts.can_detect(shard, takeover.low):
-        # This node has all old events that the sender no longer indexes. Any removal by the sender is therefore already
-        # known here, or arrives with the entry's state. If an entry was not sent, the sender has lost it rather than
-        # removed it, so it must be kept.
-        found = lost_parts.compare(shard, applied, found.states)
-        offered = offered._replace(late=CausalContext(shard.table))
-        buckets = ()
-    changes = shard.take_over(offered, found.states, buckets=buckets, rows=cold)
-    changes += map(shard.put_back, found.whole)
-    for first, last in spans:
-        if last not in shard.low and (first, last) not in shard.spans.within(first, last):
-            shard.spans.add(first, last)
-    return Taken(changes, cold, [state.name for state in found.whole])
-
-
-def _split_rows(
-    shard: Shard, takeover: shard_wire.Takeover, rows: Iterable[NamedRows], states: Mapping[EntryName, EntryState]
-) -> tuple[NamedRows, dict[EntryName, EntryState]]:
-    """Splits the encoded entries (rows) of a shard transfer into those to store as they are and those to join.
-
-    A row is stored as it is only if its entry is entirely new here, both by name and by dots. The rows' dots are all in
-    `takeover.low`. If this node knows a dot of that set but not its entry, all rows are joined, because the dot could
-    belong to any of them. Hidden entries are always decoded, because `expiry` needs them. A row is skipped if `states`
-    has the same entry, because that state is newer.
-    """
-    cold = NamedRows()
-    for chunk in rows:
-        cold.update(chunk)
-    for name in states:
-        cold.pop(name)
-    if len(cold) and _has_entries_of(shard, shard.known.intersection(takeover.low)):
-        joined = [*cold.companions, *shard.entries.refused_rows(cold)]
-    else:
-        joined = list(cold.names())
-    opened: dict[EntryName, EntryState] = {}
-    for name in joined:
-        if (data := cold.pop(name)) is not None:
-            row = read_row(data, shard.table)
-            opened[name] = EntryState(name, row.data_type, row.store, row.context, CausalContext(shard.table))
-    return cold, opened
-
-
-def _has_entries_of(shard: Shard, dots: CausalContext) -> bool:
-    """Returns True if the index maps each of these dots to an entry, as it does for the dots that a push overwrote."""
-    if not dots.isdisjoint(shard.low):
-        return False
-    owned = (owner for first, last in dots.intervals() for owner in shard.owners_within(first, last))
-    return len(dots) == sum(last - first + 1 for first, last, number in owned if shard.entries.is_taken(number))

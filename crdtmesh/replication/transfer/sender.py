@@ -104,7 +104,7 @@ class OutgoingTransfer(RepairSession):
             # A new node of a busy mesh already has a few pushes. Treat it as empty, so that it gets rows.
             theirs = CausalContext(shard.table)
         chunk_bytes = options.repair_chunk_bytes
-        super().__init__(shard, theirs, number, chunk_bytes=chunk_bytes, wants_back=False, options=options)
+        super().__init__(shard, theirs, number, chunk_bytes=chunk_bytes, wants_back=False, only=(), options=options)
         self.staging: Chunk | None = None
         self.is_offered = False
         self.is_wanted = False
@@ -129,10 +129,13 @@ class OutgoingTransfer(RepairSession):
     def offer(self) -> bytes | None:
         """Returns the transfer's first message (OFFER).
 
-        Returns None while the shard is still being hashed. Each call hashes a few more entries.
+        Returns None while the shard is still being hashed. Each call hashes a few more entries, or reads a part of the
+        index.
         """
         shard = self.shard
-        if not shard.fingerprints.hash_pending(HASHED_PER_STEP):
+        if not self.is_prepared:
+            self.prepare(HASHED_PER_STEP // 2)
+        if not self.is_prepared or not shard.fingerprints.hash_pending(HASHED_PER_STEP):
             return None
         self.is_offered = True
         self._offered = self._known = shard.known.copy()
@@ -236,7 +239,9 @@ class OutgoingTransfer(RepairSession):
 
     def _cost(self, number: int, *, is_exact: bool = False) -> int:
         row = self.shard.entries.packed(number)
-        return super()._cost(number, is_exact=is_exact) if row is None else len(row) + _ROW_BYTES
+        size_bytes = super()._cost(number, is_exact=is_exact) if row is None else len(row) + _ROW_BYTES
+        is_sent_as_it_is = row is not None and self._sends_rows and number not in self._dots
+        return size_bytes if is_sent_as_it_is else max(size_bytes, self.bytes_for(self._work(number)))
 
     def _changed(self) -> list[int]:
         """Returns the entries that changed since the offer or the last such check, so that they are sent again."""
@@ -328,9 +333,7 @@ class OutgoingTransfers:
 
     def holds(self, shard: Shard) -> bool:
         """Returns True if a transfer of this shard is in progress, so that its dot-to-entry index must be kept."""
-        return any(
-            transfer.shard is shard and transfer.is_offered for queue in self._queues.values() for transfer in queue
-        )
+        return any(queue[0].shard is shard for queue in self._queues.values())
 
     def serves(self, peer: str, shard: Shard) -> bool:
         """Returns True if a transfer of this shard to this peer is queued or in progress."""
@@ -425,7 +428,10 @@ class OutgoingTransfers:
         kernel = self._kernel
         self._progress_ns[peer], head.repeated_ns = kernel.now_ns, None
         while not head.is_done and len(head.awaited) < kernel.options.repair_chunks_in_flight:
+            if not kernel.pacer.admits((wire.Kind.STAGE, peer), partial(self._resume, peer, head)):
+                return
             chunk = head.stage(kernel.systems.clock.time)
+            kernel.pacer.spend(len(chunk.numbers), now_ns=kernel.now_ns)
             if chunk.is_large:
                 encode = partial(encode_chunk, head.shard.table, chunk)
                 kernel.emit(DeferredMessage(encode, partial(self._on_written, peer, chunk)))
@@ -435,6 +441,10 @@ class OutgoingTransfers:
         if head.is_done and not head.awaited:
             self.count += 1
             self._end(peer)
+
+    def _resume(self, peer: str, head: OutgoingTransfer) -> None:
+        if self._head(peer, head.number) is head and head.staging is None:
+            self._continue(peer, head)
 
     def _send(self, peer: str, head: OutgoingTransfer, encoded: bytes | None) -> bool:
         """Sends a transfer's next chunk. If it exceeds the message limit, aborts the transfer and returns False."""

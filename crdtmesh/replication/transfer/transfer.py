@@ -4,13 +4,15 @@ It is driven by timers (`on_maintenance`) and by incoming messages (`Receiver`).
 """
 
 import random
-from collections.abc import Callable, Mapping
-from typing import Final
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.repair import Repairer
+from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
@@ -24,12 +26,21 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import MaintenanceTask
 from crdtmesh.replication.transfer import messages as shard_wire
 from crdtmesh.replication.transfer.audit import Auditor
-from crdtmesh.replication.transfer.receiver import Stagings, take_over
-from crdtmesh.replication.transfer.sender import OutgoingTransfers
+from crdtmesh.replication.transfer.merge import Merge
+from crdtmesh.replication.transfer.receiver import Complete, ShardName, Stagings
+from crdtmesh.replication.transfer.sender import DECLINED, OutgoingTransfers
 
-# Entries are hashed in short steps for audits and shard transfers; this is the pause between steps. A step takes about
-# as long, so hashing uses at most half of the loop's time.
+# Entries are hashed in short steps for audits and shard transfers. This is the least time between two steps, which may
+# be waiting for a thread.
 _STEP_NS: Final = 5_000_000
+
+
+class _Merging(NamedTuple):
+    """A complete shard transfer that is being merged. `steps` does the work, and yields its cost in entries."""
+
+    source: str
+    session: int
+    steps: Iterator[int]
 
 
 class Transfer:
@@ -57,6 +68,7 @@ class Transfer:
         self.outgoing: Final = OutgoingTransfers(kernel, rng.getrandbits(32))
         self.stagings: Final = Stagings(kernel.options)
         self.auditor: Final = Auditor(kernel.options, repairer.digest_of, rng, kernel.now_ns)
+        self._merging: Final[dict[ShardName, _Merging]] = {}
         self.on_maintenance: Final[Mapping[MaintenanceTask, Callable[[], None]]] = {
             MaintenanceTask.AUDIT: self._audit,
             MaintenanceTask.STEP: self._step,
@@ -87,7 +99,8 @@ class Transfer:
 
     def holds(self, shard: Shard) -> bool:
         """Returns True if a shard is being sent or received, so that its dot-to-entry index must be kept."""
-        return self.stagings.holds(shard) or self.outgoing.holds(shard)
+        is_merging = (shard.system, shard.number) in self._merging
+        return is_merging or self.stagings.holds(shard) or self.outgoing.holds(shard)
 
     # --- maintenance tasks
 
@@ -108,6 +121,10 @@ class Transfer:
 
     def _step(self) -> None:
         """Hashes the next few entries for the pending audits and shard transfers."""
+        kernel = self._kernel
+        if not kernel.pacer.admits(MaintenanceTask.STEP, self._step):
+            return
+        kernel.pacer.spend(kernel.pacer.step_entries, now_ns=kernel.now_ns)
         if self.auditor.is_preparing:
             self._audit()
         self.advance()
@@ -141,6 +158,10 @@ class Transfer:
         self._kernel.systems.keep(system)
         shard = system.shard(offer.shard)
         self._kernel.check_own_dots(shard, offer.known, source)
+        merging = self._merging.get((shard.system, shard.number))
+        if merging is not None and (merging.source, merging.session) != (source, offer.session):
+            self._respond(source, wire.Ack(offer.session, DECLINED))
+            return
         for response in self.stagings.on_offer(source, shard, offer, sums, now_ns=self._kernel.now_ns):
             self._respond(source, response)
         self.advance()
@@ -162,9 +183,15 @@ class Transfer:
         contexts = self._offloaded_messages.contexts
         if not self.stagings.on_stage(source, shard, frame.message, stage, contexts=contexts, now_ns=kernel.now_ns):
             return
-        if stage.grown is not None:
-            self._take_over(shard, source)
-        self._respond(source, wire.Ack(stage.session, stage.chunk))
+        kernel.pacer.spend(len(stage.entries), now_ns=kernel.now_ns)
+        ack = wire.Ack(stage.session, stage.chunk)
+        if stage.grown is None:
+            kernel.acknowledge(source, ack)
+            return
+        name = shard.system, shard.number
+        steps = self._merge(shard, self.stagings.take(shard), source, ack)
+        self._merging[name] = _Merging(source, stage.session, steps)
+        self._continue_merging(name)
 
     def on_audit(self, source: str, audit: shard_wire.Audit, system: System, _: wire.Frame) -> None:
         """Handles a peer's request to compare the hashes of a shard's entries, or its report of a mismatch."""
@@ -173,25 +200,48 @@ class Transfer:
             self.auditor.on_audit(source, shard, audit)
             self._schedule_step()
 
-    def _take_over(self, shard: Shard, source: str) -> None:
+    # --- merging a received shard
+
+    def _continue_merging(self, name: ShardName) -> None:
+        kernel = self._kernel
+        steps, resume = self._merging[name].steps, partial(self._continue_merging, name)
+        while kernel.pacer.admits((wire.Kind.TAKEOVER, name), resume):
+            cost = next(steps, None)
+            if cost is None:
+                del self._merging[name]
+                return
+            kernel.pacer.spend(cost, now_ns=kernel.now_ns)
+
+    def _merge(self, shard: Shard, complete: Complete, source: str, ack: wire.Ack) -> Iterator[int]:
+        """Merges a shard in pieces, and yields their costs. Then acknowledges its last chunk, to get the next shard."""
+        merge = Merge(shard, complete.takeover, complete.states, complete.rows, complete.spans)
+        step_entries = self._kernel.pacer.step_entries
+        try:
+            if complete.entry_count() + len(shard.entries) > step_entries:
+                yield from merge.prepare()
+                yield step_entries  # the commit gets a step of its own
+            self._take_over(shard, merge, complete, source)
+            yield complete.entry_count()
+        except StaleOffer as error:
+            self._kernel.reject(source, "stale_offer", str(error))
+        except LimitExceeded as error:
+            self._kernel.reject(source, "limit_exceeded", str(error))
+        yield from merge.release()
+        self._respond(source, ack)
+
+    def _take_over(self, shard: Shard, merge: Merge, complete: Complete, source: str) -> None:
         """Applies a complete shard transfer, and logs its chunks and a closing TAKEOVER record atomically."""
         kernel, event_writer = self._kernel, self._event_writer
-        complete = self.stagings.take(shard)
-        try:
-            taken = take_over(shard, complete.takeover, complete.states, complete.rows, complete.spans)
-        except StaleOffer as error:
-            kernel.reject(source, "stale_offer", str(error))
-            return
+        taken = merge.commit()
         for message in complete.messages:
             event_writer.log(message)
-        body = body_of(shard.table, shard_wire.TAKEOVER.write, complete.takeover)
+        body = body_of(shard.table, shard_wire.TAKEOVER.write, merge.takeover)
         event_writer.log(wire.header(wire.Kind.TAKEOVER, kernel.systems.shards, shard.system) + body)
-        event_writer.announce(taken.changes, sum(map(len, complete.messages)))
-        event_writer.announce_rows(shard, taken.cold)
+        event_writer.announce_transfer(shard, taken.changes, taken.cold, sum(map(len, complete.messages)))
         if taken.lost:
             kernel.alarm("entry_restored", self.auditor.record_restored(taken.lost, shard.system, source))
-        entries = len(complete.states) + sum(map(len, complete.rows))
         took_ns = kernel.now_ns - complete.began_ns
+        entries = complete.entry_count()
         kernel.emit(ShardTaken(shard.system, shard.number, kernel.systems.shards, source, entries, took_ns))
         self._repairer.trimmed(shard)
         self._repairer.reset_backoff()

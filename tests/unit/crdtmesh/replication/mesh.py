@@ -84,14 +84,15 @@ class Node:
         self.events += self.replica.take_events()
 
     def sync(self, *, now_ns: int = 0) -> None:
-        """Writes all groups to the disk, until there are no more."""
+        """Writes all groups to the disk, until there are no more, and no background work can go on."""
         self.flush()
-        while self.unsynced:
+        while self.unsynced or self.replica._kernel.pacer.is_due:
             for group in self.unsynced:
                 self.disk.apply(group.records)
-            seq = self.unsynced[-1].seq
-            self.unsynced.clear()
-            self.replica.persisted(seq, now_ns=now_ns)
+            if self.unsynced:
+                seq = self.unsynced[-1].seq
+                self.unsynced.clear()
+                self.replica.persisted(seq, now_ns=now_ns)
             self.flush()
 
     def of(self, kind: type[E]) -> list[E]:

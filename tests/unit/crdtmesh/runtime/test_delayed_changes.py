@@ -14,6 +14,6 @@ def test_turn_waits_for_a_majority_only_if_the_transfer_added_its_state(added, t
     mesh.hosts["a"].run_all()  # the activation has a ballot, and no state
     mesh.deliver()
     mesh.hold("ab", "ac")
-    mesh.nodes["a"].runtime.changes_delayed(ChangesDelayed(TILL_KEY.system, lambda key, _: key == added))
+    mesh.nodes["a"].runtime.changes_delayed(ChangesDelayed(TILL_KEY.system, lambda key: int(key.key == added)))
     mesh.call("a")
     assert turns == len(mesh.hosts["a"].take())

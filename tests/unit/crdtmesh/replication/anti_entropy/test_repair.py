@@ -155,7 +155,7 @@ def test_new_link_is_repaired_both_ways_within_two_round_trips() -> None:
     seen: list[list[str]] = []
     for source in ("a", "b", "a", "b"):
         sent = pushes(mesh, source)
-        seen.append(kinds(sent))
+        seen.append([kind for kind in kinds(sent) if kind != "ACK"])  # nothing here waits for one
         for message in sent:
             mesh.deliver(source, message)
     # One system has all 16 shards to repair, and the other system has one.

@@ -48,8 +48,8 @@ def test_step_that_covers_the_whole_shard_calls_no_function_for_each_entry(owner
 def test_each_entry_of_a_large_shard_is_announced_once_and_in_steps():
     mesh = transferred(KEYS)
     (delayed,) = mesh["b"].of(ChangesDelayed)
-    assert delayed.is_added("item-7", "LWWRegister")
-    assert not delayed.is_added("item-0", "LWWRegister")
+    assert 1 == delayed.version_of(KEYS[7])
+    assert 0 == delayed.version_of(EntryKey("shop", "other", "LWWRegister"))
     assert len(mesh["b"].of(Changed)) < 2 * ANNOUNCED_PER_STEP
     for _ in range(8):
         mesh.advance(0.001)

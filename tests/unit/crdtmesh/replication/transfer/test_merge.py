@@ -1,0 +1,101 @@
+"""A shard transfer is merged in steps, and takes effect at once whatever happens between the steps."""
+
+import pytest
+
+from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.outputs import Changed, EntryKey, ShardTaken
+from crdtmesh.replication.state.prepared_joins import PreparedJoins
+from tests.unit.crdtmesh.replication.mesh import Mesh, add, remove
+
+KEYS = [EntryKey("shop", f"list-{number}", "ORSet") for number in range(24)]
+EMPTIED, REPLACED, *EXTENDED = KEYS
+
+
+def merging():
+    """Returns a mesh in which "b" has computed all joins of a transfer from "a", but has not committed them."""
+    mesh = Mesh("abc", options=ReplicationOptions(shards=1, step_entries=4))
+    mesh.connect_all()
+    for key in KEYS:
+        mesh.update("a", key, add("old"))
+    mesh.settle()
+    mesh.disconnect("a", "b")
+    mesh.disconnect("b", "c")
+    mesh.update("a", EMPTIED, remove("old"))
+    mesh.update("a", REPLACED, remove("old"), add("new"))
+    mesh["a"].sync()
+    mesh.forget_all("a")
+    for key in EXTENDED:
+        mesh.update("a", key, add("new"))
+    mesh.drain()
+    mesh.connect("a", "b")
+    b, shard = mesh["b"], mesh.shard("b", REPLACED)
+    b.events.clear()
+    while shard.prepared is None or len(shard.prepared.stores) < len(KEYS):
+        mesh.advance(0.01)
+        mesh["a"].sync()
+        for message in mesh.take_sent("a"):
+            mesh.deliver("a", message)
+        b.flush()
+        for group in b.unsynced:
+            b.disk.apply(group.records)
+            b.replica.persisted(group.seq, now_ns=mesh.now_ns)
+        b.unsynced.clear()
+        for message in mesh.take_sent("b"):
+            mesh.deliver("b", message)
+    mesh.disconnect("a", "b")
+    return mesh
+
+
+def test_no_value_changes_before_the_commit():
+    mesh = merging()
+    assert [{"old"}] * len(KEYS) == [set(mesh.value("b", key)) for key in KEYS]
+    assert [] == mesh["b"].of(Changed)
+
+    mesh["b"].sync()
+    assert 1 == len(mesh["b"].of(ShardTaken))
+    assert mesh.digests("a") == mesh.digests("b")
+    assert sorted(KEYS) == sorted(change.key for change in mesh["b"].of(Changed))
+
+
+@pytest.mark.parametrize("key", [EMPTIED, REPLACED, EXTENDED[0]], ids=["emptied", "replaced", "extended"])
+def test_update_between_the_steps_survives_the_commit_and_a_restart(key):
+    mesh = merging()
+    mesh.update("b", key, add("meanwhile"))
+    mesh["b"].sync()
+    assert {*(mesh.value("a", key) or ()), "meanwhile"} == set(mesh.value("b", key))
+
+    digests = mesh.digests("b")
+    mesh.restart("b")
+    assert digests == mesh.digests("b")
+
+
+def removed_meanwhile():
+    """Returns what "b" shows of an entry whose new element "c" removes during the merge, which changes no value."""
+    mesh = merging()
+    mesh.connect("b", "c")
+    mesh.update("c", EXTENDED[0], remove("new"))
+    mesh["c"].sync()
+    for message in mesh.take_sent("c"):
+        mesh.deliver("c", message)
+    mesh["b"].sync()
+    return set(mesh.value("b", EXTENDED[0]))
+
+
+def test_removal_of_an_element_that_is_still_to_arrive_is_respected(monkeypatch):
+    assert {"old"} == removed_meanwhile()
+
+    monkeypatch.setattr(PreparedJoins, "discard", lambda self, number: None)
+    assert {"old", "new"} == removed_meanwhile()
+
+
+def test_merged_node_can_repair_a_peer_from_its_index():
+    mesh = merging()
+    mesh["b"].sync()
+    ours, theirs = mesh.shard("b", REPLACED), mesh.shard("a", REPLACED)
+
+    def owners(shard):
+        runs = [run for interval in shard.known.intervals() for run in shard.owners_within(*interval)]
+        return [shard.entries.name_of(number) for _, _, number in runs]
+
+    assert len(EXTENDED) == len(owners(ours))
+    assert owners(theirs) == owners(ours)
