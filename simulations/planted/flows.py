@@ -3,17 +3,20 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallerId
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.messaging.subscribers import Subscribers, Topic
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
-from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.registry.records import Peer, Turn
+from crdtmesh.runtime.routing.peer_requests import Done, PeerRequests, Received, Request, Response
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.workflow import Route
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
-from simulations.runs.plan import FlowPlan, RunPlan
+from simulations.runs.plan import FaultPlan, FlowPlan, RunPlan
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
@@ -57,6 +60,25 @@ def deny_what_ran_before_a_failed_route(patch: Patch) -> None:
 
     original = WorkflowRunner._settle
     patch.setattr(WorkflowRunner, "_settle", settle)
+
+
+def execute_a_declined_request_at_its_sender(patch: Patch) -> None:
+    """Violates: a request is answered by the peer that it names, or it fails."""
+
+    def ask(self: PeerRequests, peer: str, request: Request, done: Done | None = None, timeout_ms: int = 0) -> None:
+        def responded(response: Response) -> None:
+            is_declined = response.failure is not None and response.failure.code is ErrorCode.DRAINING
+            if is_declined and request.kind in self.handlers:
+                actor = request.actor or ActorAddress("", peer)
+                received = Received(Peer(peer), request.payload, actor, request.type_url, request.extra)
+                response = self.handlers[request.kind](received)
+            if done is not None:
+                done(response)
+
+        original(self, peer, request, responded, timeout_ms)
+
+    original = PeerRequests.ask
+    patch.setattr(PeerRequests, "ask", ask)
 
 
 def forget_how_far_a_route_has_come(patch: Patch) -> None:
@@ -118,6 +140,11 @@ def flows_and_crashes(plan: RunPlan) -> RunPlan:
     return replace(plan, faults=faults, disk=disk)
 
 
+def flows_and_orderly_stops(plan: RunPlan) -> RunPlan:
+    """Biases a run to busy workflow clients, and nodes that stop in an orderly way during partial partitions."""
+    return replace(flows_all_the_time(plan), faults=FaultPlan(orderly_stops=6))
+
+
 def flows_to_full_mailboxes(plan: RunPlan) -> RunPlan:
     """Biases a run to busy workflow clients, with actors that accept one call at a time."""
     return replace(flows_all_the_time(plan), mailbox_max=1, window_max=1)
@@ -127,6 +154,7 @@ PLANTED: Sequence[Planted] = (
     Planted(begin_flows_before_the_commit, flows_and_crashes),
     Planted(broadcast_before_the_effects, flows_all_the_time),
     Planted(deny_what_ran_before_a_failed_route, flows_to_full_mailboxes),
+    Planted(execute_a_declined_request_at_its_sender, flows_and_orderly_stops),
     Planted(forget_all_listeners_when_one_goes, flows_all_the_time, first=2),
     Planted(forget_how_far_a_route_has_come, flows_all_the_time, first=2),
     Planted(let_instances_be_deaf, flows_all_the_time),

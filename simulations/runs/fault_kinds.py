@@ -39,6 +39,7 @@ FAULTS: Final = {
     "name_reused": "a name comes back on another machine",
     "node_joined": "a node joins; with `--promises` also during long partitions",
     "node_left": "a node leaves, gracefully or not; with `--promises` operators remove it from the voter list",
+    "orderly_stop": "a node declines calls and requests for some seconds and then ends, while two others have no link",
     "overload": "thirty more clients call almost without pause",
     "partition_bridge": "two halves are connected only through one node",
     "partition_flapping": "a partition comes and goes",

@@ -82,6 +82,7 @@ class FaultPlan:
         kills: number of crashes between two closely spaced commits, such as the commits of one turn.
         vanishings: number of machines that power off without closing their connections.
         firewalls: how often a firewall rejects the connections of a live node.
+        orderly_stops: how often a node stops in an orderly way while two other nodes have no link.
     """
 
     partitions: int = 0
@@ -98,6 +99,7 @@ class FaultPlan:
     kills: int = 0
     vanishings: int = 0
     firewalls: int = 0
+    orderly_stops: int = 0
     host_crashes: int = 0
     pauses: int = 0
     pause_ns_max: int = 8 * SECOND_NS

@@ -3,7 +3,7 @@
 import itertools
 import random
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
@@ -215,6 +215,27 @@ class Cluster:
         self.history.crashed(holders, self._durability, now_ns=self.scheduler.now_ns)
         if wipe:
             self._lose_disk(name)
+        return True
+
+    def drain(self, name: str, duration_ns: int, ended: Callable[[], object]) -> bool:
+        """Stops a node in an orderly way, as if a slow call delayed its end by `duration_ns`.
+
+        Calls `ended` after that time, unless the process has crashed meanwhile.
+        """
+        node = self.nodes.get(name)
+        if node is None or not node.is_ready:
+            return False
+
+        async def drain() -> None:
+            await node.engine.finish_jobs()
+            node.engine.woken().drain()
+
+        def end() -> None:
+            if self.nodes.get(name) is node:
+                ended()
+
+        node.loop.call_soon(lambda: node.loop.create_task(drain()))
+        self.scheduler.after(duration_ns, end)
         return True
 
     def switch_off(self, name: str) -> bool:

@@ -40,6 +40,8 @@ STAY_NS_MAX: Final = 20 * SECOND_NS
 OFF_NS_MAX: Final = 40 * SECOND_NS
 # The longest time that a firewall rejects connections: about a lease, or until gossip has given its verdict.
 FIREWALL_NS_MAX: Final = (3 * SECOND_NS, 12 * SECOND_NS)
+# The longest time that a stopping node waits for its calls, which is the default drain timeout.
+DRAIN_NS_MAX: Final = 5 * SECOND_NS
 # The shortest isolation that causes a takeover. Peers declare a node dead after about 7 s.
 TAKEOVER_NS_MIN: Final = 9 * SECOND_NS
 TAKEOVER_NS_MAX: Final = 14 * SECOND_NS
@@ -55,6 +57,10 @@ class FaultTarget(Protocol):
 
     def crash(self, name: str, *, wipe: bool) -> bool:
         """Kills a node's process. With `wipe`, its disk is lost too."""
+        ...
+
+    def drain(self, name: str, duration_ns: int, ended: Callable[[], object]) -> bool:
+        """Stops a node in an orderly way, and calls `ended` when its process is due to end."""
         ...
 
     def switch_off(self, name: str) -> bool:
@@ -170,6 +176,7 @@ class FaultInjector:
             (plan.joins, self._join),
             (plan.vanishings, self._vanish),
             (plan.firewalls, self._firewall),
+            (plan.orderly_stops, self._stop_in_a_partial_partition),
         ):
             for _ in range(count):
                 self._scheduler.at(self._rng.randrange(until_ns), partial(self._unless_healed, action))
@@ -312,6 +319,20 @@ class FaultInjector:
             self._happened("name_moved", name)
         delay_ns = rng.randint(100 * MILLISECOND_NS, self._plan.down_ns_max)
         self._scheduler.after(delay_ns, partial(self._unless_healed, partial(self._restart, name)))
+
+    def _stop_in_a_partial_partition(self) -> None:
+        """Stops the one node that could tell two others about each other, so that it declines their polls."""
+        name, *others = self._shuffled()
+        duration_ns = self._rng.randint(100 * MILLISECOND_NS, DRAIN_NS_MAX)
+        if self._target.drain(name, duration_ns, partial(self._end_and_restart, name)):
+            self._happened("orderly_stop", name)
+            self._cut_for(between(others[:1], others[1:2]), duration_ns + self._rng.randint(0, DRAIN_NS_MAX))
+
+    def _end_and_restart(self, name: str) -> None:
+        """Ends a node that has drained. Unlike a crash, this also happens after the faults were healed."""
+        self._target.crash(name, wipe=False)
+        delay_ns = 0 if self._is_healed else self._rng.randint(100 * MILLISECOND_NS, DRAIN_NS_MAX)
+        self._scheduler.after(delay_ns, partial(self._restart, name))
 
     def _vanish(self) -> None:
         name = self._rng.choice(self._target.names)
