@@ -104,6 +104,24 @@ ROWS: Final = (
         "tests/unit/crdtmesh/runtime/routing/test_router.py::test_call_without_local_host_runs_where_one_is",
     ),
     Row(
+        "What if a peer declines a node's own request?",
+        "The request fails. Unlike a call, it is never routed to another node.",
+        "crdtmesh/runtime/routing/peer_requests.py",
+        "tests/unit/crdtmesh/runtime/routing/test_peer_requests.py::test_request_to_a_stopping_peer_fails_and_runs_nowhere",
+    ),
+    Row(
+        "When may a node take over another node's work?",
+        "When a majority of the voters confirms that the node has crashed, is gone, or is linked to too few of them.",
+        "crdtmesh/runtime/liveness/liveness.py",
+        "tests/unit/crdtmesh/runtime/liveness/test_liveness.py::test_node_does_not_count_its_own_vote_for_a_stopping_peer",
+    ),
+    Row(
+        "When does a single-writer actor move back to a returning node?",
+        "Between two tasks. The node takes its ballot once no peer has a task of the actor in flight.",
+        "crdtmesh/runtime/durable/handoffs.py",
+        "tests/unit/crdtmesh/runtime/durable/test_handoffs.py::test_resumed_node_waits_for_the_task_that_runs_elsewhere",
+    ),
+    Row(
         "Who runs a delayed call?",
         ("The owner of the actor's queue. The call is replicated, so another node can take over."),
         "crdtmesh/runtime/durable/scheduler.py",

@@ -4,14 +4,17 @@ from collections.abc import Sequence
 from typing import Any
 
 from crdtmesh.runtime.abilities import FeatureGate
+from crdtmesh.runtime.durable.handoffs import Handoffs
 from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.ownership import Ownership
 from crdtmesh.runtime.liveness import failure_detector
 from crdtmesh.runtime.liveness.failure_detector import EXPIRY_NS, FailureDetector
+from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.routing.peers import PeerCalls
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.tasks import failovers
+from simulations.world.scheduler import SECOND_NS
 
 
 def move_actors_on_one_report(patch: Patch) -> None:
@@ -59,13 +62,38 @@ def keep_waiting_for_a_lost_node(patch: Patch) -> None:
     patch.setattr(PeerCalls, "abandon", lambda self, name, is_abandoned: None)
 
 
+def hand_off_only_for_a_first_ballot(patch: Patch) -> None:
+    """Violates: a node that resumes with its old activation lets the actor finish its task on the other node."""
+
+    def possible_owners(self: Handoffs, activation: Activation) -> list[str]:
+        return [] if activation.claim.has_ballot else original(self, activation)
+
+    original = Handoffs._possible_owners
+    patch.setattr(Handoffs, "_possible_owners", possible_owners)
+
+
+def preempt_a_slow_task(patch: Patch) -> None:
+    """Violates: a moving actor waits for its running task, however long that takes."""
+
+    def poll(self: Handoffs, wait: Any, peer: str) -> None:
+        if self._kernel.now_ns < self._lease.since_ns + 5 * SECOND_NS:
+            original(self, wait, peer)
+        else:
+            self._cleared(wait, peer)
+
+    original = Handoffs._poll
+    patch.setattr(Handoffs, "_poll", poll)
+
+
 PLANTED: Sequence[Planted] = (
     Planted(expire_a_lease_by_the_longest_silence, history=failovers.firewall_hides_a_queue_owner),
+    Planted(hand_off_only_for_a_first_ballot, history=failovers.actor_returns_after_a_stall),
     Planted(keep_waiting_for_a_lost_node, history=failovers.actor_moves_in_a_silent_partition),
     Planted(mistake_a_refusal_for_a_crash, history=failovers.firewall_briefly_hides_a_job_owner),
     Planted(mistake_a_stall_for_a_crash, history=failovers.job_owner_stalls),
     Planted(move_actors_beside_older_members, history=failovers.owner_crashes_beside_an_older_member),
     Planted(move_actors_on_one_report, history=failovers.firewall_rejects_one_peer),
+    Planted(preempt_a_slow_task, history=failovers.actor_returns_during_a_slow_call),
     Planted(start_the_tasks_of_a_moved_actor_at_once, history=failovers.firewall_hides_a_single_writer),
     Planted(take_over_suspect_jobs_early, history=failovers.job_kills_each_node_that_runs_it),
 )

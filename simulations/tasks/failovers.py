@@ -4,10 +4,12 @@ Each takes a seed, and returns the violations that the checkers of random runs a
 """
 
 import contextlib
+import random
 from collections.abc import Callable
 from typing import Final
 
 from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.runtime.durable.handoffs import MOVING_NS
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.refs import ActorRef
 from simulations.blackbox.clients import Invocation
@@ -83,6 +85,16 @@ def firewall_hides_a_single_writer(seed: int) -> list[str]:
 def firewall_hides_a_queue_owner(seed: int) -> list[str]:
     """Like `firewall_hides_a_single_writer`, for a queue with a recorded owner."""
     return _check_lease_is_awaited(seed, TALLY)
+
+
+def actor_returns_after_a_stall(seed: int) -> list[str]:
+    """An actor's node stalls during a backlog of short calls. Only the call that it had begun may run again."""
+    return _check_stall(seed, work_ms=(700, 1_300), stall_s=(2.6, 5.5))
+
+
+def actor_returns_during_a_slow_call(seed: int) -> list[str]:
+    """A stalled node returns while a slow call runs elsewhere, and gets an ordinary call. Both wait for that call."""
+    return _check_stall(seed, work_ms=(20_000, 22_000), stall_s=(3, 14))
 
 
 def job_restarts_after_a_crash(seed: int) -> list[str]:
@@ -171,6 +183,33 @@ def _check_lease_is_awaited(seed: int, target: str) -> list[str]:
         if story.cluster.nodes[story.owner].replica.lease.state is LeaseState.CURRENT:
             return [f"call {task.number} started on {task.runs[0].node} while {story.owner} had a lease"]
         return story.cluster.breakages
+
+
+def _check_stall(seed: int, *, work_ms: tuple[int, int], stall_s: tuple[float, float]) -> list[str]:
+    """Stalls a single-writer actor's node. No call may run again after it has begun on a healthy node."""
+    rng = random.Random(seed)
+
+    async def read(client: SimulatedMesh) -> None:
+        with contextlib.suppress(CallError):
+            await client.invoke(story.owner, ActorRef(*address_of(VAULT)), Invocation("get"))
+
+    with open_story(seed, VAULT) as story:
+        story.advance(MOVING_NS / SECOND_NS)  # so that the hosts are no longer new
+        count = max(3, 12_000 // work_ms[0])
+        tasks = [story.submit(story.others[0], work_ms=rng.randint(*work_ms)) for _ in range(count)]
+        story.advance(rng.uniform(0.5, 2))
+        pause_s = rng.uniform(*stall_s)
+        story.cluster.pause(story.owner, round(pause_s * SECOND_NS))
+        story.advance(pause_s)
+        play(story.run, read)
+        story.wait_for(lambda: all(task.has_succeeded for task in tasks), 100)
+        story.advance(3)
+        nodes = {task.number: [run.node for run in task.runs] for task in tasks}
+        wrong = [f"call {number} ran on {each}" for number, each in nodes.items() if set(each[:-1]) - {story.owner}]
+        last = max((run for task in tasks for run in task.runs), key=lambda run: run.began_ns)
+        if last.node != story.owner:
+            wrong.append("the actor did not move back")
+        return [*wrong, *story.verdict()]
 
 
 def _check_job_stays(seed: int, fault: Callable[[Run, str], object]) -> list[str]:

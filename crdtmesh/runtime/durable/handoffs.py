@@ -1,18 +1,22 @@
 """Lets a single-writer actor finish its running task before another node takes a ballot for it.
 
-An actor moves when a host connects to the node that rendezvous hashing prefers. A new ballot would preempt the turn
-that still runs on the previous node, and its handler would run again. So if the actor has due tasks, the new node first
-polls the other nodes that host it, until none has a task of it in flight. An actor that is activated at registration
-comes too early to know of tasks and hosts, so it polls all voters.
+An actor moves when the node that rendezvous hashing prefers gets a host, or returns from a stall or a partition. A new
+ballot would preempt the turn that still runs on the previous node, and its handler would run again. So the new node
+first polls the other nodes, until none has a task of the actor in flight. Its callers wait meanwhile, as they would in
+the mailbox. The rule covers every new ballot, because a stalled node still has its old activations:
 
-Safety does not depend on this. A peer that does not respond promptly, or does not know the request, counts as idle.
+    n3    stalls in task 1                          resumes, polls n1 ... polls n1    takes a ballot, runs task 3
+    n1                      takes a ballot, runs task 1, runs task 2 ........ ends it
+
+Safety does not depend on this. A peer that has failed, or does not know the request, counts as idle.
 """
 
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
+from crdtmesh.replication.quorum.lease import FRESH_NS
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.dispatcher import Dispatcher
 from crdtmesh.runtime.liveness.liveness import Liveness
@@ -21,30 +25,41 @@ from crdtmesh.runtime.registry.phases import Phase, TimedTask
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
-from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.peers import MS_NS
+from crdtmesh.runtime.routing.router import Router
+from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS
 
 MOVING_NS: Final = 60_000_000_000
-"""For how long after a host has connected its actors may still be running elsewhere. Later activations ask nobody."""
-
-CALLER_WAIT_NS: Final = 5_000_000_000
-"""The longest wait if an ordinary call is queued. It is the default drain timeout, and half of a client's timeout."""
+"""For how long after a node gains a host or a majority its actors may still run elsewhere. Later it asks nobody."""
 
 LINK_WAIT_NS: Final = 1_000_000_000
-"""How long after its host has connected a node waits for a missing link, because it may have just started."""
+"""How long after it gains a majority a node waits for a missing link, because links come up one by one."""
 
 POLL_NS: Final = 100_000_000
-_TIMEOUT_MS: Final = 1_000
+
+# A peer that is silent for a whole lease has failed.
+_TIMEOUT_MS: Final = FRESH_NS // MS_NS
+
+# The wait for silent or unlinked peers is part of `LOAD_TIMEOUT_NS`, so that calls fail no later without a majority.
+# This much of that time is left for the ballot.
+_BALLOT_NS_MIN: Final = 1_000_000_000
+
 _BUSY: Final = "busy"
 
 
-class _Wait(NamedTuple):
-    activation: Activation
-    since_ns: int
-    peers: set[str]
+class _Wait:
+    """An activation that waits for `peers`. `since_ns` is when it began to wait, or when a peer was last busy."""
+
+    __slots__ = ("activation", "peers", "since_ns")
+
+    def __init__(self, activation: Activation, peers: set[str], since_ns: int) -> None:
+        self.activation = activation
+        self.peers = peers
+        self.since_ns = since_ns
 
 
 class Handoffs:
-    """Delays the first ballot of activations whose actor may still be running a task on another node.
+    """Delays the ballots of activations whose actor may still be running a task on another node.
 
     Args:
         take_ballot: continues loading an activation.
@@ -56,15 +71,16 @@ class Handoffs:
         *,
         dispatcher: Dispatcher,
         offers: RemoteOffers,
-        routes: PeerCalls,
+        router: Router,
         requests: PeerRequests,
         liveness: Liveness,
         take_ballot: Callable[..., None],
     ) -> None:
         self._kernel = kernel
+        self._lease = kernel.lease
         self._dispatcher = dispatcher
         self._offers = offers
-        self._routes = routes
+        self._router = router
         self._requests = requests
         self._liveness = liveness
         self._take_ballot = take_ballot
@@ -76,61 +92,85 @@ class Handoffs:
     def host_connected(self) -> None:
         """Records that actors may be about to move to this node."""
         self._moving_until_ns = self._kernel.now_ns + MOVING_NS
-        if not self._kernel.lease.is_current:
-            self._linking_until_ns = self._kernel.now_ns + LINK_WAIT_NS
 
     def begin(self, activation: Activation, now_ns: int) -> None:
-        """Requests an activation's first ballot, as soon as no other node runs a task of its actor."""
-        peers = self._possible_owners(activation) if now_ns < self._moving_until_ns else []
+        """Requests a ballot for an activation, as soon as no other node runs a task of its actor."""
+        peers = [peer for peer in self._possible_owners(activation) if not self._has_failed(peer)]
         if not peers:
             self._take_ballot(activation, now_ns=now_ns)
             return
-        wait = self._waits[activation.definition.address] = _Wait(activation, now_ns, set(peers))
+        wait = self._waits[activation.definition.address] = _Wait(activation, set(peers), now_ns)
         for peer in peers:
             self._poll(wait, peer)
 
     def _possible_owners(self, activation: Activation) -> list[str]:
-        actor = activation.definition.address
-        if activation.phase is not Phase.LOADING:
+        """Returns the nodes from which an activation's actor may be moving here."""
+        lease, claim, actor = self._lease, activation.claim, activation.definition.address
+        if not self._router.owns(actor):
             return []
-        if activation.definition.is_eager and not actor.parent:
-            return sorted(self._kernel.lease.voters.union(self._offers.nodes(actor)) - {self._kernel.placement.node})
-        return list(self._offers.nodes(actor)) if self._dispatcher.has_due_tasks(actor) else []
+        if claim.has_ballot and not claim.needs_reload and lease.is_current and lease.since_ns <= claim.asked_ns:
+            return []  # it only renews its ballot, and the actor cannot have left while this node had its lease
+        is_moving = self._kernel.now_ns < max(self._moving_until_ns, lease.since_ns + MOVING_NS)
+        is_eager = activation.definition.is_eager and not actor.parent
+        if not lease.may_take_over or (is_moving and is_eager):
+            # This node has just returned or got its host, so it may not know the actor's tasks and other hosts yet.
+            return sorted(lease.voters.union(self._offers.nodes(actor)) - {self._kernel.placement.node})
+        return list(self._offers.nodes(actor)) if is_moving and self._dispatcher.has_due_tasks(actor) else []
 
     def asked(self, request: Received) -> Response:
         """Answers a peer's `HANDOFF`. A node that cannot finish its tasks, or waits itself, must not hold others up."""
         actor = request.actor
-        is_busy = self._dispatcher.runs_tasks(actor) and actor not in self._waits and self._kernel.lease.is_current
-        return Response(type_url=_BUSY if is_busy else "")
+        if actor in self._waits or not self._lease.is_current:
+            return Response()
+        # Until this node notices that the peer is back, it may start the actor's next task at any time.
+        stands_in = self._liveness.is_lost(request.peer.name) and self._router.owns(actor)
+        return Response(type_url=_BUSY if stands_in or self._dispatcher.runs_tasks(actor) else "")
 
     def tick(self, *, now_ns: int) -> None:
         """Polls the peers again that were busy or not linked."""
         while self._polls and self._polls[0][0] <= now_ns:
             _, wait, peer = self._polls.popleft()
-            self._poll(wait, peer)
+            if _needs_ballot(wait.activation) and not self._has_failed(peer):
+                self._poll(wait, peer)
+            else:
+                self._cleared(wait, peer)
 
     def next_ns(self) -> int | None:
         """Returns when to call `tick` next, or None."""
         return self._polls[0][0] if self._polls else None
 
+    def _has_failed(self, peer: str) -> bool:
+        return self._liveness.is_lost(peer) or peer in self._offers.read_only
+
     def _poll(self, wait: _Wait, peer: str) -> None:
-        activation, now_ns = wait.activation, self._kernel.now_ns
-        is_overdue = now_ns >= wait.since_ns + CALLER_WAIT_NS and not all(turn.is_task for turn in activation.mailbox)
-        if is_overdue or activation.phase is not Phase.LOADING or self._liveness.is_lost(peer):
-            self._cleared(wait, peer)
-        elif peer in self._routes.reachable:
-            request = Request(RequestKind.HANDOFF, actor=activation.definition.address)
-            self._requests.ask(peer, request, partial(self._answered, wait, peer), _TIMEOUT_MS)
-        elif now_ns < self._linking_until_ns:
+        request = Request(RequestKind.HANDOFF, actor=wait.activation.definition.address)
+        self._requests.ask(peer, request, partial(self._answered, wait, peer), _TIMEOUT_MS)
+
+    def _answered(self, wait: _Wait, peer: str, response: Response) -> None:
+        now_ns = self._kernel.now_ns
+        if response.type_url == _BUSY:
+            wait.since_ns = now_ns
+            # The activation may be replaced during a long task, and its successor must wait too.
+            self._moving_until_ns = now_ns + MOVING_NS
+            self._poll_later(wait, peer)
+        elif response.failure is not None and self._awaits_links(wait) and self._time_left_ns(wait) > _BALLOT_NS_MIN:
             self._poll_later(wait, peer)
         else:
             self._cleared(wait, peer)
 
-    def _answered(self, wait: _Wait, peer: str, response: Response) -> None:
-        if response.type_url == _BUSY:
-            self._poll_later(wait, peer)
-        else:
-            self._cleared(wait, peer)
+    def _awaits_links(self, wait: _Wait) -> bool:
+        """Whether a failed poll says nothing about the peer, because this node has no majority or has just got one."""
+        now_ns = self._kernel.now_ns
+        if self._lease.lacks_majority:
+            self._linking_until_ns = now_ns + LINK_WAIT_NS
+        if now_ns < self._linking_until_ns:
+            return True
+        is_new = now_ns < self._lease.since_ns + LINK_WAIT_NS
+        return is_new and self._dispatcher.has_due_tasks(wait.activation.definition.address)
+
+    def _time_left_ns(self, wait: _Wait) -> int:
+        # The time restarts with each change of the lease, because this node may have stalled again during the wait.
+        return max(wait.since_ns, self._lease.since_ns) + LOAD_TIMEOUT_NS - self._kernel.now_ns
 
     def _poll_later(self, wait: _Wait, peer: str) -> None:
         due_ns = self._kernel.now_ns + POLL_NS
@@ -144,5 +184,11 @@ class Handoffs:
         actor = wait.activation.definition.address
         if self._waits.get(actor) is wait:
             del self._waits[actor]
-        if wait.activation.phase is Phase.LOADING:
-            self._take_ballot(wait.activation, now_ns=self._kernel.now_ns)
+        if _needs_ballot(wait.activation):
+            timeout_ns = max(self._time_left_ns(wait), _BALLOT_NS_MIN)
+            self._take_ballot(wait.activation, now_ns=self._kernel.now_ns, timeout_ns=timeout_ns)
+
+
+def _needs_ballot(activation: Activation) -> bool:
+    """Whether an activation still has to load its state, for its next turn or for results that wait."""
+    return activation.phase is Phase.LOADING or (activation.phase is not Phase.COLD and bool(activation.late_answers))

@@ -51,8 +51,8 @@ class Need(enum.Enum):
     """Record which projections will miss history events that are about to be deleted. Takes an `EventsLost`."""
     VIEW = enum.auto()
     """Answer a call that queries a projection's SQL view, from this node's copy of the view's table."""
-    FIRST_BALLOT = enum.auto()
-    """Request an activation's first ballot, once its actor has finished its running task on another node."""
+    BALLOT = enum.auto()
+    """Request a ballot for an activation, once its actor has finished its running task on another node."""
     CREATE = enum.auto()
     """Record the instance of a provisional activation, because a call has succeeded. Takes the `Activation`."""
     FOLD = enum.auto()

@@ -225,7 +225,7 @@ class Lifecycle:
         self._place_again(turns, now_ns)
         for activation in state_access.pauses.due(now_ns):
             if activation.phase is Phase.LOADING or (activation.phase is not Phase.COLD and activation.late_answers):
-                state_access.ask(activation, now_ns=now_ns)
+                self._kernel.delegate(Need.BALLOT, activation, now_ns)
 
     def loaded(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
         """Resumes an activation after its state was read from a majority.

@@ -83,13 +83,11 @@ class StateAccess:
             return False
         if activation.claim.preemptions:
             self.pauses.begin(activation, now_ns=now_ns)
-        elif activation.claim.has_ballot:
-            self.ask(activation, now_ns=now_ns)
         else:
-            self._kernel.delegate(Need.FIRST_BALLOT, activation, now_ns)
+            self._kernel.delegate(Need.BALLOT, activation, now_ns)
         return True
 
-    def ask(self, activation: Activation, *, now_ns: int) -> None:
+    def ask(self, activation: Activation, *, now_ns: int, timeout_ns: int = LOAD_TIMEOUT_NS) -> None:
         """Requests a promise and the current state from a majority (the prepare phase of Paxos)."""
         assert activation.key is not None
         activation.claim.asked_ns = now_ns
@@ -103,7 +101,7 @@ class StateAccess:
             ballot,
             above=found,
             ticket=ticket,
-            timeout_ns=LOAD_TIMEOUT_NS,
+            timeout_ns=timeout_ns,
             now_ns=now_ns,
         )
 

@@ -52,7 +52,7 @@ def pair(actor: ActorDefinition = DEFINITION) -> tuple[Node, Node, Host, Host]:
     hosts = {node.name: node.connect(actor) for node in (a, b)}
     voters(a, b)
     a.call(TILL, "echo")
-    owner, other = (b, a) if a.calls_to_peers else (a, b)
+    owner, other = (a, b) if a.runtime.active else (b, a)
     deliver(a, b)
     answer(hosts[owner.name])
     deliver(a, b)

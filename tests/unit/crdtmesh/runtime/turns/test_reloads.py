@@ -80,7 +80,8 @@ def test_handler_error_does_not_reveal_an_earlier_result_that_waits_for_a_reload
     mesh.advance(3_000)
     finish(host, first, b"1x")
     host.answer([], [(second.number, "the state is 1x", ErrorCode.HANDLER_ERROR)])
-    mesh.advance(partition_ms)  # after five seconds the reload fails, and the first result is refused
+    for _ in range(partition_ms // 100):  # after five seconds the reload fails, and the first result is refused
+        mesh.advance(100)
     mesh.join("ab", "ac")
     mesh.advance(1_000)
     assert (code, Outcome.NOT_APPLIED) == node.failure(call)[1:3]
