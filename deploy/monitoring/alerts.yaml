@@ -17,6 +17,11 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left for its state. When the disk is full it takes no more updates."
+      - alert: CrdtmeshStockStranded
+        expr: crdtmesh_stranded_rights > 0
+        for: 10m
+        annotations:
+          summary: "{{ $value }} items are held by nodes that were removed, replaced or restored. crdtmesh state reclaim frees them."
       - alert: CrdtmeshMemberDead
         expr: crdtmesh_nodes{state="dead"} > 0
         for: 10m

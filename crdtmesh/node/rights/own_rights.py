@@ -263,13 +263,15 @@ class OwnRights:
             await asyncio.sleep(_FOLD_POLL_S)
         # Repeating a claim folds. It is repeated only if it was made, because otherwise it would take the rights.
         own = replica.replica_id
-        repeated = [
-            (key, [gone])
-            for key, gone in self._counters.items()
-            if (view := replica.peek(key)) and BOUNDED_COUNTER.holder(view.store, bytes.fromhex(gone)) == own
-        ]
-        self._counters = {}
-        await reclaim_runs(calls, repeated)
+        counters, self._counters = list(self._counters.items()), {}
+        for begin in range(0, len(counters), AT_ONCE):
+            repeated = [
+                (key, [gone])
+                for key, gone in counters[begin : begin + AT_ONCE]
+                if (view := replica.peek(key)) and BOUNDED_COUNTER.holder(view.store, bytes.fromhex(gone)) == own
+            ]
+            await reclaim_runs(calls, repeated)
+            await asyncio.sleep(0)
 
     def _nothing_awaited(self) -> None:
         self._engine.woken().await_rights(())

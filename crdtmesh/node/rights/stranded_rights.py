@@ -209,6 +209,7 @@ class StrandedRights:
             if batch and not request.dry_run:
                 await self._free(batch)
                 logs.event(_LOG, logging.INFO, "rights.freed", counters=len(batch))
+                self._unchecked.update(dict.fromkeys(batch))
                 await self._check()
         return response
 

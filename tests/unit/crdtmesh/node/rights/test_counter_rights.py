@@ -13,12 +13,14 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.links import Channel
 from crdtmesh.node.rights import counter_rights
 from crdtmesh.persistence.base import Record
+from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
+from crdtmesh.runtime.state.counter_shares import own_rights
 from crdtmesh.wire import values
 
 KEY = EntryKey("shops", "stock", "BoundedCounter")
@@ -33,12 +35,12 @@ def at_once(link: tuple[str, str], arrive: Callable[[], None]) -> None:
     asyncio.get_running_loop().call_soon(arrive)
 
 
-def engines(*names: str, deliver: Deliver = at_once) -> dict[str, Engine]:
+def engines(*names: str, deliver: Deliver = at_once, options: ReplicationOptions | None = None) -> dict[str, Engine]:
     """Engines with linked peers and disks that answer at once."""
     made: dict[str, Engine] = {}
     for number, name in enumerate(names, 1):
         replica = Replica(
-            ReplicationOptions(),
+            options or ReplicationOptions(),
             node=name,
             replica_id=bytes([number]) * 16,
             rng=random.Random(1),
@@ -104,3 +106,24 @@ async def test_rights_stay_where_they_are_without_an_heir(caplog: pytest.LogCapt
     assert 0 == await counter_rights.transfer_rights(alone, ["gone"], wall_ms=1_000)
     assert "rights.stranded" in caplog.text
     change(alone, KEY, "decrement", 10)
+
+
+@pytest.mark.parametrize(
+    ("stopped", "will_return", "kept"),
+    [((), True, 0), (("b",), True, 10), (("b",), False, 0)],
+    ids=["first to stop", "a majority is off", "leaves"],
+)
+async def test_voter_keeps_its_rights_if_the_voters_that_are_off_could_form_a_majority(
+    monkeypatch: pytest.MonkeyPatch, stopped: tuple[str, ...], will_return: bool, kept: int
+) -> None:
+    monkeypatch.setattr(counter_rights, "_ASK_TIMEOUT_NS", 50_000_000 if kept else 30_000_000_000)
+    three = engines("a", "b", "c")
+    voters = [Operation("add", (name,)) for name in three]
+    three["a"].replica.update(voters_key(MESH_SYSTEM), voters, ticket=None, wall_ms=1_000)
+    change(three["a"], KEY, "increment", 10)
+    for name in stopped:
+        await three[name].drain()
+
+    await counter_rights.transfer_rights(three["a"], ["b", "c"], wall_ms=1_000, will_return=will_return)
+
+    assert kept == own_rights(three["a"].replica, KEY)

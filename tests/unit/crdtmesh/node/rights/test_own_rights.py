@@ -14,14 +14,16 @@ from crdtmesh.crdts.counters import counter_bounded
 from crdtmesh.crdts.errors import InsufficientRights
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
+from crdtmesh.node.rights import own_rights
 from crdtmesh.node.rights.counter_rights import reclaimable
-from crdtmesh.node.rights.own_rights import NotAgreed, OwnRights, begin_run, forget_run, take_back
+from crdtmesh.node.rights.own_rights import NeverCopied, NotAgreed, OwnRights, begin_run, forget_run, take_back
 from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.persistence.node_files import RUNS, NodeFiles
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, voters_key
-from crdtmesh.replication.options import SECOND_NS
+from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
+from crdtmesh.runtime.state import counter_shares
 from tests.unit.crdtmesh.node.rights.test_counter_rights import KEY, change, engines
 
 FIRST, SECOND = "f1" * 16, "f2" * 16
@@ -340,3 +342,25 @@ async def test_run_without_rights_is_not_reclaimed_while_rows_are_small() -> Non
     ended = engine.replica.replica_id.hex()
     engine.replica.renew_replica_id(bytes.fromhex(SECOND))
     assert {} == reclaimable(engine.replica, [ended])
+
+
+@pytest.mark.parametrize(
+    ("promised", "durability", "expected"),
+    [([FIRST, SECOND], (), 15), ([SECOND], (), 5), ([FIRST, SECOND], (("stock", 100),), 0)],
+    ids=["own disk", "a run came with a backup", "relaxed durability"],
+)
+async def test_disk_that_is_never_copied_reclaims_without_a_majority_what_it_has_recorded_completely(
+    monkeypatch: pytest.MonkeyPatch, promised: list[str], durability: tuple[tuple[str, int], ...], expected: int
+) -> None:
+    monkeypatch.setattr(own_rights, "_OFFLINE_AFTER_S", 0.0)
+    engine = engines("a", options=ReplicationOptions(durability_rules=durability))["a"]
+    enlist(engine, "a", "b")
+    leave_behind(engine, FIRST, 10)
+    leave_behind(engine, SECOND, 5)
+    recovery = OwnRights([FIRST, SECOND], engine, promise=NeverCopied("a", [bytes.fromhex(run) for run in promised]))
+    recovery.started()
+
+    await PendingCalls(engine).update(Update(KEY, [Operation("decrement", (16,))]))  # it waits for the recovery
+
+    recovery.close()
+    assert expected == counter_shares.own_rights(engine.replica, KEY)
