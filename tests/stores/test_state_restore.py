@@ -22,15 +22,17 @@ async def shop(nodes, tmp_path):
     await run("keys", "generate", "--storage", keys)
     node = await nodes.start("a", "--actors", "tests.stores.accounts:system")
 
-    async def restore(*arguments):
-        done = await run("state", "restore", backup, *arguments, "--storage-key-file", keys, "--endpoint", node.grpc)
-        return {entry["key"]: entry["action"] for entry in done["entries"]}
+    async def restore(*arguments, endpoint=node.grpc, field="action"):
+        done = await run("state", "restore", backup, *arguments, "--storage-key-file", keys, "--endpoint", endpoint)
+        return {entry["key"]: entry[field] for entry in done["entries"]}
 
     async with Client(node.grpc) as client:
         for (key, type_name), operations in ENTRIES.items():
             await client.state.update("shop", key, type_name, operations)
         await client.state.update("shop", "customers", "ORSet", [Operation("add", (-n,)) for n in range(1, 201)])
         await client.state.swap("shop", "seat", "ann", ttl=3_600)
+        await client.state.update("shop", "cart", "ORSet", Operation("add", ("milk",)), ttl=3_600)
+        await client.state.update("shop", "offer", "LWWRegister", Operation("set", ("tea",)), ttl=3_600)
         await client.state.swap("shop", "lock/till", "ann")
         await client.spawn("shop", "ann", parent="account")
         await client.invoke("shop", "ann", "add", 10)
@@ -49,6 +51,7 @@ async def test_prefix_restores_deleted_and_changed_entries_once(shop):
     await client.invoke("shop", "ann", "add", 90)
     expected = dict.fromkeys(("customers", "vouchers", "seat"), "created")
     expected |= dict.fromkeys(("paid", "stock", "account\x1fann"), "changed") | {"lock/till": "skipped"}
+    expected |= dict.fromkeys(("cart", "offer"), "unchanged")
 
     assert expected == await restore("--prefix", "shop/", "--dry-run")
     assert None is await state.get("shop", "customers")
@@ -78,3 +81,29 @@ async def test_chosen_keys_are_restored_alone_and_a_wrong_key_writes_nothing(sho
 
     assert 8 == await client.counter("shop", "paid").get()
     assert 11 == await client.invoke("shop", "ann", "add", 1)
+
+
+async def test_expiry_times_are_restored_even_if_the_values_are_unchanged(shop):
+    client, restore = shop
+    state = client.state
+    saved = {key: (await state.get("shop", key)).expires_at for key in ("paid", "seat", "cart", "offer")}
+    await state.update("shop", "paid", "PNCounter", (), ttl=60)
+    await state.update("shop", "cart", "ORSet", (), ttl=86_400)
+    await state.update("shop", "offer", "LWWRegister", (), ttl=0)
+    await state.swap("shop", "seat", "ann", ttl=86_400)
+
+    assert dict.fromkeys(saved, "changed") == await restore(*(f"shop/{key}" for key in saved))
+
+    assert pytest.approx(saved, abs=60) == {key: (await state.get("shop", key)).expires_at for key in saved}
+
+
+async def test_backup_of_another_cluster_needs_a_flag_and_a_dry_run_counts_the_loss(shop, nodes):
+    _, restore = shop
+    other = await nodes.start("b", "--cluster", "north")
+    at_other = ("shop/customers", "--dry-run")
+    async with Client(other.grpc) as client:
+        await client.state.update("shop", "customers", "ORSet", [Operation("add", (name,)) for name in (1, "x", "y")])
+
+    with pytest.raises(AssertionError, match=r"connected node is of 'north'.*--other-cluster"):
+        await restore(*at_other, endpoint=other.grpc)
+    assert {"customers": 2} == await restore(*at_other, "--other-cluster", endpoint=other.grpc, field="lost")

@@ -40,7 +40,8 @@ ENTRIES_IN_FLIGHT: Final = 32
 )
 @parent_option
 @click.option("--only-missing", is_flag=True, help="Leave entries that exist as they are.")
-@click.option("--dry-run", is_flag=True, help="Show what would change, and write nothing.")
+@click.option("--dry-run", is_flag=True, help="Show what would change and what would be lost, and write nothing.")
+@click.option("--other-cluster", is_flag=True, help="Accept a backup of another cluster than the connected node's.")
 @click.option(
     "--write", metavar="LEVEL", default="majority", show_default=True, help="Consistency level; also of reads."
 )
@@ -56,6 +57,7 @@ async def command(  # noqa: PLR0913 - one for each option
     parent: str,
     only_missing: bool,
     dry_run: bool,
+    other_cluster: bool,
     write: str,
     storage_key_file: Path | None,
 ) -> None:
@@ -65,8 +67,8 @@ async def command(  # noqa: PLR0913 - one for each option
 
     crdtmesh state restore night.backup --prefix shop/ --parent cart --only-missing
 
-    Each entry gets the value that it has in the backup. Entries that the backup lacks stay. If the command is
-    interrupted, run it again. It exits with 1 if an entry could not be restored.
+    Each entry gets the value and the expiry time that it has in the backup. Entries that the backup lacks stay. If
+    the command is interrupted, run it again. It exits with 1 if an entry could not be restored.
     """
     from crdtmesh.cli.state.restored_entries import Restorer
     from crdtmesh.node.data.backup_entries import BackupEntries
@@ -74,7 +76,8 @@ async def command(  # noqa: PLR0913 - one for each option
     if not keys and not prefixes:
         raise ConfigError("expected a KEY or --prefix; --prefix SYSTEM/ restores a whole system")
     config = load_config({"storage_key_file": storage_key_file})
-    saved = BackupEntries(backup, config)
+    cluster = None if other_cluster else (await client.status()).cluster
+    saved = BackupEntries(backup, config, cluster=cluster)
     selected = [key for text in keys for key in _selected(saved, text, parent, is_prefix=False)]
     selected += [key for text in prefixes for key in _selected(saved, text, parent, is_prefix=True)]
     selected = list(dict.fromkeys(selected))  # a counter that was restored twice at once would overshoot
@@ -84,7 +87,7 @@ async def command(  # noqa: PLR0913 - one for each option
         entries = map(saved.read, selected[start : start + ENTRIES_IN_FLIGHT])
         results += await asyncio.gather(*map(restorer.restore, entries))
         if output != "json":
-            _show(results[start:])
+            _show(results[start:], is_dry_run=dry_run)
     _summarize(results, output=output, is_dry_run=dry_run)
 
 
@@ -101,12 +104,13 @@ def _selected(saved: BackupEntries, text: str, parent: str, *, is_prefix: bool) 
     return found
 
 
-def _show(results: Sequence[Result]) -> None:
-    for key, action, reason in results:
+def _show(results: Sequence[Result], *, is_dry_run: bool) -> None:
+    for key, action, reason, _, effect in results:
         if action != "unchanged":
             name, parent = split_entry_key(key.key)
             kind = f"instance of {parent}" if parent else key.type_name
-            echo(visible(f"{action:8}{key.system}/{name} ({kind})" + (f": {reason}" if reason else "")))
+            detail = effect if is_dry_run and effect else reason
+            echo(visible(f"{action:8}{key.system}/{name} ({kind})" + (f": {detail}" if detail else "")))
 
 
 def _summarize(results: Sequence[Result], *, output: str, is_dry_run: bool) -> None:
@@ -114,7 +118,8 @@ def _summarize(results: Sequence[Result], *, output: str, is_dry_run: bool) -> N
     if output == "json":
         entries = [
             {"system": key.system, "key": key.key, "type": key.type_name, "action": action, "reason": reason}
-            for key, action, reason in results
+            | {"lost": lost, "effect": effect}
+            for key, action, reason, lost, effect in results
         ]
         click.echo(json.dumps({"dry_run": is_dry_run, "entries": entries}))
     else:

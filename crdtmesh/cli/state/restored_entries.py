@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple
 
 from crdtmesh.cli.state import once
+from crdtmesh.cli.state.restore_losses import Loss, loss_of
 from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
@@ -27,13 +29,23 @@ UPDATE_BYTES: Final = 1 << 20
 
 _TTL_S_MIN: Final = 0.001  # 0 would mean that the entry never expires
 
+# An expiry time is written as a TTL, so it arrives later by the duration of the request.
+_EXPIRY_TOLERANCE_S: Final = 2.0
+
 
 class Result(NamedTuple):
-    """What was done with an entry, or what a dry run would do."""
+    """What was done with an entry, or what a dry run would do.
+
+    Attributes:
+        lost: the number of elements or values that the restore removes or overwrites.
+        effect: describes that loss, and a change of the expiry time.
+    """
 
     key: EntryKey
     action: Literal["created", "changed", "unchanged", "skipped", "failed"]
     reason: str = ""
+    lost: int = 0
+    effect: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +58,11 @@ class Restorer:
     is_dry_run: bool
 
     async def restore(self, saved: SavedEntry) -> Result:
-        """Gives an entry its saved value. Raises `CallError` if the read fails, or a write's outcome is unknown."""
+        """Gives an entry its saved value and expiry time.
+
+        Raises:
+            CallError: the read has failed, or a write's outcome is unknown.
+        """
         key = saved.key
         if saved.is_projection:
             return Result(key, "skipped", "a projection follows its sources; use crdtmesh actors rebuild")
@@ -57,7 +73,8 @@ class Restorer:
             return Result(key, "unchanged")
         try:
             operations = _operations(saved, live)
-            if not operations:
+            expiry_change = "" if live is None else _expiry_change(saved, live)
+            if not operations and not expiry_change:
                 return Result(key, "unchanged")
             if not self.is_dry_run:
                 await self._write(saved, live, operations)
@@ -65,14 +82,20 @@ class Restorer:
             if isinstance(error, CallError) and error.outcome != "not_applied":
                 raise
             return Result(key, "failed", str(error))
-        return Result(key, "created" if live is None else "changed")
+        if live is None:
+            return Result(key, "created")
+        loss = loss_of(key.type_name, live.value, readable(saved.value)) if operations else Loss()
+        return Result(key, "changed", lost=loss.values, effect="; ".join(filter(None, (loss.text, expiry_change))))
 
     async def _write(self, saved: SavedEntry, live: StateEntry | None, operations: Sequence[Operation]) -> None:
-        key, state, ttl_s = saved.key, self.client.state, _ttl_s(saved, live)
+        key, state, ttl_s = saved.key, self.client.state, _ttl_s(saved)
         if saved.has_ballot:  # a plain write would lose to any value that has a ballot
             await state.swap(key.system, key.key, saved.value, ttl=ttl_s)
         else:
-            for update in _updates(operations):
+            if ttl_s and live is not None and (live.expires_at or 0) > time.time() + ttl_s:
+                # A TTL never shortens an expiry time, so the later time must be removed first.
+                await state.update(*key, (), write=self.level, ttl=0, without_value=True)
+            for update in _updates(operations) if operations else [[]]:
                 await state.update(*key, update, write=self.level, ttl=ttl_s, without_value=True)
         if saved.is_spawned and live is None:
             name, parent = split_entry_key(key.key)
@@ -92,11 +115,19 @@ def _operations(saved: SavedEntry, live: StateEntry | None) -> list[Operation]:
     return revert(type_name, current, saved.value)
 
 
-def _ttl_s(saved: SavedEntry, live: StateEntry | None) -> float | None:
-    """Returns the TTL that gives the entry its saved expiry time: 0 ends an expiry, and None changes nothing."""
-    if saved.expires_ms is not None:
-        return max(_TTL_S_MIN, saved.expires_ms / 1000 - time.time())
-    return 0 if live is not None and live.expires_at is not None else None
+def _expiry_change(saved: SavedEntry, live: StateEntry) -> str:
+    """Describes how the restore changes an entry's expiry time. Returns an empty string if it does not."""
+    if saved.expires_ms is None:
+        return "" if live.expires_at is None else "stops expiring"
+    saved_s = saved.expires_ms / 1000
+    if live.expires_at is not None and abs(live.expires_at - saved_s) <= _EXPIRY_TOLERANCE_S:
+        return ""
+    return f"expires at {dt.datetime.fromtimestamp(saved_s, dt.UTC).astimezone():%Y-%m-%d %H:%M:%S}"
+
+
+def _ttl_s(saved: SavedEntry) -> float:
+    """Returns the TTL that gives an entry its saved expiry time. 0 means none, whatever the node's setting `ttl`."""
+    return 0 if saved.expires_ms is None else max(_TTL_S_MIN, saved.expires_ms / 1000 - time.time())
 
 
 def _updates(operations: Sequence[Operation]) -> Iterator[list[Operation]]:

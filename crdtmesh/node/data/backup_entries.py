@@ -12,7 +12,7 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.node.cores import make_replica
 from crdtmesh.node.data.store_access import storage_keys
 from crdtmesh.persistence.copies import file_source
-from crdtmesh.persistence.errors import StoreForeign
+from crdtmesh.persistence.errors import StoreForeign, shown
 from crdtmesh.persistence.row_codec import RowCodec
 from crdtmesh.persistence.threaded import load_snapshot
 from crdtmesh.replication.agreement.registers import PLACES_TAG, REGISTER_TYPE, STAMPS_TAG, current_state
@@ -43,16 +43,24 @@ class SavedEntry(NamedTuple):
 class BackupEntries:
     """A backup that is loaded into memory, as a starting node would load it. The file is not changed.
 
+    Args:
+        cluster: the cluster that the backup must be of; None for any.
+
     Raises:
-        StorageError: the file is missing or damaged, or needs a storage key or a newer version.
+        StorageError: the file is missing, damaged or of another cluster, or needs a storage key or a newer version.
     """
 
-    def __init__(self, file: Path, config: NodeConfig) -> None:
+    def __init__(self, file: Path, config: NodeConfig, *, cluster: str | None = None) -> None:
         if not file.exists():
             raise StoreForeign(f"there is no backup {file}; name another file")
         self._replica = make_replica(config)
         codec = RowCodec(storage_keys(config))
         with file_source(file) as source:
+            if cluster not in (None, source.meta.cluster):
+                raise StoreForeign(
+                    f"{file} is of cluster {shown(source.meta.cluster)}, but the connected node is of "
+                    f"{shown(str(cluster))}; name another file, or add --other-cluster"
+                )
             codec.admit(source.meta.encryption, source.where)
             self._replica.load(load_snapshot(source.snapshot, codec))
 
