@@ -4,6 +4,7 @@
 - `depart` removes this node when it stops and its data will be lost.
 - `depart_together` removes all but one of the nodes of a store pool that stop at once.
 - `remove_member` removes another node that is already gone.
+- `remove_revoked` removes the revoked nodes that a restored backup lists.
 
 A rolling update of containers creates nodes with new names. Without a departure, the old names would stay voters. If
 two of three nodes are replaced, two of five voters are gone, and after the third replacement no majority is left.
@@ -229,8 +230,31 @@ async def remove_member(removals: Removals, membership: Membership, name: str, *
         majority = views.majority_view(engine.replica, views.reached(engine, removals.voters.node))
         raise MajorityMissing(views.removal_refused(name, majority)) from None
     membership.remove(name)
-    if not membership.is_present(name):  # clear its version record, so that no feature waits for its upgrade
-        with contextlib.suppress(ReplicationError):
-            engine.replica.update(entry_key(name), [Operation("clear")], ticket=None, wall_ms=wall_clock_ms())
+    if not membership.is_present(name):
+        _clear_announcement(engine, name)
     await engine.committed()
     return systems
+
+
+def remove_revoked(removals: Removals, is_revoked: Callable[[str], bool]) -> None:
+    """Removes revoked nodes by force if this node starts on a restored store. Call it before the node has links.
+
+    A backup from before a revocation lists the node as a member. No majority could remove it again, because nodes that
+    were all restored wait for every voter.
+    """
+    engine, voters = removals.engine, removals.voters
+    if engine.replica.bootstrap.has_first_state:
+        return
+    revoked = sorted(filter(is_revoked, voters.enrolled()))
+    if revoked and voters.everyone().difference(revoked) == {voters.node}:
+        voters.succeed(revoked)  # no peer is left to catch up with, which a restored voter does before it registers
+    for name in revoked:
+        voters.replace(name)
+        _clear_announcement(engine, name)
+        logs.event(_LOG, logging.INFO, "voters.removed", node=name)
+
+
+def _clear_announcement(engine: Engine, name: str) -> None:
+    """Clears a removed node's version record, so that no feature waits for its upgrade."""
+    with contextlib.suppress(ReplicationError):
+        engine.replica.update(entry_key(name), [Operation("clear")], ticket=None, wall_ms=wall_clock_ms())

@@ -36,7 +36,7 @@ from crdtmesh.node.cores import make_replica, make_runtime
 from crdtmesh.node.data import document_compaction
 from crdtmesh.node.data.location import has_store, missed_data
 from crdtmesh.node.data.storage import NodeStorage
-from crdtmesh.node.departure import depart, depart_together, handed_over, heirs, leave, remove_member
+from crdtmesh.node.departure import depart, depart_together, handed_over, heirs, leave, remove_member, remove_revoked
 from crdtmesh.node.endpoints import Endpoints
 from crdtmesh.node.entry_changes import changes_of
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
@@ -379,6 +379,7 @@ class Node:
         own_rights = self._prepare_rights(earlier_runs)
         self._set_hooks()
         await finish_restore(storage, self._engine, self._voters)
+        remove_revoked(self._removals, self._security.is_revoked)
         if self._announcer.may_have_unsupported_member():
             self._versions.hold_writes()
         self._closing.callback(document_compaction.start(self._engine, config.name, key))

@@ -7,6 +7,7 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import subprocess
 import time
 from collections.abc import AsyncIterator
@@ -108,6 +109,7 @@ async def test_stolen_machine_is_locked_out_under_load_and_can_be_readmitted(nod
     assert {*new}.isdisjoint(old)
 
     await follow(shop, "A stolen machine", block=1)
+    assert "office" == shop.identity(till).inviter("till").read_text(), "on an empty disk it would wait for the office"
     assert await eventually(lambda: are_the_voters(*shop.all), timeout_s=90)
 
 
@@ -169,6 +171,39 @@ async def test_stolen_ca_key_is_replaced(nodes: Nodes) -> None:
     assert await eventually(lambda: are_the_voters(shop.till, shop.stock))
     assert await add(shop.till, "secret", "all")
     assert not await has(shop.office, "secret")
+
+
+async def test_stock_of_a_stolen_machine_is_freed_also_after_a_restore_from_before_the_theft(nodes: Nodes) -> None:
+    shop = Shop(nodes)
+    office, till, stock = shop.all
+    await shop.start()
+
+    async def change(node: LocalNode, name: str, amount: int) -> None:
+        async with Client(node.grpc, timeout=30) as client:
+            await client.state.update("test", "tea", "BoundedCounter", Operation(name, (amount,)), write="all")
+
+    async def is_sold_after_the_runbook() -> bool:
+        assert await eventually(lambda: are_the_voters(office, stock))
+        assert await eventually(lambda: warns(office, "stock of 90 in 1 bounded counters"))
+        await follow(shop, "Stranded stock")
+        await change(stock, "decrement", 90)
+        return not await warns(office, "state reclaim")
+
+    await change(till, "increment", 90)
+    assert await eventually(lambda: add(till, "before the backup", "all"))
+    backup = str(nodes.folder / "night.backup")
+    assert 0 == (await shop.run(office, "backup", backup, "--data-dir", str(nodes.folder / "office"))).code
+    await till.kill()
+    await follow(shop, "A stolen machine")
+    assert await is_sold_after_the_runbook()
+
+    for node in (office, stock):
+        await node.kill()
+        shutil.rmtree(nodes.folder / node.name)
+        restored = await shop.run(node, "restore", backup, "--data-dir", str(nodes.folder / node.name))
+        assert "crdtmesh state reclaim" in restored.err
+    await asyncio.gather(office.start(), stock.start())
+    assert await is_sold_after_the_runbook()
 
 
 async def test_sole_survivor_gets_its_majority_back(nodes: Nodes) -> None:

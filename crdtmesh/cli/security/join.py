@@ -56,7 +56,7 @@ def command(
         revocations = RevocationList(folder.revocations, config.cluster, granted.authority)
         revocations.merge(granted.revocations)
         revocations.store()
-        if not renew:
+        if granted.inviter != config.name:  # also with --renew, because the machine or its disk may be new
             write_secret(folder.inviter(config.name), granted.inviter.encode(), replaces=True)
         # The certificate is written last, because it marks the identity as complete.
         write_secret(folder.certificate(config.name), request.bundle(granted.certificate), replaces=renew)

@@ -27,6 +27,7 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.quorum.bootstrap_status import (
     INVITED,
     SEVERAL,
@@ -120,6 +121,8 @@ class Bootstrapper:
 
     def _begin(self) -> None:
         self._began_s = asyncio.get_running_loop().time()
+        if self._bootstrap.is_sole_voter and self._is_non_voter(self._invitation.by):
+            self._invitation.forget()  # a member of this node's own mesh has renewed its certificate
         if self._invitation.by and self._bootstrap.is_sole_voter and self.status.step < SEVERAL:
             self._yield_to(self._invitation.by)
         else:
@@ -225,6 +228,11 @@ class Bootstrapper:
     @property
     def _unlinked(self) -> set[str]:
         return {*self._peers()} - self._linked.keys() - {self._node}
+
+    def _is_non_voter(self, node: str) -> bool:
+        entry = self._engine.replica.read(NON_VOTERS_KEY)
+        names = None if entry is None else entry.value()
+        return isinstance(names, list | tuple) and node in names
 
     def _is_voter_on_new_disk(self, peer: str, theirs: BootstrapStatus) -> bool:
         """Returns whether the only voter of this node's mesh is this peer, and has founded the peer's mesh too."""

@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.invitation import Invitation
+from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, BootstrapStatus, single_node_status
 from tests.unit.crdtmesh.replication.mesh import Mesh
 
@@ -118,3 +120,18 @@ async def test_replica_of_a_single_node_mesh_accepts_its_voter_after_that_has_lo
     on_new_disk = single_node_status("a", 20, "01234567")
 
     assert "" == bootstrapper_of(mesh, "b").meets("a", on_new_disk.capabilities())
+
+
+@pytest.mark.parametrize(("non_voter", "keeps_its_mesh"), [("a", True), ("c", False)])
+async def test_sole_voter_yields_to_its_inviter_unless_that_is_a_member_of_its_own_mesh(
+    invitation: Invitation, non_voter: str, keeps_its_mesh: bool
+) -> None:
+    mesh = Mesh("b")
+    bootstrapper_of(mesh, "b").begin(list)
+    mesh["b"].replica.update(NON_VOTERS_KEY, [Operation("add", (non_voter,))], ticket=None, wall_ms=mesh.wall_ms)
+
+    renewed = bootstrapper_of(mesh, "b", invitation)
+    renewed.begin(list)
+    renewed.close()
+
+    assert keeps_its_mesh is not renewed.status.is_new
