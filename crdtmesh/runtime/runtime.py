@@ -713,6 +713,15 @@ class Runtime:
         record = self._hosts.get(host)
         return record is not None and bool(self._recalls.in_flight(record))
 
+    def store_changed(self, refusal: str, *, is_aside: bool) -> None:
+        """Refuses the calls of clients and peers with this message, and ends those in flight; "" accepts calls again.
+
+        Unless the node has stepped aside for its peers, it still accepts calls that need no store.
+        """
+        self._router.store_refusal, self._router.is_aside = refusal, is_aside
+        if refusal:
+            self._router.cancellation.fail_waiting(refusal)
+
     def drain(self) -> None:
         """Refuses new calls of clients and peers from now on. Calls that were already accepted run to completion."""
         self.finish_tasks()
