@@ -33,6 +33,19 @@ FOLD_METADATA: Final = "crdtmesh.fold"
 REBUILD_ACTION: Final = "crdtmesh.rebuild"
 """The action by which a host computes an actor's state again from its events. The history records the call."""
 
+MIGRATE_ACTION: Final = "crdtmesh.migrate"
+"""The action by which a host rewrites a state in its own format, without a handler and without an event.
+
+Its argument is `{"drop": [FIELD, ...], "dry_run": false}`, and its result `{"changed": true, "dropped": [PATH, ...]}`.
+An actor without a stored state returns nothing. Hosts that declare a state's format have it, without listing it.
+"""
+
+READ_ACTIONS: Final = frozenset({"get", "Get", "get_state", "getState", "GetState"})
+"""Built-in read actions: the node replies with the actor's state. It calls the host only for an outdated state.
+
+If an actor declares any of these names itself, all five lose their built-in meaning for that actor.
+"""
+
 UPCAST_ACTION: Final = "crdtmesh.upcast"
 """The action by which a host converts stored events to their present classes: a `HistoryResponse` in and out."""
 

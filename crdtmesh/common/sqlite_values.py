@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 import math
+import re
 import sqlite3
 from collections.abc import Sequence
 from typing import Final
+
+TOKEN: Final = re.compile(
+    r"""--[^\n]*|/\*.*?(?:\*/|$)|(?:'[^']*')+|(?:"[^"]*")+|`[^`]*`|\[[^\]]*\]|[:@$.]?\w+|->>?|[<>=!]+|\S""", re.DOTALL
+)
+"""A comment, a literal, a quoted name, a word, an operator or another character."""
 
 _INTEGER_MAX: Final = (1 << 63) - 1
 

@@ -9,6 +9,7 @@ The versions of nested classes are path segments, as in `v0.state.crdtmesh/Line:
 
 import re
 from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
 from typing import Final, NamedTuple
 from urllib.parse import quote_plus, unquote_plus
 
@@ -22,6 +23,10 @@ class NestedVersion(NamedTuple):
     name: str
     version: int
     fields: tuple[str, ...]
+
+    def is_read_by(self, field_names: AbstractSet[str]) -> bool:
+        """Whether a release that declares these fields may see the objects of this class."""
+        return not (self.fields and field_names and field_names.isdisjoint(self.fields))
 
 
 def state_version(type_url: str) -> int:

@@ -20,6 +20,14 @@ from crdtmesh.common.entry_keys import page_token, split_entry_key
 from crdtmesh.mirror.journals import AWAY, PAUSE_S, Journals
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
+from crdtmesh.sdk.entries.declared_actors import (
+    DeclaredActor,
+    OutdatedStates,
+    declared_actor,
+    owner_of,
+    presented,
+    type_url_of,
+)
 from crdtmesh.sdk.entries.tables import Entry, Tables, is_locked
 from crdtmesh.sdk.errors import LimitReached
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
@@ -75,6 +83,8 @@ class Mirror:
     Attributes:
         whole: set once the initial snapshot of all entries is in the tables.
         entries: the number of mirrored entries.
+        outdated: the states whose rows are not in the running release's format.
+        polled: called every `LOOK_INTERVAL_S` by a mirror that follows.
         waiting: called when a reader has held the write lock for a second.
     """
 
@@ -89,6 +99,8 @@ class Mirror:
     ) -> None:
         self.whole = asyncio.Event()
         self.entries = 0
+        self.outdated = OutdatedStates()
+        self.polled: Callable[[], None] = lambda: None
         self._client = client
         self._system = system
         self._prefix = prefix
@@ -105,7 +117,10 @@ class Mirror:
         self._outages = 0
         self._tasks: set[asyncio.Task[object]] = set()
         self._watches: dict[_Part, asyncio.Task[object]] = {}
-        self._declared: dict[str, list[str]] = {}
+        # By the name in its keys: each actor with a state, and the fields that its table was given.
+        self._declared: dict[str, tuple[DeclaredActor, list[str]]] = {}
+        # The actors whose format has changed since their entries were read.
+        self._reformatted: set[str] = set()
         # The type URLs of the protobuf states that were stored undecoded, because the node did not know their types.
         self._undecoded: set[str] = set()
         self.waiting: Callable[[], None] = lambda: None
@@ -167,6 +182,7 @@ class Mirror:
     async def _look_for_calls(self) -> None:
         while True:
             await asyncio.sleep(LOOK_INTERVAL_S)
+            self.polled()
             await self._journals.look_for_calls()
             with contextlib.suppress(*AWAY):
                 await self._update_actors()
@@ -312,7 +328,11 @@ class Mirror:
             return
         if entry not in shown:
             await self._look_up(event.key)
-        value = event.value
+        actor, _ = self._declared.get(owner_of(event.key), (None, ()))
+        declared, type_url = None if actor is None else actor.format, type_url_of(event.value)
+        value, is_outdated = presented(declared, type_url, event.value)
+        if event.type_name == _OPAQUE_TYPE:
+            self.outdated.record(event.key, type_url, None if declared is None else is_outdated)
         if type(value) in (list, tuple):
             value = await self._readable(value)
         await self._lock()
@@ -331,24 +351,27 @@ class Mirror:
         self.tables.remove(entry, is_actor=is_actor)
         if entry[1] == _OPAQUE_TYPE:
             self._journals.deleted(entry[0])
+            self.outdated.record(entry[0], "", is_outdated=False)
 
     async def _look_up(self, key: str) -> None:
-        """Reads the declared actors again if a key may belong to a new named actor, at most once per interval."""
-        if (
-            key not in self._actors
-            and not split_entry_key(key)[1]
-            and time.monotonic() > self._looked_s + LOOK_INTERVAL_S
-        ):
+        """Reads the declared actors again if a key may belong to a new actor, at most once per interval."""
+        if owner_of(key) not in self._actors and time.monotonic() > self._looked_s + LOOK_INTERVAL_S:
             await self._retrying(self._read_actors)
 
     async def _update_actors(self) -> None:
-        """Reads the declared actors, and reads entries again that arrived before their host had declared them."""
+        """Reads the declared actors, and reads entries again that arrived before their actor or its format."""
         await self._read_actors()
         learned = {url for url in list(self._undecoded) if await self._decode(url, b"") is not None}
         self._undecoded -= learned
         new, self._new_actors = self._new_actors, set()
+        reformatted, self._reformatted = self._reformatted, set()
         for part, shown in list(self._shown.items()):
-            if learned or (new and any(key in new and not is_actor for (key, _), is_actor in shown.items())):
+            is_reformatted = bool(reformatted) and any(owner_of(key) in reformatted for key, _ in shown)
+            if (
+                learned
+                or is_reformatted
+                or (new and any(key in new and not is_actor for (key, _), is_actor in shown.items()))
+            ):
                 self._watches[part].cancel()
                 self.whole.clear()
                 self._begin(part, shown)
@@ -357,14 +380,23 @@ class Mirror:
         """Reads the declared actors, and creates the tables of those with a state."""
         self._looked_s = time.monotonic()
         found = await self._client.unary("Actors.List", actors_pb2.ListActorsRequest(system=self._system))
-        names = {actor.id.name for actor in found.actors}
+        names = {name for actor in found.actors for name in declared_actor(actor).names}
         self._new_actors |= names - self._actors
         self._actors |= names  # an actor keeps its table while its host is away
-        for actor in found.actors:
-            if actor.state_type and (fields := await self._declared_fields(actor)) != self._declared.get(actor.id.name):
-                await self._lock()
-                self.tables.declare(actor.id.name, fields)
-                self._declared[actor.id.name] = fields
+        for info in found.actors:
+            if info.state_type:
+                await self._declare(declared_actor(info), await self._declared_fields(info))
+
+    async def _declare(self, actor: DeclaredActor, fields: list[str]) -> None:
+        owner = actor.names[0]
+        before, _ = self._declared.get(owner, (DeclaredActor((), None), ()))
+        if self._declared.get(owner) == (actor, fields):
+            return
+        await self._lock()
+        self.tables.declare(owner, fields, actor.format, actor.names)
+        self._declared[owner] = actor, fields
+        if actor.format != before.format and self.entries:
+            self._reformatted.add(owner)
 
     async def _declared_fields(self, actor: actors_pb2.ActorInfo) -> list[str]:
         if actor.state_type.startswith(_REPLICATED):

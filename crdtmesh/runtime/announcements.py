@@ -27,6 +27,8 @@ from crdtmesh.runtime.messaging.subscribers import Topic
 ANNOUNCEMENT_TYPE: Final = "LWWRegister"
 # The field that latches each release's gate. Version 0.3.0 expects exactly its own name in `latched`.
 _LATCH_FIELDS: Final = {Ability.RELEASE_0_3: "latched", Ability.RELEASE_0_4: "latched_0.4"}
+# An announcement is one value of at most 3 MiB. With more formats than this, peers treat them all as unknown.
+_FORMATS_CHARS_MAX: Final = 1024 * 1024
 
 
 def entry_key(node: str) -> EntryKey:
@@ -94,6 +96,11 @@ def announcement(
     ]
     if retries:
         entry["retries"] = retries
+    formats: list[PlainValue] = [
+        [offer.address.system, offer.address.name, list(offer.formats)] for offer in offers if any(offer.formats)
+    ]
+    if formats and sum(len(text) for offer in offers for text in offer.formats) <= _FORMATS_CHARS_MAX:
+        entry["formats"] = formats
     if topics:
         entry["topics"] = [list(topic) for topic in topics]
     if remote:
@@ -259,6 +266,7 @@ def _read(value: Any) -> _Entry | None:
             limits[system, name] = tuple((str(action), max(0, int(limit))) for action, limit in pairs)
         events = {(system, name): tuple(map(str, names)) for system, name, names in value.get("events", ())}
         retries = {(system, name): parse_policies(text) for system, name, text in value.get("retries", ())}
+        formats = {(system, name): tuple(map(str, texts)) for system, name, texts in value.get("formats", ())}
         offers = [
             ActorOffer(
                 address=ActorAddress(system, name),
@@ -271,6 +279,7 @@ def _read(value: Any) -> _Entry | None:
                 retries=retries.get((system, name), ()),
                 job_hosts=job_hosts.get((system, name)),
                 events=events.get((system, name), ()),
+                formats=formats.get((system, name), ("",)),
                 limits=limits.get((system, name), ()),
                 consumers=tuple(consumers.get((system, name), ())),
             )

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from crdtmesh.common.call_metadata import READ_ACTIONS
 from crdtmesh.common.cron_times import CronTimes
 from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.common.levels import LevelKind
@@ -36,12 +37,6 @@ __all__ = [
 
 STATE_TYPE_PREFIX: Final = "crdtmesh.v1."
 """A `state_type` with this prefix names a CRDT. The rest is the type's name in `crdtmesh.crdts.registry`."""
-
-READ_ACTIONS: Final = frozenset({"get", "Get", "get_state", "getState", "GetState"})
-"""Built-in read actions: the node replies with the actor's state, without calling the host.
-
-If an actor declares any of these names itself, all five lose their built-in meaning for that actor.
-"""
 
 FOLD_ACTION: Final = "crdtmesh.fold"
 """The internal action that makes a host replay an actor's oldest events into a snapshot of its state.
@@ -211,6 +206,7 @@ class ActorDefinition:
         retries: (action, its retry policy as a job, durable call or subscriber).
         was: the actor's earlier names; see `registry.renames`.
         actions_were: (action, its earlier names).
+        state_format: the host's declaration for `common.state_formats`; empty if it has made none.
     """
 
     address: ActorAddress
@@ -240,6 +236,7 @@ class ActorDefinition:
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
     was: tuple[str, ...] = ()
     actions_were: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    state_format: str = ""
 
     @property
     def type_name(self) -> str | None:

@@ -159,6 +159,7 @@ class TurnEffects(NamedTuple):
         is_checkpoint: the turn asks that the state be on disk before the reply, which is always the case anyway.
         events: the events that the turn emitted, for the history of its actor.
         beginning: the actor's state after an earlier event of its history. It replaces the events up to that event.
+        is_rewrite: `state` is the unchanged state in the host's format, so it creates no event and no row.
     """
 
     operations: Sequence[Operation] | InvalidOperation = ()
@@ -167,6 +168,7 @@ class TurnEffects(NamedTuple):
     is_checkpoint: bool = False
     events: Sequence[Emitted] = ()
     beginning: BaseSnapshot | None = None
+    is_rewrite: bool = False
 
 
 Operations: TypeAlias = Sequence[Operation] | InvalidOperation | TurnEffects
@@ -335,6 +337,7 @@ class ActorOffer:
         retries: the retry policies of its actions. Nodes that have no host for the actor need them to retry its tasks.
         events: the present and earlier names of the event classes that it applies; empty if they are unknown.
         limits: (action, how many jobs one host runs at once), where that is not the default.
+        formats: the distinct formats of its state among the node's hosts; an empty text for hosts that declare none.
     """
 
     address: ActorAddress
@@ -349,6 +352,7 @@ class ActorOffer:
     limits: tuple[tuple[str, int], ...] = ()
     events: tuple[str, ...] = ()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
+    formats: tuple[str, ...] = ("",)
 
 
 Offers: TypeAlias = Sequence[ActorOffer]

@@ -290,6 +290,11 @@ def _model_parts(model: Any) -> Any:
     return parts
 
 
+def writes_aliases(model_class: Any) -> bool:
+    """Whether the JSON of a Pydantic model, and of all classes within it, has the aliases of the fields as its keys."""
+    return _model_traits(model_class)[0]
+
+
 @functools.lru_cache(1_024)
 def _model_traits(kind: Any) -> tuple[bool, bool]:
     """Returns whether a model can read the aliases that it writes, and whether it has a `SecretStr` or the like."""

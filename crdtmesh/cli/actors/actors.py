@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from crdtmesh.cli.actors import check, rebuild
+from crdtmesh.cli.actors import check, migrate, rebuild
 from crdtmesh.cli.support.client import client_command, split_name
 from crdtmesh.cli.support.tables import echo, echo_table
 from crdtmesh.common.terminal_text import json_text, visible
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 @click.group(name="actors")
 def command() -> None:
-    """List, spawn, stop, delete or rebuild actors; check a release; subscribe to a topic."""
+    """List, spawn, stop, delete, rebuild or migrate actors; check a release; subscribe to a topic."""
 
 
 @command.command(name="list")
@@ -103,6 +103,7 @@ async def stop(client: Client, *, output: str, actor: str, parent: str) -> None:
 
 command.add_command(rebuild.command)
 command.add_command(check.command)
+command.add_command(migrate.command)
 
 
 @command.command(name="subscribe")

@@ -40,7 +40,8 @@ async def command(client: Client, *, output: str, system: System, ignore: tuple[
     """Check a new release against the running mesh, without changing anything.
 
     It reports definitions that the mesh would refuse, states and queued work that the release cannot read, and actors
-    that have state or work but are not declared. The exit code is 1 if the release is unsafe.
+    that have state or work but are not declared. It lists what it could not check. The exit code is 1 if the release is
+    unsafe.
     """
     from crdtmesh.sdk.actors.release_check import ReleaseCheck
     from crdtmesh.sdk.client.releases import release_pages
@@ -55,13 +56,17 @@ async def command(client: Client, *, output: str, system: System, ignore: tuple[
                 if (item.actor.parent or item.actor.name) not in ignore:
                     check.check(item)
             progress.show(check.states + check.tasks)
+    unchecked = [*check.unchecked, *(f"the actor {name}, which --ignore names" for name in ignore)]
     is_safe = not any(finding.is_unsafe for finding in check.findings)
     if output == "json":
         findings = [{**dataclasses.asdict(each), "unsafe": each.is_unsafe} for each in check.findings]
-        click.echo(json.dumps({"safe": is_safe, "states": check.states, "tasks": check.tasks, "findings": findings}))
+        counts = {"states": check.states, "tasks": check.tasks}
+        click.echo(json.dumps({"safe": is_safe, **counts, "findings": findings, "unchecked": unchecked}))
     else:
         for finding in check.findings:
             echo(_line(system.name, finding))
+        for each in unchecked:
+            echo(f"not checked: {each}")
         echo(f"{'safe' if is_safe else 'unsafe'} to deploy (states: {check.states:,}, queued work: {check.tasks:,})")
     if not is_safe:
         raise SystemExit(1)

@@ -7,7 +7,7 @@ import json
 import os
 import sqlite3
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -16,6 +16,7 @@ import click
 from crdtmesh.cli.support.client import client_command, fail, split_prefix
 from crdtmesh.cli.support.node_types import request_types
 from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.terminal_text import visible
 
 if TYPE_CHECKING:
     from crdtmesh.mirror.mirror import Mirror
@@ -42,8 +43,20 @@ async def command(
     from crdtmesh.mirror.mirror import when_unlocked
     from crdtmesh.sdk.entries.tables import CALLS, EVENTS, NoMirror, require_mirror
 
+    notified = 0
+
     def waiting() -> None:
         echo(f"waiting for another program to release its lock on {file}", err=True)
+
+    def notify() -> None:
+        nonlocal notified
+        if len(found.outdated) != notified:
+            notified = len(found.outdated)
+            warn_of_outdated(found.outdated.counts(), prefix)
+
+    def report() -> None:
+        _tell(found, output, file)
+        notify()
 
     def start() -> Mirror:
         require_mirror(database)
@@ -60,10 +73,11 @@ async def command(
         with contextlib.closing(sqlite3.connect(file, isolation_level=None, timeout=0)) as database:
             found = await when_unlocked(start, waiting)
             found.waiting = waiting
+            found.polled = notify
             if follow:
-                await found.follow(lambda: _tell(found, output, file))
+                await found.follow(report)
             await found.fill()
-        _tell(found, output, file)
+        report()
     except NoMirror as error:
         fail(f"{file}: {error}", output=output)
     except (sqlite3.Error, OSError) as error:
@@ -71,11 +85,21 @@ async def command(
 
 
 def _tell(found: Mirror, output: str, file: Path) -> None:
-    names = found.tables.names
+    names = [*found.tables.names, *found.tables.other_names]
     if output == "json":
-        click.echo(json.dumps({"entries": found.entries, "tables": names}))
+        outdated = {"awaiting_migration": len(found.outdated)} if len(found.outdated) else {}
+        click.echo(json.dumps({"entries": found.entries, "tables": names, **outdated}))
     else:
         echo(f"{found.entries} entries in {file}: {', '.join(names)}")
+
+
+def warn_of_outdated(counts: Mapping[str, int], prefix: str) -> None:
+    """Prints how many states of each actor await migration."""
+    from crdtmesh.sdk.entries.declared_actors import migration_notice
+
+    system, _ = split_prefix(prefix)
+    for owner, count in sorted(counts.items()):
+        echo(f"warning: {visible(migration_notice(count, f'{system}/{owner}'))}", err=True)
 
 
 def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journals: Collection[str]) -> Mirror:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
-from crdtmesh.cli.state.mirror import mirror_of
+from crdtmesh.cli.state.mirror import mirror_of, warn_of_outdated
 from crdtmesh.cli.support.client import client_command, fail
 from crdtmesh.cli.support.tables import echo, table_lines
 from crdtmesh.common.sqlite_values import distinct, only_reads
@@ -63,6 +63,7 @@ async def command(client: Client, *, output: str, prefix: str, query: str) -> No
 
     crdtmesh sql shop/ "select name, total from cart where total > 10"
     """
+    from crdtmesh.sdk.entries.comparisons import by_value, without_annotations
     from crdtmesh.sdk.entries.tables import JOURNALS
 
     journals = [name for name in JOURNALS if re.search(rf"\b{name}\b", query, re.IGNORECASE)]
@@ -70,13 +71,22 @@ async def command(client: Client, *, output: str, prefix: str, query: str) -> No
         found = mirror_of(client, prefix, database, journals)
         await found.fill()
         hints = _hints(found.tables, query)
+        read: set[str] = set()
         try:
-            head, batches = await _run(database, query)
-            await {"json": _print_json, "csv": _print_csv, "text": _print_table}[output](head, batches)
+            head, batches = await _run(database, by_value(query, found.tables.formats), read)
+            head = list(map(without_annotations, head))
+            counts = found.outdated.counts().items()
+            outdated = {owner: count for owner, count in counts if found.tables.table_of(owner).casefold() in read}
+            warn_of_outdated(outdated, prefix)
+            if output == "json":
+                await _print_json(head, batches, sum(outdated.values()))
+            else:
+                await {"csv": _print_csv, "text": _print_table}[output](head, batches)
         except (sqlite3.Error, sqlite3.Warning, ValueError) as error:
             if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_AUTH or "may not be modified" in str(error):
                 fail("crdtmesh sql only reads; change state with crdtmesh invoke or crdtmesh state", output=output)
-            fail("; ".join((str(error), f"the tables are {', '.join(found.tables.names)}", *hints)), output=output)
+            names = ", ".join((*found.tables.names, *found.tables.other_names))
+            fail("; ".join((str(error), f"the tables are {names}", *hints)), output=output)
     for hint in hints:
         echo(f"hint: {visible(hint)}", err=True)
 
@@ -86,13 +96,13 @@ for _option in command.params:
         _option.type = click.Choice(["text", "json", "csv"])
 
 
-async def _print_json(head: Sequence[str], batches: AsyncIterator[list[Any]]) -> None:
+async def _print_json(head: Sequence[str], batches: AsyncIterator[list[Any]], outdated_count: int) -> None:
     names, separator = distinct(head), '{"rows": ['
     async for rows in batches:
         objects = (json.dumps(dict(zip(names, map(plain_json, row), strict=True))) for row in rows)
         click.echo(separator + ", ".join(objects), nl=False)
         separator = ", "
-    click.echo("]}")
+    click.echo(f'], "awaiting_migration": {outdated_count}}}' if outdated_count else "]}")
 
 
 async def _print_csv(head: Sequence[str], batches: AsyncIterator[list[Any]]) -> None:
@@ -110,10 +120,19 @@ async def _print_table(head: Sequence[str], batches: AsyncIterator[list[Any]]) -
         first_line = 1
 
 
-async def _run(database: sqlite3.Connection, query: str) -> tuple[list[str], AsyncIterator[list[Any]]]:
-    """Starts a query, and returns its column names and its rows in batches. Only the first batch may be empty."""
+async def _run(database: sqlite3.Connection, query: str, read: set[str]) -> tuple[list[str], AsyncIterator[list[Any]]]:
+    """Starts a query, and returns its column names and its rows in batches. Only the first batch may be empty.
+
+    The tables that it reads are added to `read`, in lower case.
+    """
+
+    def authorize(action: int, name: str | None, *_: str | None) -> int:
+        if action == sqlite3.SQLITE_READ:
+            read.add((name or "").casefold())
+        return only_reads(action, name)
+
     database.text_factory = lambda data: data.decode(errors="replace")
-    database.set_authorizer(only_reads)
+    database.set_authorizer(authorize)
     cursor = await _in_thread(database, lambda: database.execute(query))
 
     def fetch() -> list[Any]:

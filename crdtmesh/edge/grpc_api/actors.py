@@ -32,10 +32,11 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import tracing
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.announcements import Announcements
-from crdtmesh.runtime.definition import ActorDefinition
+from crdtmesh.runtime.definition import ActorDefinition, Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.registry.aliases import Alias
+from crdtmesh.runtime.turns.built_in_turns import declared_formats
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
@@ -243,6 +244,9 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
                 times=times.get((system, name), ()),
                 state_fields=_state_fields(runtime.instances.hosts.definition(offer.address)),
                 schemas=self._schemas.of(system, name),
+                stored_name=offer.address.name,
+                is_template=offer.kind is Kind.UNNAMED,
+                state_formats=declared_formats(runtime.instances, offer.address),
             )
         return response
 

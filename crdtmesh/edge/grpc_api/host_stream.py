@@ -7,11 +7,13 @@ import itertools
 import os
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
 import grpc
 
+from crdtmesh.common.state_formats import parse_format
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
 from crdtmesh.edge.adapters.registration import DefinitionReader, accepted, definitions_from, refused
@@ -198,7 +200,13 @@ class HostStream:
             raise RegistrationRefused("the first message of a host must carry `register`")
         self._is_own = first.node_pid == os.getpid()
         self._returns_turns = first.returns_turns
-        host = self._host = self._engine.open_host(self, self._read_definitions(first.register))
+        definitions = [
+            replace(each, state_format=text)
+            if parse_format(text := first.state_formats.get(each.address.name, ""))
+            else each
+            for each in self._read_definitions(first.register)
+        ]
+        host = self._host = self._engine.open_host(self, definitions)
         if self._is_own:
             self._engine.own_host.streams += 1
             self._engine.own_host.refusal = ""
@@ -400,6 +408,7 @@ def _with_effects(
         workflow,
         events=[Emitted(event.name, event.value.type_url, event.value.value) for event in effects.events],
         beginning=_beginning(effects.beginning) if effects.HasField("beginning") else None,
+        is_rewrite=effects.is_rewrite,
     )
 
 

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import chain, islice
 from typing import Final
 
+from crdtmesh.common.call_metadata import ANSWERED_SEPARATOR, JOB_ANSWERS_METADATA, JOB_ENDED_METADATA
 from crdtmesh.edge.adapters.registration import DefinitionReader
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.pubsub import is_subscription
@@ -14,17 +15,22 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE, STATE_TYPE_PREFIX, ActorDefinition
+from crdtmesh.runtime.durable.task import ScheduledCall
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.registry.host_names import HostNames
 from crdtmesh.runtime.runtime import Runtime
+from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.state.opaque_state import from_plain
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ReleasePage, StoredItem
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
+from crdtmesh.wire.values import fill_value
 
 # The entries and tasks that are examined without yielding to the event loop. They take a few milliseconds.
 PAGE_ITEMS: Final = 256
 # A page is sent once it has this size, so it stays below the message limit even if it ends with the largest value.
 PAGE_BYTES: Final = 512 * 1024
+
+_TYPES_WITH_OBJECTS: Final = frozenset({"LWWMap", "LWWRegister", "FWWRegister", "MVRegister"})
 
 
 async def check_release(
@@ -87,21 +93,39 @@ def _state(engine: Engine, view: EntryView, names: HostNames, stateful: Collecti
     else:
         is_state = running.state_type == STATE_TYPE_PREFIX + type_name
     item.data_type = type_name
+    if is_state and type_name in _TYPES_WITH_OBJECTS:
+        fill_value(item.crdt_value, type_name, view.value())
     return item if is_state else None
 
 
 def _work(runtime: Runtime, system: str, names: HostNames) -> Iterator[StoredItem | None]:
-    """Yields an item for each task, or None if no actor of the system runs it."""
+    """Yields an item for each task, or None if no actor of the system runs it. Its reply actions follow it."""
     instances = runtime.instances
-    for task in runtime.pending_work():
-        actor = instances.resolve(task.actor)
+
+    def item_for(kind: str, target: ActorAddress, action: str) -> StoredItem | None:
+        actor = instances.resolve(target)
         if actor.system != system or not actor.name or is_subscription(actor):
-            yield None
-            continue
-        action = names.action(actor, instances.aliases.action(actor, task.action))
-        item = StoredItem(kind=task.about.kind, actor=_id(names.actor(actor)), action=action)
-        item.value.type_url, item.value.value = task.type_url, task.payload
+            return None
+        action = names.action(actor, instances.aliases.action(actor, action))
+        return StoredItem(kind=kind, actor=_id(names.actor(actor)), action=action)
+
+    for task in runtime.pending_work():
+        item = item_for(task.about.kind, task.actor, task.action)
+        if item is not None:
+            item.value.type_url, item.value.value = task.type_url, task.payload
+            item.is_outcome = JOB_ENDED_METADATA in task.metadata
         yield item
+        for actor, action in _reply_actions(runtime, task):
+            yield item_for("reply", actor, action)
+
+
+def _reply_actions(runtime: Runtime, task: ScheduledCall) -> list[tuple[ActorAddress, str]]:
+    """Returns the actors and actions that will get the outcome of a job or a message."""
+    if task.about.kind == CallKind.JOB:
+        return [(reply.actor, reply.action) for reply in runtime.jobs.reply_actions(task.key)]
+    # A turn's submission is a durable call until the job is stored.
+    named = task.about.notes.get(ANSWERS) or task.metadata.get(JOB_ANSWERS_METADATA)
+    return [(task.caller, str(named).partition(ANSWERED_SEPARATOR)[0])] if named and task.caller else []
 
 
 def _id(actor: ActorAddress) -> actor_pb2.ActorId:

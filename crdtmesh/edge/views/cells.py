@@ -5,22 +5,18 @@ from __future__ import annotations
 import base64
 import json
 import math
-import re
 import sqlite3
 from array import array
-from contextlib import suppress
-from datetime import UTC, datetime
 from typing import Any, Final
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.json_format import MessageToDict, ParseDict
 from google.protobuf.message import Message
 
+from crdtmesh.common.sqlite_collations import TIME_COLLATION, add_value_collations, compare
 from crdtmesh.common.sqlite_values import scalar_cell
 
 _F: Final = FieldDescriptor
-
-TIME_COLLATION: Final = "COLLATE crdtmesh_time"
 
 TIME_COLUMN: Final = f"TEXT {TIME_COLLATION}"
 """The type of a column of RFC 3339 timestamps; see `add_collations`."""
@@ -53,9 +49,6 @@ _NATIVE: Final[dict[int, type]] = {
 
 _FLOAT_MAX: Final = float.fromhex("0x1.fffffep127")
 
-# The formats of protobuf and of SQLite's date functions: day, minute, second, fraction and offset.
-_TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d)?(\.\d+)? ?(?:Z|([+-]\d\d(?::?\d\d)?))?)?")
-
 
 def column_type(field: FieldDescriptor) -> str:
     """Returns the affinity and the collation of a field's column."""
@@ -67,33 +60,9 @@ def column_type(field: FieldDescriptor) -> str:
 
 def add_collations(database: sqlite3.Connection) -> None:
     """Defines the collations that `column_type` names. As plain text, `10s` would sort before `9s`."""
-    database.create_collation("crdtmesh_time", _compare_times)
-    database.create_collation("crdtmesh_duration", lambda a, b: _compare(_duration_key(a), _duration_key(b)))
-    database.create_collation("crdtmesh_digits", lambda a, b: _compare((len(a), a), (len(b), b)))
-
-
-def _compare(a: Any, b: Any) -> int:
-    return -1 if a < b else int(a > b)
-
-
-def _compare_times(a: str, b: str) -> int:
-    """Compares timestamps by value. As plain text, `05.5Z` would sort before `05Z`, and `T` after SQLite's space."""
-    if len(a) == len(b) and a[10:11] == b[10:11] and a[-1:] == b[-1:] == "Z":  # two stored values, when sorting
-        return _compare(a, b)
-    return _compare(_time_key(a), _time_key(b))
-
-
-def _time_key(text: str) -> str:
-    """Returns a timestamp in UTC, in a format that sorts as text. Other text, such as `2027`, is left as it is."""
-    match = _TIME.fullmatch(text)
-    if match is None:
-        return text
-    day, minute, second, fraction, offset = match.groups("")
-    key = f"{day}T{minute or '00:00'}{second or ':00'}"
-    if offset:
-        with suppress(ValueError, OverflowError):
-            key = datetime.fromisoformat(key + offset).astimezone(UTC).replace(tzinfo=None).isoformat()
-    return key + fraction.rstrip("0.")
+    add_value_collations(database)
+    database.create_collation("crdtmesh_duration", lambda a, b: compare(_duration_key(a), _duration_key(b)))
+    database.create_collation("crdtmesh_digits", lambda a, b: compare((len(a), a), (len(b), b)))
 
 
 def _duration_key(text: str) -> tuple[int, str]:

@@ -10,9 +10,8 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor, ServiceDescriptor
 from google.protobuf.descriptor_pool import DescriptorPool
 
-from crdtmesh.common.sqlite_values import only_reads
+from crdtmesh.common.sqlite_values import TOKEN, only_reads
 from crdtmesh.edge.views import dialect
-from crdtmesh.edge.views.dialect import TOKEN
 from crdtmesh.edge.views.schema import LIMIT_PARAMETER, OFFSET_PARAMETER, Table, TableSpec, ViewSpec, snake_case
 from crdtmesh.errors import ConfigError
 from crdtmesh.runtime.definition import Kind
@@ -113,7 +112,7 @@ def _view(database: sqlite3.Connection, tables: Sequence[TableSpec], method: Met
     try:
         if (TOKEN.findall(_without_comments(sql)) or [""])[0].upper() not in ("SELECT", "WITH", "VALUES"):
             raise invalid("its query must be a SELECT")
-        database.execute(f"EXPLAIN {sql}", parameters).close()
+        sql = _compiled(database, sql, parameters)
     except (sqlite3.Error, sqlite3.Warning, ValueError) as error:
         hint = f"; the tables are {', '.join(table.name for table in tables)}" if "no such table" in str(error) else ""
         if "no such column" in str(error) and '"' in option.query:
@@ -132,6 +131,20 @@ def _view(database: sqlite3.Connection, tables: Sequence[TableSpec], method: Met
         page_size=(option.page_size or PAGE_SIZE_DEFAULT) if is_paged else 0,
         reads=tuple(table.actor for table in tables if table.name in read),
     )
+
+
+def _compiled(database: sqlite3.Connection, sql: str, parameters: _Parameters) -> str:
+    """Compiles a query, and returns it with its double-quoted text in single quotes. Raises as `execute` does."""
+    while True:
+        try:
+            database.execute(f"EXPLAIN {sql}", parameters).close()
+        except sqlite3.OperationalError as error:
+            with_text = dialect.quoted_as_text(sql, str(error).removeprefix("no such column: "))
+            if with_text is None:
+                raise
+            sql = with_text
+        else:
+            return sql
 
 
 def _kinds(method: MethodDescriptor, tables: Sequence[TableSpec]) -> dict[str, dialect.Kind]:

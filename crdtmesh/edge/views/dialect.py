@@ -11,17 +11,16 @@ from typing import Final, NamedTuple
 
 from google.protobuf.descriptor import FieldDescriptor
 
-from crdtmesh.edge.views.cells import TIME_COLLATION, TIME_COLUMN, column_type
-
-TOKEN: Final = re.compile(
-    r"""--[^\n]*|/\*.*?(?:\*/|$)|(?:'[^']*')+|(?:"[^"]*")+|`[^`]*`|\[[^\]]*\]|[:@$.]?\w+|->>?|[<>=!]+|\S""", re.DOTALL
-)
-"""A comment, a literal, a quoted name, a word, an operator or another character."""
+from crdtmesh.common.sqlite_collations import TIME_COLLATION
+from crdtmesh.common.sqlite_values import TOKEN
+from crdtmesh.edge.views.cells import TIME_COLUMN, column_type
 
 _QUALIFIED: Final = re.compile(r"\.(?!\d)")
 
 _EQUALITIES: Final = frozenset({"=", "==", "!=", "<>"})
 _COMPARISONS: Final = _EQUALITIES | {"<", "<=", ">", ">=", "between"}
+
+_AGGREGATES: Final = frozenset({"avg", "count", "max", "min", "sum", "total"})
 
 # Operators that bind more tightly than a comparison, so that the token beside them is not a whole operand.
 _TIGHTER: Final = frozenset({*"+-*/%|&~", "->", "->>", "<<", ">>"})
@@ -69,6 +68,32 @@ def adapted(sql: str, kinds: Mapping[str, Kind]) -> str:
             tokens[at] = f" nullif({token}, '[]')"
     replacements = iter(tokens)
     return TOKEN.sub(lambda _: next(replacements), sql)
+
+
+def quoted_as_text(sql: str, name: str) -> str | None:
+    """Returns an `adapted` query in which the unknown quoted `name` is text, as SQLite reads `status = "open"`.
+
+    Returns None if it is probably a misspelt column: it is a whole result column or sort key, or is compared with a
+    literal or a parameter, which would give the same result for every row.
+    """
+    tokens: list[str] = TOKEN.findall(sql)
+    words = ["", *map(_word, tokens), "", ""]
+    places = {at for at, token in enumerate(tokens, 1) if token == "`" + name.replace("`", "``") + "`"}
+    compared = {one: other for left, right, _ in _comparisons(words) for one, other in ((left, right), (right, left))}
+    for at in places:
+        before, after = words[at - 1], words[at + 1]
+        other = words[compared[at]] if at in compared else words[at + 2] if after in ("like", "glob") else ""
+        is_constant = other[:1] == "'" or other[:1].isdigit() or (other[:1] == ":" and compared.get(at, at) >= at)
+        is_alone = before in ("select", "distinct", "by", ",") and after not in ("as", "||") and _is_outer(words, at)
+        if is_constant or is_alone or after in ("is", "in", "not") or (after == ")" and words[at - 2] in _AGGREGATES):
+            return None
+        tokens[at - 1] = "'" + name.replace("'", "''") + "'"
+    replacements = iter(tokens)
+    return TOKEN.sub(lambda _: next(replacements), sql) if places else None
+
+
+def _is_outer(words: Sequence[str], at: int) -> bool:
+    return words[:at].count("(") == words[:at].count(")")
 
 
 def mismatch(sql: str, kinds: Mapping[str, Kind]) -> str:

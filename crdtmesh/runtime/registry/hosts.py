@@ -126,6 +126,10 @@ class Hosts:
         """Returns each host that declares an actor, with its definition, in the order of latest registration."""
         return [(host.id, host.definitions[address]) for host in self._hosts_of.get(address, ())]
 
+    def formats(self, address: ActorAddress) -> tuple[str, ...]:
+        """Returns the distinct formats that the local hosts declare for the state of an actor or its template."""
+        return tuple(sorted({definition.state_format for _, definition in self.declared(declared_as(address))}))
+
     def has_host(self, address: ActorAddress) -> bool:
         """Returns True if a local host declares the actor."""
         return declared_as(address) in self._hosts_of
@@ -179,6 +183,7 @@ class Hosts:
                 job_hosts=sum(not host.is_finishing for host in self.with_latest_definition(address)),
                 limits=definition.limits,
                 events=definition.events,
+                formats=self.formats(address),
             )
             for address, definition in sorted(self._definitions.items(), key=lambda item: item[0])
             if address in self._hosts_of

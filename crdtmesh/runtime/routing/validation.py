@@ -6,7 +6,7 @@ All these failures are `not_applied`. The messages for an unknown actor or actio
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from crdtmesh.common.call_metadata import EXISTING_METADATA, STORE_METADATA
+from crdtmesh.common.call_metadata import EXISTING_METADATA, MIGRATE_ACTION, STORE_METADATA
 from crdtmesh.common.levels import (
     NODE_METADATA,
     OPERATION_METADATA,
@@ -26,6 +26,7 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.registry.remote_offers import hint, nearest_name
+from crdtmesh.runtime.turns.built_in_turns import migration_refusal
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.state_access import StateAccess
 
@@ -49,6 +50,7 @@ class Validator:
     def __init__(self, kernel: Kernel, replies: Replies, state_access: StateAccess, instances: Instances) -> None:
         self._placement = kernel.placement
         self._gate = kernel.gate
+        self._gate_0_4 = kernel.gate_0_4
         self._replies = replies
         self._state_access = state_access
         self._instances = instances
@@ -125,6 +127,11 @@ class Validator:
             turn.kind = TurnKind.HANDLER
         elif action in READ_ACTIONS and not definition.answers_reads:
             turn.kind = TurnKind.READ
+        elif action == MIGRATE_ACTION and definition.state is StateKind.OPAQUE and definition.state_format:
+            if (refusal := migration_refusal(self._instances, self._gate_0_4, definition.address)) is not None:
+                self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, refusal)
+                return False
+            turn.kind = TurnKind.READ  # like the read of an outdated state, it becomes a host's turn in the mailbox
         elif action == RESTORE and turn.caller is not None and turn.caller.id is None:
             # Only nodes may reset a state to a saved revision. A client that calls this name gets "unknown action".
             turn.kind = TurnKind.RESTORE

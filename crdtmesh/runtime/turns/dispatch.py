@@ -29,12 +29,13 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from crdtmesh.common.call_metadata import FOLD_METADATA, UNKNOWN_INSTANCE
+from crdtmesh.common.call_metadata import FOLD_METADATA, MIGRATE_ACTION, UNKNOWN_INSTANCE
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.runtime.definition import FOLD_ACTION, RESOLVE_ACTION, ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import (
+    NO_PAYLOAD,
     NOOP_URL,
     STATE_CHANGED,
     CallExtra,
@@ -50,6 +51,7 @@ from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
 from crdtmesh.runtime.turns.backlogs import Backlogs
+from crdtmesh.runtime.turns.built_in_turns import has_stored_state, is_outdated
 from crdtmesh.runtime.turns.deadlines import Deadlines
 from crdtmesh.runtime.turns.first_calls import FirstCalls
 from crdtmesh.runtime.turns.host_copies import bring_up_to_date
@@ -74,7 +76,7 @@ def _follows_init(turn: Turn) -> bool:
     _, _, action, *_ = turn.call
     if turn.kind is TurnKind.OWN:
         return action == RESOLVE_ACTION
-    return turn.kind in (TurnKind.HANDLER, TurnKind.READ)
+    return turn.kind in (TurnKind.HANDLER, TurnKind.READ) and action != MIGRATE_ACTION
 
 
 class Turns:
@@ -242,14 +244,39 @@ class Turns:
 
     def _read(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         """Answers a read at once, or defers it until the turns that are now in flight have finished."""
+        _, _, action, *_ = turn.call
+        if action == MIGRATE_ACTION:
+            return self._migrate(activation, turn, now_ns)
         if activation.is_provisional:
             self._kernel.delegate(Need.CREATE, activation, now_ns)
+        if is_outdated(self._replica, activation):
+            return self._hand_out_built_in(activation, turn, now_ns)
         if activation.in_flight:
             turn.phase = TurnPhase.READ_PENDING
             activation.in_flight.append(turn)
         else:
             self.state_access.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
         return True
+
+    def _migrate(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
+        """Has the host rewrite a stored state. An activation that exists only for this ends with the turn."""
+        if activation.in_flight:
+            return False
+        if not has_stored_state(self._replica, activation):
+            self._replies.reply(turn, NO_PAYLOAD, b"")
+        elif not self._hand_out_built_in(activation, turn, now_ns):
+            return False
+        elif activation.is_provisional and activation.in_flight and len(activation.mailbox) == 1:
+            activation.transition(LifecycleEvent.REDEFINED)
+        return True
+
+    def _hand_out_built_in(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
+        """Dispatches a built-in action as the node's own turn, which creates no instance and no event."""
+        turn.kind = TurnKind.OWN
+        if self._hand_out(activation, turn, now_ns):
+            return True
+        turn.kind = TurnKind.READ
+        return False
 
     def _update(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         if activation.in_flight or activation.claim.needs_reload:

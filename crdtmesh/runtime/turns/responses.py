@@ -21,6 +21,7 @@ from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.registry.unreadable_work import Unreadable, is_task
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.turns import replays
+from crdtmesh.runtime.turns.built_in_turns import is_outdated
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
 from crdtmesh.runtime.turns.replies import Replies
 
@@ -264,7 +265,7 @@ class Responses:
     def _answer_pending_read(self, activation: Activation, turn: Turn, now_ns: int) -> None:
         if turn.caller is None:
             self._end(turn)
-        elif activation.claim.needs_reload or activation.is_preempted:
+        elif activation.claim.needs_reload or activation.is_preempted or is_outdated(self._kernel.replica, activation):
             # Another node may have written under a higher ballot, so queue the read again. It must wait until the state
             # is reloaded and the outdated snapshot is closed. Otherwise it would write that snapshot back under the new
             # ballot.

@@ -29,6 +29,7 @@ from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
 from crdtmesh.runtime.turns import replays, revisions
 from crdtmesh.runtime.turns.ballot_writes import write_adopted, write_state
+from crdtmesh.runtime.turns.built_in_turns import is_built_in
 from crdtmesh.runtime.turns.history_writes import (
     TailFull,
     check_retention,
@@ -176,7 +177,9 @@ class Results:
         _, before, lineage = latest if latest is not None and latest[0] == view.version else _decode(activation, view)
         after = before if effects is None or effects.state is None else before.followed_by(effects.state)
         emitted = () if effects is None else effects.events
-        if definition.records_states:
+        is_silent = is_built_in(turn)
+        is_rewrite = is_silent or (effects is not None and effects.is_rewrite)
+        if definition.records_states and not is_silent:
             emitted = state_events(activation, turn, (before, after))
         beginning = (
             None if effects is None or turn.kind is not TurnKind.OWN else requested_base(activation, effects, lineage)
@@ -191,7 +194,7 @@ class Results:
         if activation.asks_majority and view.is_detached:
             self.refuse_preempted(activation, turn)
             return False
-        has_events = bool(emitted) or (definition.records_calls and after != before)
+        has_events = bool(emitted) or (definition.records_calls and after != before and not is_rewrite)
         if has_events and not activation.claim.has_ballot:
             message = f"actor {definition.address} writes without a majority, so it cannot record events"
             self.refuse(activation, turn, ErrorCode.INVALID_OPERATION, message)
@@ -203,7 +206,13 @@ class Results:
             if has_events:
                 lineage = record_turn(self._kernel, activation, turn, lineage, emitted, (before, after))
             has_table = lineage.rows is not None or definition.address in self._kernel.view_tables
-            if has_table and effects is not None and effects.state is not None and effects.state.type_url:
+            if (
+                has_table
+                and not is_rewrite
+                and effects is not None
+                and effects.state is not None
+                and effects.state.type_url
+            ):
                 lineage = record_row(self._kernel, activation, lineage, (before, after))
             if losers:
                 superseded_key = key._replace(type_name=opaque.SIBLINGS_TYPE)

@@ -21,6 +21,7 @@ from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.evolution import UpcastFailed
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.round_trip import is_same_value
+from crdtmesh.sdk.actors.unknown_fields import UnknownFields
 
 if TYPE_CHECKING:  # declaring actors must not load protobuf
     from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
@@ -44,10 +45,12 @@ class _Replay:
     """
 
     def __init__(self, user: object, kind: OpaqueType, initial: tuple[str, bytes], appliers: Appliers) -> None:
+        self._initial = initial
         self._user = user
         self._kind = kind
         self._appliers = appliers
-        self.state, _, self.unknown = kind.read(*initial)
+        self.state: Any = None
+        self.unknown = UnknownFields()
         self.count = 0
         self.loss = ""
         self.has_history = False
@@ -55,22 +58,28 @@ class _Replay:
     async def run(self, ctx: Context[Any], up_to: int) -> None:
         """Applies the events up to a sequence number, or all events if it is 0."""
         assert ctx.calls is not None
+        self._load(self._initial, ctx.state)
         async with aclosing(ctx.calls.history()) as pages:
             async for page in pages:
                 if page.last and not self.has_history:
                     self.has_history = True
-                    self._start_from(page.beginning)
+                    self._start_from(page.beginning, ctx.state)
                 for event in page.events:
                     self._apply(event)
                     if event.place == up_to:
                         return
 
-    def _start_from(self, base: actors_pb2.HistoryBeginning) -> None:
+    def _load(self, stored: tuple[str, bytes], current: Any) -> None:
+        """Starts from a stored state. No event records a generated default, so the current state supplies it."""
+        loaded = self._kind.read(*self._kind.with_generated(stored, current))
+        self.state, self.unknown = loaded.value, loaded.unknown
+
+    def _start_from(self, base: actors_pb2.HistoryBeginning, current: Any) -> None:
         type_url = base.state.type_url
         if type_url.startswith(INEXACT_BASE) or (base.place and not type_url):
             self.loss = f"the state before event {base.place + 1} is not known exactly"
         if type_url := type_url.removeprefix(INEXACT_BASE):
-            self.state, _, self.unknown = self._kind.read(type_url, base.state.value)
+            self._load((type_url, base.state.value), current)
 
     def _apply(self, event: actors_pb2.HistoryEvent) -> None:
         if event.name:

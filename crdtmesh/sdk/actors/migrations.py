@@ -50,7 +50,7 @@ class Migrations:
 
     def preserved(self, type_url: str) -> list[NestedVersion]:
         """Returns the stored versions of the classes in fields that only another release declares."""
-        return [each for each in self._foreign(type_url) if not self._reads(each)]
+        return [each for each in self._foreign(type_url) if not each.is_read_by(self._field_names)]
 
     def check_readable(self, type_url: str) -> None:
         """Checks that this release has every upcaster that a stored state has passed.
@@ -71,7 +71,7 @@ class Migrations:
         if state_version(type_url) < len(self._outer) and not may_be_renamed:
             return
         for each in self._foreign(type_url):
-            if self._reads(each):
+            if each.is_read_by(self._field_names):
                 raise UpcastFailed(
                     f"another release has migrated each {each.name:.64} in the state to version {each.version}, and "
                     "this one has no upcaster for that class; if it is renamed, add was="
@@ -102,10 +102,6 @@ class Migrations:
         """Returns the stored versions of the classes for which this release has no upcasters."""
         ours = {name for kind in self._nested for name in version_names(kind)}
         return [each for each in nested_versions(type_url) if each.name not in ours]
-
-    def _reads(self, foreign: NestedVersion) -> bool:
-        """Whether handlers of this release may see the objects of another release's class."""
-        return not (foreign.fields and self._field_names and self._field_names.isdisjoint(foreign.fields))
 
 
 def _version_of(kind: type, type_url: str) -> int:

@@ -28,15 +28,23 @@ from crdtmesh.wire.model_notes import is_model
 _REGISTER_KEY: Final = ""
 
 
+def read_object(of: OpaqueType, stored: Any) -> LoadedState:
+    """Reads a value of a CRDT. It has no version, so it counts as having passed the upcasters of its class.
+
+    Raises:
+        StateUnreadable, PayloadError: it does not fit the class.
+    """
+    type_url, data = payloads.encode_object(stored)
+    return of.read(versioned_url(type_url, len(upcasters_of(class_of(of.annotation)))), data)
+
+
 class _Objects(Snapshot[Any]):
     """Converts between objects and stored maps. Each read returns a new object."""
 
     of: ClassVar[OpaqueType]
 
     def _load(self, stored: Any) -> LoadedState:
-        # A value in a CRDT has no version, so it counts as having passed the upcasters of its class.
-        type_url, data = payloads.encode_object(stored)
-        return self.of.read(versioned_url(type_url, len(upcasters_of(class_of(self.of.annotation)))), data)
+        return read_object(self.of, stored)
 
     def _as_map(self, value: Any, unknown: UnknownFields | None = None) -> Any:
         try:
@@ -51,7 +59,10 @@ class _Objects(Snapshot[Any]):
 
 
 class _TrackedObjects(_Objects):
-    """Remembers the objects that a turn has read or written, and stores those that it has changed in place."""
+    """Remembers the objects that a turn has read or written, and stores those that it has changed in place.
+
+    Reading an object also stores it if that has generated a default, such as an id.
+    """
 
     def __init__(self, *initial: Any, **named: Any) -> None:
         super().__init__(*initial, **named)
@@ -60,7 +71,7 @@ class _TrackedObjects(_Objects):
     @property
     def pending(self) -> list[Operation]:
         for key, loaded in list(self._tracked.items()):
-            if self._holds(key) and self.of.encode(loaded.value) != loaded.known:
+            if self._holds(key) and (loaded.is_generated or self.of.encode(loaded.value) != loaded.known):
                 self._write(key, loaded.value)
         return self._operations
 
@@ -144,7 +155,10 @@ class _FWWRegister(_Objects, FWWRegister[Any]):
 class _MVRegister(_Objects, MVRegister[Any]):
     @property
     def value(self) -> tuple[Any, ...]:
-        return tuple(self._load(stored).value for stored in self._value.values())
+        found = list(map(self._load, self._value.values()))
+        if len(found) == 1 and found[0].is_generated:  # a write would replace concurrent values
+            super().set(self._as_map(found[0].value, found[0].unknown))
+        return tuple(loaded.value for loaded in found)
 
     def set(self, value: Any) -> None:
         super().set(self._as_map(value))

@@ -6,17 +6,18 @@ copy of a state is in `host.opaque_copy`.
 
 from __future__ import annotations
 
-import copy
 import dataclasses
 import typing
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for, is_record
 from crdtmesh.sdk.actors.evolution import UpcastFailed
-from crdtmesh.sdk.actors.migrations import Migrations
 from crdtmesh.sdk.actors.record_matching import Unplaceable
-from crdtmesh.sdk.actors.records import records_in
+from crdtmesh.sdk.actors.records import Record, records_in
 from crdtmesh.sdk.actors.round_trip import check_round_trip
+from crdtmesh.sdk.actors.state_reader import StateReader
+from crdtmesh.sdk.actors.state_schema import generated_keys
+from crdtmesh.sdk.actors.stored_fields import Selector, filter_message, filter_records
 from crdtmesh.sdk.actors.type_hints import is_typed_dict
 from crdtmesh.sdk.actors.unknown_fields import (
     UnknownFields,
@@ -42,11 +43,15 @@ class LoadedState(NamedTuple):
         value: the object for the handler.
         known: the type URL and bytes of `value` before any change. Other code may encode an equal state differently.
         unknown: the stored fields that `value` lacks.
+        records: the records in `value`, if it is JSON and has unknown fields.
+        is_generated: reading it has made a value, such as an id, which must be stored before a caller sees it.
     """
 
     value: Any
     known: tuple[str, bytes]
     unknown: UnknownFields = UnknownFields()
+    records: Record | None = None
+    is_generated: bool = False
 
 
 def unstored_fields(annotation: Any) -> list[str]:
@@ -72,19 +77,19 @@ class OpaqueType:
         annotation: the class, as it was declared.
         name: as `actors list` shows it.
         is_typed_dict: its objects are plain dicts, which do not know their class.
+        reader: converts its stored values.
     """
 
     __slots__ = (
         "_check",
-        "_check_stored",
         "_is_event",
         "_is_message",
         "_kind",
-        "_migrations",
         "_type_url",
         "annotation",
         "is_typed_dict",
         "name",
+        "reader",
     )
 
     def __init__(self, annotation: Any, *, is_event: bool = False) -> None:
@@ -104,27 +109,38 @@ class OpaqueType:
         self._kind: Any = dict if self.is_typed_dict else kind
         self._is_message = is_message
         self._check: Check = check_for(annotation, Purpose.WRITTEN)
-        self._check_stored: Check = check_for(annotation, Purpose.STATE)
         self.annotation = annotation
         self._is_event = is_event
         self.name: str = kind.DESCRIPTOR.full_name if is_message else kind.__name__
         type_url = f"type.googleapis.com/{self.name}" if is_message else payloads.JSON_TYPE_URL
-        self._migrations = Migrations(Any if is_event else annotation, self.name)
-        self._type_url = self._migrations.current_url(type_url)
+        self.reader = StateReader(annotation, self.name, type_url, has_versions=not is_event)
+        self._type_url = self.reader.type_url
 
     def initial(self, value: Any = _UNSET) -> tuple[str, bytes]:
         """Returns the encoded initial state: the given value, or else an object created without arguments.
+
+        That object is encoded without its generated defaults, so that each actor gets its own, and stores them.
 
         Raises:
             DefinitionError: the value has the wrong type, or the class needs arguments.
         """
         try:
-            encoded = self.encode(self._kind() if value is _UNSET or value is None else value)
+            is_given = value is not _UNSET and value is not None
+            encoded = self.encode(value) if is_given else self._default()
             if self.is_typed_dict:
                 self.copy(*encoded)
         except (TypeError, ValueError) as error:
             raise DefinitionError(f"initial: expected a state of {self.name}: {error}") from None
         return encoded
+
+    def _default(self) -> tuple[str, bytes]:
+        type_url, data = self.encode(self._kind())
+        first = None if self._is_message else payloads.decode(type_url, data)
+        if not isinstance(first, dict):
+            return type_url, data
+        second, generated = payloads.decode(*self.encode(self._kind())), generated_keys(self.annotation)
+        fixed = {key: item for key, item in first.items() if key not in generated and item == second.get(key)}
+        return type_url, data if fixed == first else payloads.encode_object(fixed)[1]
 
     def fits(self, value: Any) -> bool:
         """Whether a value would be read back as an object of this class."""
@@ -158,35 +174,59 @@ class OpaqueType:
             StateUnreadable: the state does not fit this type, a later release has migrated it, or an upcaster failed.
         """
         try:
-            if type_url == self._type_url:
-                return self._loaded(payloads.decode(type_url, data), data)
-            return self._migrated(type_url, data)
+            return self._loaded(type_url, data)
         except UpcastFailed as error:
             raise StateUnreadable(str(error)) from error.__cause__
         except (Mismatch, payloads.PayloadError) as error:
-            is_upcast = self._migrations.are_pending(type_url)
+            is_upcast = self.reader.migrations.are_pending(type_url)
             source = "it is the upcaster's result" if is_upcast else "it was written by another version of the code"
             raise StateUnreadable(f"the state doesn't fit {self.name}: {error}; {source}") from None
 
-    def _migrated(self, type_url: str, data: bytes) -> LoadedState:
-        self._migrations.check_readable(type_url)
-        loaded = self._loaded(self._migrations.apply(type_url, payloads.decode(type_url, data)), data)
-        if preserved := self._migrations.preserved(type_url):
-            loaded = loaded._replace(unknown=copy.copy(loaded.unknown))
-            loaded.unknown.type_url = self._migrations.current_url(self._type_url, preserved)
-        return loaded
-
-    def _loaded(self, stored: Any, data: bytes) -> LoadedState:
-        value = self._check_stored(stored)
+    def _loaded(self, type_url: str, data: bytes) -> LoadedState:
+        reader = self.reader
+        stored = reader.migrated(type_url, payloads.decode(type_url, data))
+        value = reader.converted(stored)
         known = self.encode(value)
-        if self._is_message:
-            if has_unknown_fields(value):
-                return LoadedState(value, known, UnknownMessageFields(value))
-        elif known[1] != data:
+        if known == (type_url, data) and not self._is_message:
+            return LoadedState(value, known)
+        unknown, records = UnknownFields(), None
+        if not self._is_message:
             records = records_in(self.annotation, value, payloads.decode(*known), stored)
             if records.all_unknown:
-                return LoadedState(value, known, UnknownJsonFields(self.annotation, records))
-        return LoadedState(value, known)
+                unknown = UnknownJsonFields(self.annotation, records)
+            else:
+                records = None
+        elif has_unknown_fields(value):
+            unknown = UnknownMessageFields(value)
+        if type_url != self._type_url and (preserved := reader.migrations.preserved(type_url)):
+            unknown.type_url = reader.migrations.current_url(self._type_url, preserved)
+        is_generated = known != (type_url, data) and reader.has_generated(
+            value, type_url, payloads.decode(type_url, data)
+        )
+        return LoadedState(value, known, unknown, records, is_generated)
+
+    def rewritten(self, loaded: LoadedState, is_dropped: Selector | None = None) -> tuple[str, bytes]:
+        """Returns an unchanged state as this release stores it, without the unknown fields that `is_dropped` selects.
+
+        They are also removed from `loaded`, which must not be used again if there were any.
+        """
+        if is_dropped is not None and loaded.records is not None:
+            filter_records(loaded.records, is_dropped)
+        type_url, data = self.to_store(loaded.value, loaded.known, loaded.unknown)
+        if is_dropped is not None and self._is_message:
+            data = filter_message(self._kind.DESCRIPTOR, data, is_dropped)
+        # The versions of unknown classes go with the last unknown field.
+        return self._type_url if data == loaded.known[1] else type_url, data
+
+    def with_generated(self, stored: tuple[str, bytes], source: Any) -> tuple[str, bytes]:
+        """Returns a stored state in which the missing fields with generated defaults have their values in `source`."""
+        type_url, data = stored
+        if self._is_message or not (keys := generated_keys(self.annotation)):
+            return stored
+        current = payloads.decode(*self.encode(source))
+        return type_url, payloads.encode_object({key: current[key] for key in keys} | payloads.decode(type_url, data))[
+            1
+        ]
 
     def to_store(self, value: Any, encoded: tuple[str, bytes], unknown: UnknownFields) -> tuple[str, bytes]:
         """Returns what to store for a changed state: `encoded`, with the unknown fields of the state before.
@@ -200,7 +240,8 @@ class OpaqueType:
         except Unplaceable as path:
             raise StateUnreadable(
                 f"another release has stored {path}, which {self.name} does not declare, and it is unclear where it "
-                "belongs after this turn; change its object in place, or give that object an id field"
+                "belongs after this turn; change its object in place, or give that object an id field; if the field "
+                "was removed permanently, run crdtmesh actors migrate --drop FIELD"
             ) from None
 
     def copy(self, type_url: str, data: bytes, original: Any = None) -> Any:

@@ -4,20 +4,19 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import datetime as dt
-from collections.abc import AsyncGenerator, Callable, ItemsView, Iterator, Mapping, ValuesView
+import warnings
+from collections.abc import AsyncGenerator, ItemsView, Iterator, Mapping, ValuesView
 from decimal import Decimal
 from enum import Enum
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
 from uuid import UUID
 
 from crdtmesh.common.entry_keys import key_text
-from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
+from crdtmesh.sdk.actors.checks import Mismatch
 from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.actors.evolution import UpcastFailed
-from crdtmesh.sdk.actors.migrations import Migrations
-from crdtmesh.sdk.entries.read_values import JsonState
+from crdtmesh.sdk.actors.state_reader import StateReader
 from crdtmesh.sdk.errors import NotConnected
 from crdtmesh.sdk.modes import AnyMode, OfBoth, R, Runner, method, stream
 from crdtmesh.sdk.transport.connection import check_process
@@ -55,7 +54,8 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         self._run = run
         self._request = request
         self._parent = parent
-        self._convert = None if of is Any else _converter(of)
+        self._reader = None if of is Any else StateReader(of, getattr(of, "__name__", ""))
+        self._has_warned = False
         self._timeout_s = timeout_s
         self._feed: LiveFeed | None = None
 
@@ -63,6 +63,14 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
     def is_connected(self) -> bool:
         """Whether the copy has loaded a node's entries and is receiving their changes."""
         return self._feed is not None and self._feed.is_connected and self._nodes.address is not None
+
+    @property
+    def awaiting_migration(self) -> int:
+        """How many states SQL shows as they are stored, because only a host can migrate them.
+
+        Without a class in `of`, the other reads do so too. The first such read gives a `RuntimeWarning`.
+        """
+        return self._usable().outdated_count
 
     @overload
     def get(self, name: str, /, *, parent: str = "") -> R | None: ...
@@ -75,27 +83,29 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
             parent: the instance's template, if the copy was opened without one.
 
         Raises:
-            UnreadableAnswer: the value does not fit the class in `of`.
+            UnreadableAnswer: the value does not fit the class in `of`, has passed an upcaster that the class lacks, or
+                lacks a generated default that its host has not stored yet.
             ValueError: the key has entries of several data types.
         """
         feed = self._usable()
-        if parent and parent != self._parent:
+        if not isinstance(name, str):
+            raise TypeError(f"expected a name as a str, got {name!r:.64}")
+        if (parent and parent != self._parent) or name not in feed.entries:
             name = feed.key_of(name, parent)
         types = feed.entries.get(name)
         if types is not None:
             return self._value(name, types)
-        if not isinstance(name, str):
-            raise TypeError(f"expected a name as a str, got {name!r:.64}")
         return default
 
     def sql(self, query: str, /, *parameters: Any, **named: Any) -> list[dict[str, Any]]:
         """Runs a SQLite query in the calling thread, and returns each row as a dict.
 
         The tables are those of `crdtmesh sql`, without `events` and `calls`: one for each template and named actor,
-        with `name` and a column for each stored field, and `entries` for the rest. Lists and objects are JSON text.
+        with `name` and a column for each field, and `entries` for the rest. Lists and objects are JSON text. Rows have
+        the migrations and defaults of the class in `of`. Decimals and times compare by value.
 
         Args:
-            parameters: the values for `?`. Dates, UUIDs and decimals become text, as in stored fields.
+            parameters: the values for `?`. They may be dates, UUIDs, decimals and enum members too.
             named: the values for `:name`.
 
         Raises:
@@ -104,7 +114,9 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         if parameters and named:
             raise TypeError("expected parameters by position or by name, got both")
         by_name = {name: _sql_parameter(value) for name, value in named.items()}
-        return self._usable().tables.query(query, by_name or list(map(_sql_parameter, parameters)))
+        rows = self._usable().tables.query(query, named or parameters, by_name or list(map(_sql_parameter, parameters)))
+        self._warn_of_outdated()
+        return rows
 
     @method
     async def sync(self, *, timeout: float | None = None) -> None:
@@ -150,10 +162,13 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         return self._values().values()
 
     def __getitem__(self, name: str) -> R:
-        return self._value(name, self._usable().entries[name])
+        feed = self._usable()
+        key = name if name in feed.entries else feed.key_of(name, "")
+        return self._value(key, feed.entries[key])
 
     def __contains__(self, name: object) -> bool:
-        return name in self._usable().entries
+        feed = self._usable()
+        return name in feed.entries or (isinstance(name, str) and feed.key_of(name, "") in feed.entries)
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._entries())
@@ -192,7 +207,7 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
 
         if self._feed is not None:
             raise RuntimeError("this live copy is already open")
-        feed = LiveFeed(self._nodes, self._request, self._parent, self._timeout_s)
+        feed = LiveFeed(self._nodes, self._request, self._parent, self._timeout_s, self._reader)
         try:
             await feed.loaded()
         except BaseException:
@@ -225,39 +240,26 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         if len(types) > 1:
             names = ", ".join(sorted(types))
             raise ValueError(f"{key_text(name)} has several types ({names}); select one with live(type_name=...)")
-        value: R
-        (value,) = types.values()
-        if self._convert is not None:
-            if not hasattr(types, "converted"):
-                try:
-                    types.converted = self._convert(value)
-                except (Mismatch, UpcastFailed) as error:
-                    raise UnreadableAnswer(f"the value of {key_text(name)}: {error}") from None
-            value = types.converted
+        if not hasattr(types, "converted"):
+            (stored,) = types.values()
+            try:
+                types.converted = self._usable().value_of(name, stored)
+            except (Mismatch, UpcastFailed) as error:
+                raise UnreadableAnswer(f"the value of {key_text(name)}: {error}") from None
+        if self._reader is None or not self._reader.has_classes:
+            self._warn_of_outdated()
+        value: R = types.converted
         return value
 
+    def _warn_of_outdated(self) -> None:
+        """Warns once each time that the copy begins to have outdated states."""
+        count = 0 if self._feed is None else self._feed.outdated_count
+        is_new, self._has_warned = count and not self._has_warned, count > 0
+        if is_new:
+            from crdtmesh.sdk.entries.declared_actors import migration_notice
 
-def _converter(kind: type[R]) -> Callable[[Any], R]:
-    """Returns a function that converts a value to `kind`, after the `@evolves` migrations that it has not passed."""
-    check = check_for(kind, Purpose.STATE)
-    migrations = Migrations(kind, getattr(kind, "__name__", ""))
-
-    def convert(value: Any) -> Any:
-        if isinstance(value, JsonState):
-            type_url, value = value.type_url, dict(value)
-            if migrations.are_pending(type_url):
-                value = migrations.apply(type_url, copy.deepcopy(value))
-            return check(value)
-        return check(_with_lists(value))
-
-    return convert
-
-
-def _with_lists(value: Any) -> Any:
-    """Replaces the tuples in a CRDT's value by lists, because checks expect the values of a JSON parser."""
-    if isinstance(value, dict):
-        return {key: _with_lists(item) for key, item in value.items()}
-    return list(map(_with_lists, value)) if isinstance(value, tuple) else value
+            notice = migration_notice(count, f"{self._request.system}/{self._parent}")
+            warnings.warn(f"live copy: {notice}", RuntimeWarning, stacklevel=3)
 
 
 def _sql_parameter(value: Any) -> Any:

@@ -11,9 +11,19 @@ import contextlib
 import math
 import threading
 from collections.abc import Callable, Iterable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.entry_keys import entry_key, split_entry_key
+from crdtmesh.common.state_formats import StateFormat
+from crdtmesh.sdk.actors.state_reader import StateReader
+from crdtmesh.sdk.entries.declared_actors import (
+    DeclaredActor,
+    OutdatedStates,
+    declared_actor,
+    owner_of,
+    presented,
+    type_url_of,
+)
 from crdtmesh.sdk.entries.live_tables import DELETED, LiveTables, Row
 from crdtmesh.sdk.entries.read_values import readable
 from crdtmesh.sdk.entries.tables import Entry
@@ -35,17 +45,24 @@ REFUSED_PAUSE_S: Final = 15.0
 """Pause before a refused watch is opened again. It is long because an attempt may cost the node a whole snapshot."""
 
 ACTORS_INTERVAL_S: Final = 5.0
-"""How often a copy without a template asks for the declared actors, to give each a table."""
+"""How often a copy asks for the declared actors: their names, and the formats of their states."""
 
 # Pause before a flush is repeated, so that the watch can notice the broken connection first.
 _FLUSH_PAUSE_S: Final = 0.05
 
 
-class ValuesByType(dict[str, Any]):
+class Stored(NamedTuple):
+    """An entry's value as the node has it. `type_url` is empty unless it is a single-writer state."""
+
+    value: Any
+    type_url: str = ""
+
+
+class ValuesByType(dict[str, Stored]):
     """The values of one key, usually of one data type. A change replaces the object, so readers need no lock.
 
     Attributes:
-        converted: the value as an object of the reader's class; set by the first read.
+        converted: the value as the copy returns it; set by the first read.
     """
 
     __slots__ = ("converted",)
@@ -56,20 +73,37 @@ class ValuesByType(dict[str, Any]):
 class LiveFeed:
     """Keeps a dict and SQL tables equal to the entries that a watch selects. It runs on the client's event loop.
 
+    Args:
+        reader: reads the values as the class in `of`, if there is one.
+
     Attributes:
         entries: the values by key, or by the name of the instance if there is a `parent`.
         table_names: the table for each name of a declared actor or template. A renamed actor has several names.
+        outdated_count: how many states the tables have in another format than the current one.
         lock: held while a message is applied to `entries`.
         is_connected: the current call has delivered its whole snapshot.
         failure: why the entries are not being updated, unless that is only an outage.
         version: grows whenever one of the other attributes changes.
     """
 
-    def __init__(self, nodes: NodeStream, request: state_pb2.WatchStateRequest, parent: str, timeout_s: float) -> None:
+    def __init__(
+        self,
+        nodes: NodeStream,
+        request: state_pb2.WatchStateRequest,
+        parent: str,
+        timeout_s: float,
+        reader: StateReader | None = None,
+    ) -> None:
         self.entries: dict[str, ValuesByType] = {}
         self.lock = threading.Lock()
-        self.tables = LiveTables()
-        self.table_names: dict[str, str] = {}
+        self.tables = LiveTables(None if reader is None else reader.format)
+        self.table_names: dict[str, str] = {parent: parent} if parent else {}
+        self.outdated_count = 0
+        self._reader = reader
+        self._outdated = OutdatedStates()
+        # By table: the declared actors, and those of them that `tables` has yet to get.
+        self._actors: dict[str, DeclaredActor] = {}
+        self._undeclared = {parent: DeclaredActor((parent,), None)} if parent else {}
         self.is_connected = False
         self.failure: Exception | None = None
         self.version = 0
@@ -112,11 +146,8 @@ class LiveFeed:
                     f"the node sent no entries for {self._timeout_s:g} s", outcome="not_applied"
                 ) from None
             self.check()
-        if self._parent:
-            self.tables.apply({}, {self._parent: self._parent})
-        else:
-            await self._read_actors()
-            self._tasks.append(asyncio.create_task(self._follow_actors()))
+        await self._read_actors()
+        self._tasks.append(asyncio.create_task(self._follow_actors()))
 
     async def sync(self, deadline: float) -> None:
         """Waits until all writes that the node and its peers have now are in the entries; see `LiveCopy.sync`."""
@@ -124,6 +155,7 @@ class LiveFeed:
             async with asyncio.timeout_at(deadline):
                 while not await self._flush(deadline):  # noqa: ASYNC110 - retries a request
                     await asyncio.sleep(_FLUSH_PAUSE_S)
+                await self._read_actors()
         except TimeoutError:
             cause = "has not caught up" if self.is_connected else "has not reconnected"
             raise CallTimeout(f"the live copy {cause} in time", outcome="not_applied") from None
@@ -179,7 +211,7 @@ class LiveFeed:
         changes = dict(map(self._decode, response.changes))
         self._unconfirmed.difference_update(changes)
         if response.snapshot_complete:
-            changes.update(dict.fromkeys(self._unconfirmed, DELETED))
+            changes.update(dict.fromkeys(self._unconfirmed))
             self._unconfirmed = set()
         self._store(changes)
         if response.snapshot_complete:
@@ -189,29 +221,66 @@ class LiveFeed:
         self._token = response.resume_token
         self._notify()
 
-    def _decode(self, change: state_pb2.StateChange) -> tuple[Entry, Any]:
+    def _decode(self, change: state_pb2.StateChange) -> tuple[Entry, Stored | None]:
         key = change.key
         # The key may begin with another name than `parent`, because a renamed template keeps its first name in keys.
         name = split_entry_key(key.key)[0] if self._parent else key.key
         if change.kind == state_pb2.StateChange.DELETED:
-            return (name, key.type), DELETED
-        return (name, key.type), readable(values.plain_from_value(change.value)[1])
+            return (name, key.type), None
+        _, plain = values.plain_from_value(change.value)
+        return (name, key.type), Stored(readable(plain), type_url_of(plain))
 
-    def _store(self, changes: dict[Entry, Any]) -> None:
-        rows: dict[Row, Any] = {}
+    def _store(self, changes: dict[Entry, Stored | None], moved: Iterable[Row] = ()) -> None:
+        rows: dict[Row, Any] = dict.fromkeys(moved, DELETED)
         with self.lock:
-            for (name, type_name), value in changes.items():
+            for (name, type_name), stored in changes.items():
                 types = ValuesByType(self.entries.get(name, ()))
-                types[type_name] = value
-                for each, stored in types.items():  # the types of one instance share a row
-                    rows[self._row(name, each, self.table_names)] = stored
-                if value is DELETED:
-                    del types[type_name]
+                if stored is None:
+                    rows[self._row(name, type_name, self.table_names)] = DELETED
+                    if types.pop(type_name, Stored(None)).type_url:
+                        self._outdated.record(self._key(name), "", is_outdated=False)
+                else:
+                    types[type_name] = stored
+                for each, held in types.items():  # the types of one instance share a row
+                    rows[self._row(name, each, self.table_names)] = self._fields(name, held)
                 if types:
                     self.entries[name] = types
                 else:
                     self.entries.pop(name, None)
-        self.tables.apply(rows)
+            self.outdated_count = len(self._outdated)
+        self.tables.apply(rows, self._undeclared)
+        self._undeclared = {}
+
+    def _key(self, name: str) -> str:
+        return entry_key(name, self._parent)
+
+    def _format_of(self, name: str) -> StateFormat | None:
+        actor = self._actors.get(self.table_names.get(self._parent or owner_of(name), ""))
+        return None if actor is None else actor.format
+
+    def value_of(self, name: str, stored: Stored) -> Any:
+        """Returns a value as the copy shows it. Raises as `StateReader.read` does."""
+        if self._reader is not None and self._reader.has_classes:
+            return self._reader.read(stored.type_url, stored.value)
+        value, _ = presented(self._format_of(name), stored.type_url, stored.value)
+        return value if self._reader is None else self._reader.read("", value)
+
+    def _fields(self, name: str, stored: Stored) -> Any:
+        """Returns the value for an entry's row, and records whether it is outdated."""
+        declared = self._format_of(name)
+        value, is_outdated = presented(declared, stored.type_url, stored.value)
+        is_known = declared is not None
+        if self._reader is not None and self._reader.has_classes:
+            is_known = True
+            try:
+                own = self._reader.fields(stored.type_url, stored.value)
+            except Exception:  # a class is anybody's code, and must not end the watch; `value_of` raises the error
+                is_outdated = True
+            else:
+                value, is_outdated = presented(declared, "", own) if not is_outdated else (own, False)
+        if stored.type_url:
+            self._outdated.record(self._key(name), stored.type_url, is_outdated if is_known else None)
+        return value
 
     def _row(self, key: str, type_name: str, table_names: dict[str, str]) -> Row:
         if self._parent:
@@ -232,31 +301,42 @@ class LiveFeed:
         deadline = asyncio.get_running_loop().time() + self._timeout_s
         with contextlib.suppress(CallError):  # the watch reports outages, and the next poll tries again
             response = await self._nodes.unary("Actors.List", request, deadline=deadline, metadata=())
-            self._declare([actor.id.name, *actor.other_names] for actor in response.actors if actor.state_type)
+            self._declare(declared_actor(actor) for actor in response.actors if actor.state_type)
 
-    def _declare(self, actors: Iterable[list[str]]) -> None:
-        """Creates the tables of new actors, given all names of each, and moves rows that arrived earlier there."""
+    def _declare(self, actors: Iterable[DeclaredActor]) -> None:
+        """Creates the tables of new actors, and stores the entries again whose table or format has changed."""
         before, after = self.table_names, dict(self.table_names)
-        for names in actors:
-            if any(name.startswith(self._request.prefix) for name in names):
+        for actor in actors:
+            names = actor.names
+            if self._parent in names or not (self._parent or self._is_outside_prefix(names)):
                 table = next((before[name] for name in names if name in before), names[0])
                 after.update(dict.fromkeys(names, table))
-        if after == before:
+                if self._actors.get(table) != actor:
+                    self._actors[table] = self._undeclared[table] = actor
+        if not self._undeclared:
             return
-        moves: dict[Row, Any] = {}
-        for key, types in self.entries.items():
-            for type_name, value in types.items():
-                old, new = self._row(key, type_name, before), self._row(key, type_name, after)
-                if old != new:
-                    moves.update({old: DELETED, new: value})
+        changes: dict[Entry, Stored | None] = {
+            (key, type_name): stored
+            for key, types in self.entries.items()
+            if after.get(self._parent or owner_of(key)) in self._undeclared
+            for type_name, stored in types.items()
+        }
         self.table_names = after
-        self.tables.apply(moves, after)
+        self._store(
+            changes, [old for entry in changes if (old := self._row(*entry, before)) != self._row(*entry, after)]
+        )
         self._notify()
 
+    def _is_outside_prefix(self, names: Iterable[str]) -> bool:
+        return not any(name.startswith(self._request.prefix) for name in names)
+
     def key_of(self, name: str, template: str) -> str:
-        """Returns the key of an instance in `entries`, where a renamed template has its first name."""
-        table = self.table_names.get(template)
-        keys = (entry_key(name, other) for other, its_table in self.table_names.items() if its_table == table)
+        """Returns the key of an instance or a named actor in `entries`, where a renamed actor has its first name."""
+        table = self.table_names.get(template or name)
+        others = [other for other, its_table in self.table_names.items() if its_table == table]
+        if self._parent:
+            return name if not template or self._parent in others else entry_key(name, template)
+        keys = (entry_key(name, other) if template else other for other in others)
         return next((key for key in keys if key in self.entries), entry_key(name, template))
 
     def _fail(self, error: Exception) -> None:

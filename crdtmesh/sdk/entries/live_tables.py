@@ -5,18 +5,19 @@ from __future__ import annotations
 import re
 import sqlite3
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.sqlite_values import distinct, only_reads, quoted
+from crdtmesh.common.state_formats import StateFormat
+from crdtmesh.sdk.entries.comparisons import Parameters, by_value, without_annotations
+from crdtmesh.sdk.entries.declared_actors import DeclaredActor
 from crdtmesh.sdk.entries.tables import Entry, Tables
 
 DELETED: Final = object()
 """The value that stands for a deleted entry in `LiveTables.apply`."""
 
 _UNKNOWN_COLUMN: Final = re.compile(r"no such column: (?:.*\.)?(.+)")
-
-Parameters = Sequence[Any] | Mapping[str, Any]
 
 
 class Row(NamedTuple):
@@ -27,35 +28,35 @@ class Row(NamedTuple):
 
 
 class LiveTables:
-    """An in-memory database with a row for each entry."""
+    """An in-memory database with a row for each entry. `own_format` is as for `Tables`."""
 
-    def __init__(self) -> None:
+    def __init__(self, own_format: StateFormat | None = None) -> None:
         self._database = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
         self._database_lock = threading.Lock()
-        self._tables = Tables(self._database)
+        self._tables = Tables(self._database, own_format=own_format)
         self._tables.commit()
         # The latest values of the entries that changed during a query. The next update or query writes them.
         self._pending: dict[Row, Any] = {}
-        self._pending_names: dict[str, str] = {}
+        self._pending_actors: dict[str, DeclaredActor] = {}
         self._pending_lock = threading.Lock()
 
-    def apply(self, changes: Mapping[Row, Any], table_names: Mapping[str, str] | None = None) -> None:
+    def apply(self, changes: Mapping[Row, Any], actors: Mapping[str, DeclaredActor] | None = None) -> None:
         """Makes changes visible to later queries. Never waits for a query, which would stall the client's loop.
 
         Args:
-            table_names: tables that must exist even without rows, by each name that queries may use for them.
+            actors: by table, the actors whose tables must exist even without rows.
         """
         with self._pending_lock:
             self._pending.update(changes)
-            self._pending_names.update(table_names or {})
+            self._pending_actors.update(actors or {})
         if self._database_lock.acquire(blocking=False):
             try:
                 self._write_pending()
             finally:
                 self._database_lock.release()
 
-    def query(self, query: str, parameters: Parameters) -> list[dict[str, Any]]:
-        """Runs a statement that only reads, and returns its rows.
+    def query(self, query: str, parameters: Parameters, cells: Parameters) -> list[dict[str, Any]]:
+        """Runs a statement that only reads, and returns its rows. `cells` are the parameters as SQLite takes them.
 
         Raises:
             sqlite3.Error: the statement is invalid, or would write.
@@ -63,7 +64,7 @@ class LiveTables:
         with self._database_lock:
             self._write_pending()
             try:
-                return self._read_with_assumed_columns(query, parameters)
+                return self._read_with_assumed_columns(by_value(query, self._tables.formats, parameters), cells)
             except sqlite3.DatabaseError as error:
                 if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_AUTH:
                     error.args = ("a live copy can only be read; change state through the client",)
@@ -80,27 +81,24 @@ class LiveTables:
     def _write_pending(self) -> None:
         with self._pending_lock:
             changes, self._pending = self._pending, {}
-            names, self._pending_names = self._pending_names, {}
+            actors, self._pending_actors = self._pending_actors, {}
         # Deletions come first, because an instance whose data type has changed keeps its row.
         for row, value in changes.items():
             if value is DELETED:
                 self._tables.remove(row.entry, is_actor=row.is_actor)
+        # Declarations follow them, because a view replaces the table of its name, from which rows have just moved.
+        for table, actor in actors.items():
+            self._tables.declare(table, (), actor.format, actor.names)
         for row, value in changes.items():
             if value is not DELETED:
                 self._tables.put(row.entry, value, is_actor=row.is_actor)
-        # Views come last, because a view hides the table of its name, from which rows may have just been moved.
-        for name, table in names.items():
-            self._tables.declare(table, ())
-            if name.casefold() != table.casefold():
-                view = f"{quoted(name)} AS SELECT * FROM main.{quoted(table)}"  # noqa: S608
-                self._database.execute(f"CREATE TEMP VIEW IF NOT EXISTS {view}")
         self._tables.commit()
 
     def _read(self, query: str, parameters: Parameters) -> list[dict[str, Any]]:
         self._database.set_authorizer(only_reads)
         try:
             cursor = self._database.execute(query, parameters)
-            names = distinct([name for name, *_ in cursor.description or ()])
+            names = distinct([without_annotations(name) for name, *_ in cursor.description or ()])
             return [dict(zip(names, row, strict=True)) for row in cursor]
         finally:
             self._database.set_authorizer(None)

@@ -6,11 +6,13 @@ An object is stored as a map with the fields of its JSON form, so that programs 
 from __future__ import annotations
 
 import dataclasses
+from functools import partial
 from typing import Any, Final, get_args, get_origin
 
-from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
+from crdtmesh.sdk.actors.checks import Mismatch, Purpose
 from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.actors.object_states import is_plain_dicts, warn_of_unfit_dict
+from crdtmesh.sdk.actors.state_reader import StateReader
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import is_model
 
@@ -31,7 +33,7 @@ class Records:
     def __init__(self, of: Any, names: tuple[str, str, str]) -> None:
         self._of = of
         self._has_records = _names_record(of)
-        self._check = check_for(of if self._has_records else Any, Purpose.RESULT)
+        self._reader = StateReader(of if self._has_records else Any, "", purpose=Purpose.RESULT, has_versions=False)
         self._names = names
         # A program that writes dicts names the class only for type checkers. Its writes return the whole entry, which
         # must not fail for the dicts that do not fit.
@@ -70,7 +72,7 @@ class Records:
     def _fields_of(self, value: Any) -> Any:
         fields = json_value(value)
         try:
-            self._check(json_value(fields))  # on a copy, because a validator may change its input
+            self._reader.converted(json_value(fields))  # on a copy, because a validator may change its input
         except Mismatch as problem:
             raise payloads.PayloadError(self._mismatch("the value", problem)) from None
         return fields
@@ -86,20 +88,20 @@ class Records:
         """Returns the value of the whole entry with its maps replaced by objects.
 
         Raises:
-            UnreadableAnswer: a stored value does not fit the class.
+            UnreadableAnswer: a stored value does not fit the class, or lacks a generated default.
         """
         if not self._has_records or value is None:
             return value
         _, _, type_name = self._names
         try:
-            found = json_value(value)
+            found, read = json_value(value), partial(self._reader.read, "")
             if type_name in _SINGLE_VALUED:
-                return self._check(found)
+                return read(found)
             if type_name == "LWWMap":
-                return {name: self._check(item) for name, item in found.items()}
+                return {name: read(item) for name, item in found.items()}
             if type_name == "ORMultiMap":
-                return {name: tuple(map(self._check, items)) for name, items in found.items()}
-            return tuple(map(self._check, found))
+                return {name: tuple(map(read, items)) for name, items in found.items()}
+            return tuple(map(read, found))
         except (Mismatch, payloads.PayloadError) as problem:
             if self._writes_dicts:
                 return value

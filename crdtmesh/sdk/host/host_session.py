@@ -24,6 +24,7 @@ from crdtmesh.sdk.actors.system import ActorSpec, System
 from crdtmesh.sdk.errors import RegistrationRefused
 from crdtmesh.sdk.host.actor_records import Waiting
 from crdtmesh.sdk.host.actor_table import StreamError
+from crdtmesh.sdk.host.built_in_actions import state_formats
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.inbox import Inbox
 from crdtmesh.sdk.host.job_turns import JobHandlers
@@ -164,7 +165,14 @@ class HostSession:
         request, node_pid = registration(self._system), int(os.environ.get(NODE_PID_VARIABLE, "0"))
         schemas = action_schemas(self._system)
         await self._call.write(
-            pb.HostBatch(register=request, schemas=schemas, returns_turns=True, reports_starts=True, node_pid=node_pid)
+            pb.HostBatch(
+                register=request,
+                schemas=schemas,
+                state_formats=state_formats(self._system),
+                returns_turns=True,
+                reports_starts=True,
+                node_pid=node_pid,
+            )
         )
         first = await self._call.read()
         if first is grpc.aio.EOF or not first.HasField("registered"):

@@ -11,6 +11,8 @@ from typing import Any, Final, NamedTuple
 from crdtmesh.sdk.actors.applies import UNFOLDED, Journal
 from crdtmesh.sdk.actors.opaque import LoadedState, OpaqueType
 from crdtmesh.sdk.actors.round_trip import is_same_value
+from crdtmesh.sdk.actors.stored_fields import Selector
+from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 _UNSET: Final = object()
@@ -28,9 +30,24 @@ class OpaqueCopy:
     """The host's copy of one opaque state and its tags.
 
     The encoded bytes are kept too, to detect changes and to restore the state after a failed turn.
+
+    Attributes:
+        is_rewrite: the last `change` only stores the state in this release's format. The handler has not changed it.
     """
 
-    __slots__ = ("_changed", "_has_history", "_initial", "_kept_tags", "_loaded", "_sent", "_spare", "_stored", "_type")
+    __slots__ = (
+        "_changed",
+        "_has_history",
+        "_initial",
+        "_kept_tags",
+        "_loaded",
+        "_rewritten",
+        "_sent",
+        "_spare",
+        "_stored",
+        "_type",
+        "is_rewrite",
+    )
 
     def __init__(self, kind: OpaqueType, initial: tuple[str, bytes], *, has_history: bool = False) -> None:
         self._has_history = has_history
@@ -43,6 +60,8 @@ class OpaqueCopy:
         self._spare: Any = _UNSET
         self._changed: _Change | None = None
         self._sent = initial  # the state that the last turn left, encoded without unknown fields
+        self._rewritten: tuple[str, bytes] | None = None  # what the running migration stores
+        self.is_rewrite = False
 
     def load(self, state: actor_pb2.ActorState) -> None:
         """Loads the node's state. If the message has no state, loads the actor's initial state."""
@@ -64,6 +83,18 @@ class OpaqueCopy:
         if self._loaded is None:
             self._loaded = self._type.read(*self._stored)
         return self._loaded
+
+    def presented(self) -> Any:
+        """Returns the state for a built-in read: as JSON or a message, in this release's format."""
+        return payloads.decode(*self._type.rewritten(self._current()))
+
+    def migrate(self, is_dropped: Selector, *, is_dry_run: bool) -> bool:
+        """Makes the running turn store the state in this release's format. Returns False if it already has that."""
+        # A copy of its own, because dropping fields modifies it.
+        rewritten = self._type.rewritten(self._type.read(*self._stored), is_dropped)
+        is_same = rewritten[0] == self._stored[0] and payloads.decode(*rewritten) == payloads.decode(*self._stored)
+        self._rewritten = self._stored if is_same or is_dry_run else rewritten
+        return not is_same
 
     def change(
         self, value: Any, tags: dict[str, str], target: actor_pb2.ActorState | None = None
@@ -88,14 +119,24 @@ class OpaqueCopy:
             # The handler assigned an equal object, such as a constant. Later turns must not change that object.
             self._loaded = None
             self._type.copy(*self._sent, value)
-        if is_same and tags == self._kept_tags:
+        rewritten, self._rewritten = self._rewritten, None
+        if is_same and rewritten is None and before.is_generated:
+            rewritten = self._type.to_store(value, self._sent, before.unknown)
+        self.is_rewrite = False
+        if not is_same:
+            self._changed = self._change_to(value, before, tags)
+        elif rewritten is not None and rewritten != self._stored:
+            self._changed = _Change(rewritten, None, tags)
+            self.is_rewrite = tags == self._kept_tags
+        elif tags != self._kept_tags:
+            self._changed = _Change(self._stored, self._loaded, tags)
+        else:
             return None
-        self._changed = _Change(self._stored, self._loaded, tags) if is_same else self._change_to(value, before, tags)
         message = actor_pb2.ActorState() if target is None else target
         message.SetInParent()
         if tags:
             message.tags.update(tags)
-        if not is_same:
+        if not is_same or self._changed.stored != self._stored:
             held = message.state
             held.type_url, held.value = self._changed.stored
         return message
@@ -123,7 +164,7 @@ class OpaqueCopy:
         Raises:
             TypeError: the turn also changed the state directly, which a rebuild from the events would undo.
         """
-        if journal.is_rebuilt:
+        if journal.is_rebuilt or (self.is_rewrite and journal.folded is UNFOLDED):
             self._spare = _UNSET
             return
         if journal.folded is UNFOLDED and self._changed is None:
@@ -150,4 +191,5 @@ class OpaqueCopy:
         """Undoes the handler's changes of the state."""
         self._spare = _UNSET
         self._changed = None
+        self._rewritten = None
         self._loaded = None

@@ -144,6 +144,8 @@ def _effects(record: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEf
         opaque.check(journal)
     if state is None and workflow is None and (journal is None or journal.is_silent):
         return None
+    if opaque is not None and opaque.is_rewrite:
+        effects.is_rewrite = True
     if context.asks is not None and context.asks.keeps_broadcast:
         effects.keeps_broadcast, effects.answers = True, context.asks.answers
     for event in () if journal is None else journal.emitted:

@@ -35,6 +35,7 @@ from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.host.actor_records import ActorRecord, OpaqueChange, Route, StateChange, Turn, Waiting, resume
 from crdtmesh.sdk.host.actor_table import ActorTable, StreamError
 from crdtmesh.sdk.host.answers import Answers
+from crdtmesh.sdk.host.built_in_actions import built_in_action
 from crdtmesh.sdk.host.calls import HostCalls, TurnCalls
 from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, JobHandlers
 from crdtmesh.sdk.host.streams import Streams
@@ -449,7 +450,7 @@ class Turns:
             except BaseException as error:
                 self._results.fail(record, turn, error)
                 return None
-        spec = record.spec.actions.get(name) or record.spec.folding.get(name)
+        spec = record.spec.actions.get(name) or record.spec.folding.get(name) or built_in_action(record, name)
         if spec is None:
             hint = nearest(name, record.spec.actions)
             self.answers.fail(turn, f"{record.spec.name} has no action {name!r:.64}; {hint}", unknown_action=True)

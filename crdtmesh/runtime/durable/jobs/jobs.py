@@ -32,6 +32,7 @@ from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.initialization import Initialization
 from crdtmesh.runtime.durable.jobs.ready import Lane, ReadyJobs
 from crdtmesh.runtime.durable.jobs.records import CANCELLED, DROPPED, Job, Kind
+from crdtmesh.runtime.durable.jobs.reply_actions import ReplyTo
 from crdtmesh.runtime.durable.jobs.slots import Slots
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.jobs.waiters import JobWaiters
@@ -125,6 +126,11 @@ class Jobs:
         """Whether any node is running the job whose call is stored under a key."""
         job = self.find(records.job_in(key))
         return job is not None and job.run.is_running
+
+    def reply_actions(self, key: EntryKey) -> tuple[ReplyTo, ...]:
+        """Returns the reply actions of the job whose call is stored under a key."""
+        record = self._store.find(records.job_in(key))
+        return () if record is None else record.replies
 
     def counts(self) -> Iterator[WorkCount]:
         """Yields the numbers of unfinished jobs in the whole mesh, one row for each actor and action."""

@@ -595,6 +595,9 @@ type HostBatch struct {
 	// With `register`: the host understands `recalled`. After `leaving`, it then gets calls until its running durable calls and
 	// messages have ended, because their handlers may call its actors.
 	ReturnsTurns bool `protobuf:"varint,13,opt,name=returns_turns,json=returnsTurns,proto3" json:"returns_turns,omitempty"`
+	// With `register`: by actor, the format of its state, as JSON with the type URL (`url`) and a JSON Schema (`schema`).
+	// For such a single-writer state, the host serves `crdtmesh.migrate`, and the built-in reads of an outdated state.
+	StateFormats map[string]string `protobuf:"bytes,40,rep,name=state_formats,json=stateFormats,proto3" json:"state_formats,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// With `register`: the host reports `started`. The node then sends only a little more than the host can start, shares
 	// the host fairly among the waiting calls, and refuses those that cannot meet their deadline.
 	ReportsStarts bool `protobuf:"varint,30,opt,name=reports_starts,json=reportsStarts,proto3" json:"reports_starts,omitempty"`
@@ -735,6 +738,13 @@ func (x *HostBatch) GetReturnsTurns() bool {
 	return false
 }
 
+func (x *HostBatch) GetStateFormats() map[string]string {
+	if x != nil {
+		return x.StateFormats
+	}
+	return nil
+}
+
 func (x *HostBatch) GetReportsStarts() bool {
 	if x != nil {
 		return x.ReportsStarts
@@ -861,7 +871,9 @@ type TurnEffects struct {
 	KeepsBroadcast bool `protobuf:"varint,6,opt,name=keeps_broadcast,json=keepsBroadcast,proto3" json:"keeps_broadcast,omitempty"`
 	// The reply action: an action of this actor that is called with each subscriber's result; empty for none. It may be
 	// followed by U+001F and a message id, which that action receives as the metadata `crdtmesh.message`.
-	Answers       string `protobuf:"bytes,7,opt,name=answers,proto3" json:"answers,omitempty"`
+	Answers string `protobuf:"bytes,7,opt,name=answers,proto3" json:"answers,omitempty"`
+	// The handler has not changed the state. `state` only stores a generated default, which creates no event.
+	IsRewrite     bool `protobuf:"varint,8,opt,name=is_rewrite,json=isRewrite,proto3" json:"is_rewrite,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -943,6 +955,13 @@ func (x *TurnEffects) GetAnswers() string {
 		return x.Answers
 	}
 	return ""
+}
+
+func (x *TurnEffects) GetIsRewrite() bool {
+	if x != nil {
+		return x.IsRewrite
+	}
+	return false
 }
 
 type EmittedEvent struct {
@@ -2319,7 +2338,12 @@ type ActorInfo struct {
 	// The fields of the initial state, if that is a JSON object and a host of the answering node has declared the actor.
 	StateFields []string `protobuf:"bytes,12,rep,name=state_fields,json=stateFields,proto3" json:"state_fields,omitempty"`
 	// The other names of a renamed actor. `id` has the name that a host of the answering node uses, or else the first name.
-	OtherNames    []string `protobuf:"bytes,20,rep,name=other_names,json=otherNames,proto3" json:"other_names,omitempty"`
+	OtherNames []string `protobuf:"bytes,20,rep,name=other_names,json=otherNames,proto3" json:"other_names,omitempty"`
+	// The name in the keys of its states, which a rename does not change.
+	StoredName string `protobuf:"bytes,21,opt,name=stored_name,json=storedName,proto3" json:"stored_name,omitempty"`
+	IsTemplate bool   `protobuf:"varint,22,opt,name=is_template,json=isTemplate,proto3" json:"is_template,omitempty"`
+	// The distinct `HostBatch.state_formats` of its hosts on all live nodes. An empty text stands for hosts without one.
+	StateFormats  []string `protobuf:"bytes,23,rep,name=state_formats,json=stateFormats,proto3" json:"state_formats,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2413,6 +2437,27 @@ func (x *ActorInfo) GetStateFields() []string {
 func (x *ActorInfo) GetOtherNames() []string {
 	if x != nil {
 		return x.OtherNames
+	}
+	return nil
+}
+
+func (x *ActorInfo) GetStoredName() string {
+	if x != nil {
+		return x.StoredName
+	}
+	return ""
+}
+
+func (x *ActorInfo) GetIsTemplate() bool {
+	if x != nil {
+		return x.IsTemplate
+	}
+	return false
+}
+
+func (x *ActorInfo) GetStateFormats() []string {
+	if x != nil {
+		return x.StateFormats
 	}
 	return nil
 }
@@ -3818,14 +3863,18 @@ func (x *ReleasePage) GetItems() []*StoredItem {
 // A state or an item of queued work. Its actor and action have the names that the release uses.
 type StoredItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "state", or the kind of work as in `KeptCall`.
+	// "state", "reply" for the reply action of a waiting job or message, or the kind of work as in `KeptCall`.
 	Kind   string   `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Actor  *ActorId `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
 	Action string   `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
 	// An opaque state, or the argument of the work.
 	Value *anypb.Any `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
 	// The data type of a state; empty for an opaque state.
-	DataType      string `protobuf:"bytes,5,opt,name=data_type,json=dataType,proto3" json:"data_type,omitempty"`
+	DataType string `protobuf:"bytes,5,opt,name=data_type,json=dataType,proto3" json:"data_type,omitempty"`
+	// The state, if it is a map or register whose values may have a class.
+	CrdtValue *Value `protobuf:"bytes,6,opt,name=crdt_value,json=crdtValue,proto3" json:"crdt_value,omitempty"`
+	// The work is the call of a job's reply action.
+	IsOutcome     bool `protobuf:"varint,7,opt,name=is_outcome,json=isOutcome,proto3" json:"is_outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3893,6 +3942,20 @@ func (x *StoredItem) GetDataType() string {
 		return x.DataType
 	}
 	return ""
+}
+
+func (x *StoredItem) GetCrdtValue() *Value {
+	if x != nil {
+		return x.CrdtValue
+	}
+	return nil
+}
+
+func (x *StoredItem) GetIsOutcome() bool {
+	if x != nil {
+		return x.IsOutcome
+	}
+	return false
 }
 
 type ListCallsRequest struct {
@@ -4129,7 +4192,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
-	"\arefusal\x18\x05 \x01(\tR\arefusal\"\xf9\x04\n" +
+	"\arefusal\x18\x05 \x01(\tR\arefusal\"\x89\x06\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -4145,17 +4208,21 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05steps\x18\v \x03(\v2\x14.crdtmesh.v1.JobStepR\x05steps\x12\x1c\n" +
 	"\tfinishing\x18\f \x01(\bR\tfinishing\x12\x19\n" +
 	"\bnode_pid\x18\x14 \x01(\rR\anodePid\x12#\n" +
-	"\rreturns_turns\x18\r \x01(\bR\freturnsTurns\x12%\n" +
+	"\rreturns_turns\x18\r \x01(\bR\freturnsTurns\x12M\n" +
+	"\rstate_formats\x18( \x03(\v2(.crdtmesh.v1.HostBatch.StateFormatsEntryR\fstateFormats\x12%\n" +
 	"\x0ereports_starts\x18\x1e \x01(\bR\rreportsStarts\x12\x18\n" +
 	"\astarted\x18\x1f \x01(\rR\astarted\x12\x17\n" +
-	"\abusy_us\x18  \x01(\x04R\x06busyUs\"\xb1\x01\n" +
+	"\abusy_us\x18  \x01(\x04R\x06busyUs\x1a?\n" +
+	"\x11StateFormatsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x01\n" +
 	"\fActionSchema\x12\x14\n" +
 	"\x05actor\x18\x01 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\tR\x06action\x12\x1a\n" +
 	"\bargument\x18\x03 \x01(\tR\bargument\x12\x16\n" +
 	"\x06answer\x18\x04 \x01(\tR\x06answer\x12\x18\n" +
 	"\asummary\x18\x05 \x01(\tR\asummary\x12%\n" +
-	"\x0ereads_requests\x18\x06 \x01(\bR\rreadsRequests\"\xb1\x02\n" +
+	"\x0ereads_requests\x18\x06 \x01(\bR\rreadsRequests\"\xd0\x02\n" +
 	"\vTurnEffects\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12.\n" +
 	"\x05state\x18\x02 \x01(\v2\x18.spawn.actors.ActorStateR\x05state\x12+\n" +
@@ -4163,7 +4230,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x06events\x18\x04 \x03(\v2\x19.crdtmesh.v1.EmittedEventR\x06events\x12;\n" +
 	"\tbeginning\x18\x05 \x01(\v2\x1d.crdtmesh.v1.HistoryBeginningR\tbeginning\x12'\n" +
 	"\x0fkeeps_broadcast\x18\x06 \x01(\bR\x0ekeepsBroadcast\x12\x18\n" +
-	"\aanswers\x18\a \x01(\tR\aanswers\"N\n" +
+	"\aanswers\x18\a \x01(\tR\aanswers\x12\x1d\n" +
+	"\n" +
+	"is_rewrite\x18\b \x01(\bR\tisRewrite\"N\n" +
 	"\fEmittedEvent\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\"T\n" +
@@ -4278,7 +4347,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x11ListActorsRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\"D\n" +
 	"\x12ListActorsResponse\x12.\n" +
-	"\x06actors\x18\x01 \x03(\v2\x16.crdtmesh.v1.ActorInfoR\x06actors\"\xbe\x02\n" +
+	"\x06actors\x18\x01 \x03(\v2\x16.crdtmesh.v1.ActorInfoR\x06actors\"\xa5\x03\n" +
 	"\tActorInfo\x12%\n" +
 	"\x02id\x18\x01 \x01(\v2\x15.spawn.actors.ActorIdR\x02id\x12\x1d\n" +
 	"\n" +
@@ -4290,7 +4359,12 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04lost\x18\a \x03(\tR\x04lost\x12!\n" +
 	"\fstate_fields\x18\f \x03(\tR\vstateFields\x12\x1f\n" +
 	"\vother_names\x18\x14 \x03(\tR\n" +
-	"otherNames\"m\n" +
+	"otherNames\x12\x1f\n" +
+	"\vstored_name\x18\x15 \x01(\tR\n" +
+	"storedName\x12\x1f\n" +
+	"\vis_template\x18\x16 \x01(\bR\n" +
+	"isTemplate\x12#\n" +
+	"\rstate_formats\x18\x17 \x03(\tR\fstateFormats\"m\n" +
 	"\vActionTimes\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x14\n" +
 	"\x05calls\x18\x02 \x01(\x04R\x05calls\x12\x16\n" +
@@ -4395,14 +4469,18 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05found\x18\x01 \x01(\bR\x05found\"X\n" +
 	"\vReleasePage\x12\x1a\n" +
 	"\brefusals\x18\x01 \x03(\tR\brefusals\x12-\n" +
-	"\x05items\x18\x02 \x03(\v2\x17.crdtmesh.v1.StoredItemR\x05items\"\xae\x01\n" +
+	"\x05items\x18\x02 \x03(\v2\x17.crdtmesh.v1.StoredItemR\x05items\"\x80\x02\n" +
 	"\n" +
 	"StoredItem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12+\n" +
 	"\x05actor\x18\x02 \x01(\v2\x15.spawn.actors.ActorIdR\x05actor\x12\x16\n" +
 	"\x06action\x18\x03 \x01(\tR\x06action\x12*\n" +
 	"\x05value\x18\x04 \x01(\v2\x14.google.protobuf.AnyR\x05value\x12\x1b\n" +
-	"\tdata_type\x18\x05 \x01(\tR\bdataType\"(\n" +
+	"\tdata_type\x18\x05 \x01(\tR\bdataType\x121\n" +
+	"\n" +
+	"crdt_value\x18\x06 \x01(\v2\x12.crdtmesh.v1.ValueR\tcrdtValue\x12\x1d\n" +
+	"\n" +
+	"is_outcome\x18\a \x01(\bR\tisOutcome\"(\n" +
 	"\x10ListCallsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\"V\n" +
 	"\x11ListCallsResponse\x12+\n" +
@@ -4459,7 +4537,7 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
 	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
@@ -4515,163 +4593,166 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*ListCallsResponse)(nil),          // 51: crdtmesh.v1.ListCallsResponse
 	(*OpenCall)(nil),                   // 52: crdtmesh.v1.OpenCall
 	nil,                                // 53: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                                // 54: crdtmesh.v1.TurnBatch.AliasesEntry
-	nil,                                // 55: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                                // 56: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                                // 57: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                                // 58: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),                    // 59: spawn.actors.ActorId
-	(ErrorCode)(0),                     // 60: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                       // 61: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),        // 62: spawn.RegistrationRequest
-	(*ActorState)(nil),                 // 63: spawn.actors.ActorState
-	(*Workflow)(nil),                   // 64: spawn.Workflow
-	(*anypb.Any)(nil),                  // 65: google.protobuf.Any
-	(*RegistrationResponse)(nil),       // 66: spawn.RegistrationResponse
-	(*Value)(nil),                      // 67: crdtmesh.v1.Value
-	(*Data)(nil),                       // 68: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),               // 69: spawn.SpawnRequest
-	(*InvocationRequest)(nil),          // 70: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),       // 71: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),                // 72: crdtmesh.v1.KeptCallIds
-	(*ForgetSiteRequest)(nil),          // 73: crdtmesh.v1.ForgetSiteRequest
-	(*CancelCallRequest)(nil),          // 74: crdtmesh.v1.CancelCallRequest
-	(*ScheduleRequest)(nil),            // 75: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 76: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 77: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 78: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 79: crdtmesh.v1.KeptCallsChanged
-	(*ForgetSiteResponse)(nil),         // 80: crdtmesh.v1.ForgetSiteResponse
-	(*CancelCallResponse)(nil),         // 81: crdtmesh.v1.CancelCallResponse
-	(*ScheduleResponse)(nil),           // 82: crdtmesh.v1.ScheduleResponse
+	nil,                                // 54: crdtmesh.v1.HostBatch.StateFormatsEntry
+	nil,                                // 55: crdtmesh.v1.TurnBatch.AliasesEntry
+	nil,                                // 56: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 57: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 58: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 59: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 60: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 61: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 62: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 63: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 64: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 65: spawn.Workflow
+	(*anypb.Any)(nil),                  // 66: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 67: spawn.RegistrationResponse
+	(*Value)(nil),                      // 68: crdtmesh.v1.Value
+	(*Data)(nil),                       // 69: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 70: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 71: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 72: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 73: crdtmesh.v1.KeptCallIds
+	(*ForgetSiteRequest)(nil),          // 74: crdtmesh.v1.ForgetSiteRequest
+	(*CancelCallRequest)(nil),          // 75: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 76: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 77: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 78: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 79: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 80: crdtmesh.v1.KeptCallsChanged
+	(*ForgetSiteResponse)(nil),         // 81: crdtmesh.v1.ForgetSiteResponse
+	(*CancelCallResponse)(nil),         // 82: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 83: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	59, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	60, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
 	0,  // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
 	4,  // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
 	53, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	59, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	60, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
 	0,  // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
 	6,  // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	60, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	61, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	62, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	61, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	62, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	63, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
 	0,  // 10: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
 	12, // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
 	9,  // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
 	8,  // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
 	31, // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	63, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	64, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
-	10, // 17: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
-	11, // 18: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	65, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	65, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	66, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
-	0,  // 22: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
-	16, // 23: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
-	14, // 24: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	54, // 25: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
-	55, // 26: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	59, // 27: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
-	15, // 28: crdtmesh.v1.TurnExtra.other_fields:type_name -> crdtmesh.v1.FieldPaths
-	67, // 29: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
-	17, // 30: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	63, // 31: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
-	68, // 32: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	68, // 33: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	65, // 34: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	65, // 35: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	56, // 36: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	57, // 37: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
-	19, // 38: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	61, // 39: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	65, // 40: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	58, // 41: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	59, // 42: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	59, // 43: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	65, // 44: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	59, // 45: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
-	29, // 46: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	59, // 47: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
-	30, // 48: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
-	8,  // 49: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	59, // 50: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	65, // 51: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
-	6,  // 52: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	59, // 53: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
-	59, // 54: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
-	38, // 55: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
-	11, // 56: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	65, // 57: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	65, // 58: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
-	42, // 59: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	65, // 60: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	65, // 61: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	59, // 62: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
-	43, // 63: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
-	49, // 64: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
-	59, // 65: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
-	65, // 66: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
-	52, // 67: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	59, // 68: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	62, // 69: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	69, // 70: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	70, // 71: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	21, // 72: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	23, // 73: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	25, // 74: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	39, // 75: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	41, // 76: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	44, // 77: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	46, // 78: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	70, // 79: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
-	1,  // 80: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	2,  // 81: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
-	27, // 82: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	36, // 83: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	34, // 84: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
-	32, // 85: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	50, // 86: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	71, // 87: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	72, // 88: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	72, // 89: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	73, // 90: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
-	74, // 91: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	75, // 92: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	62, // 93: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
-	7,  // 94: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	66, // 95: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	76, // 96: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	77, // 97: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	22, // 98: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	24, // 99: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	26, // 100: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	40, // 101: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	43, // 102: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	45, // 103: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	47, // 104: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	77, // 105: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	5,  // 106: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	3,  // 107: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
-	28, // 108: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	37, // 109: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	35, // 110: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	33, // 111: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	51, // 112: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	78, // 113: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	79, // 114: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	79, // 115: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	80, // 116: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
-	81, // 117: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	82, // 118: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	48, // 119: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
-	13, // 120: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	95, // [95:121] is the sub-list for method output_type
-	69, // [69:95] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	54, // 15: crdtmesh.v1.HostBatch.state_formats:type_name -> crdtmesh.v1.HostBatch.StateFormatsEntry
+	64, // 16: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	65, // 17: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	10, // 18: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
+	11, // 19: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	66, // 20: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	66, // 21: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	67, // 22: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	0,  // 23: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
+	16, // 24: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
+	14, // 25: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
+	55, // 26: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
+	56, // 27: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	60, // 28: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	15, // 29: crdtmesh.v1.TurnExtra.other_fields:type_name -> crdtmesh.v1.FieldPaths
+	68, // 30: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	17, // 31: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
+	64, // 32: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	69, // 33: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	69, // 34: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	66, // 35: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	66, // 36: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	57, // 37: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	58, // 38: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	19, // 39: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
+	62, // 40: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	66, // 41: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	59, // 42: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	60, // 43: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	60, // 44: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	66, // 45: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	60, // 46: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	29, // 47: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
+	60, // 48: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	30, // 49: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
+	8,  // 50: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
+	60, // 51: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	66, // 52: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	6,  // 53: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
+	60, // 54: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
+	60, // 55: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	38, // 56: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
+	11, // 57: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	66, // 58: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	66, // 59: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	42, // 60: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
+	66, // 61: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	66, // 62: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	60, // 63: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	43, // 64: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
+	49, // 65: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
+	60, // 66: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
+	66, // 67: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
+	68, // 68: crdtmesh.v1.StoredItem.crdt_value:type_name -> crdtmesh.v1.Value
+	52, // 69: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	60, // 70: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	63, // 71: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	70, // 72: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	71, // 73: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	21, // 74: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	23, // 75: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	25, // 76: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	39, // 77: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	41, // 78: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	44, // 79: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	46, // 80: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	71, // 81: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	1,  // 82: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
+	2,  // 83: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
+	27, // 84: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	36, // 85: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	34, // 86: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	32, // 87: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	50, // 88: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	72, // 89: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	73, // 90: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	73, // 91: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	74, // 92: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
+	75, // 93: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	76, // 94: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	63, // 95: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	7,  // 96: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	67, // 97: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	77, // 98: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	78, // 99: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	22, // 100: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	24, // 101: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	26, // 102: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	40, // 103: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	43, // 104: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	45, // 105: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	47, // 106: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	78, // 107: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	5,  // 108: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	3,  // 109: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
+	28, // 110: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	37, // 111: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	35, // 112: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	33, // 113: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	51, // 114: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	79, // 115: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	80, // 116: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	80, // 117: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	81, // 118: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
+	82, // 119: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	83, // 120: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	48, // 121: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	13, // 122: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	97, // [97:123] is the sub-list for method output_type
+	71, // [71:97] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_actors_proto_init() }
@@ -4700,7 +4781,7 @@ func file_crdtmesh_v1_actors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   59,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

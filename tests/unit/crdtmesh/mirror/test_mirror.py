@@ -12,6 +12,7 @@ from crdtmesh.cli.state.mirror import mirror_of
 from crdtmesh.mirror import mirror
 from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.errors import LimitReached, NotConnected
+from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ActorInfo
 
 
 class Node:
@@ -112,7 +113,7 @@ class ScriptedNode(Node):
 async def test_state_moves_to_its_actors_table_if_the_host_starts_after_the_mirror(monkeypatch):
     monkeypatch.setattr(mirror, "LOOK_INTERVAL_S", 0.01)
     node = ScriptedNode([["snapshot", "sales", "complete"]] * 2, [])
-    sales = SimpleNamespace(id=SimpleNamespace(name="sales"), state_type="crdtmesh.v1.GCounter")
+    sales = ActorInfo(id={"name": "sales"}, state_type="crdtmesh.v1.GCounter")
     actors = []
 
     async def list_actors(*_):

@@ -105,7 +105,14 @@ class CallFailure(_message.Message):
     def __init__(self, id: _Optional[int] = ..., code: _Optional[_Union[_values_pb2.ErrorCode, str]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., message: _Optional[str] = ..., refusal: _Optional[str] = ...) -> None: ...
 
 class HostBatch(_message.Message):
-    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "returns_turns", "reports_starts", "started", "busy_us")
+    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "returns_turns", "state_formats", "reports_starts", "started", "busy_us")
+    class StateFormatsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     REGISTER_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     TURN_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +127,7 @@ class HostBatch(_message.Message):
     FINISHING_FIELD_NUMBER: _ClassVar[int]
     NODE_PID_FIELD_NUMBER: _ClassVar[int]
     RETURNS_TURNS_FIELD_NUMBER: _ClassVar[int]
+    STATE_FORMATS_FIELD_NUMBER: _ClassVar[int]
     REPORTS_STARTS_FIELD_NUMBER: _ClassVar[int]
     STARTED_FIELD_NUMBER: _ClassVar[int]
     BUSY_US_FIELD_NUMBER: _ClassVar[int]
@@ -137,10 +145,11 @@ class HostBatch(_message.Message):
     finishing: bool
     node_pid: int
     returns_turns: bool
+    state_formats: _containers.ScalarMap[str, str]
     reports_starts: bool
     started: int
     busy_us: int
-    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., returns_turns: _Optional[bool] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ...) -> None: ...
+    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., returns_turns: _Optional[bool] = ..., state_formats: _Optional[_Mapping[str, str]] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ...) -> None: ...
 
 class ActionSchema(_message.Message):
     __slots__ = ("actor", "action", "argument", "answer", "summary", "reads_requests")
@@ -159,7 +168,7 @@ class ActionSchema(_message.Message):
     def __init__(self, actor: _Optional[str] = ..., action: _Optional[str] = ..., argument: _Optional[str] = ..., answer: _Optional[str] = ..., summary: _Optional[str] = ..., reads_requests: _Optional[bool] = ...) -> None: ...
 
 class TurnEffects(_message.Message):
-    __slots__ = ("turn", "state", "workflow", "events", "beginning", "keeps_broadcast", "answers")
+    __slots__ = ("turn", "state", "workflow", "events", "beginning", "keeps_broadcast", "answers", "is_rewrite")
     TURN_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -167,6 +176,7 @@ class TurnEffects(_message.Message):
     BEGINNING_FIELD_NUMBER: _ClassVar[int]
     KEEPS_BROADCAST_FIELD_NUMBER: _ClassVar[int]
     ANSWERS_FIELD_NUMBER: _ClassVar[int]
+    IS_REWRITE_FIELD_NUMBER: _ClassVar[int]
     turn: int
     state: _actor_pb2.ActorState
     workflow: _protocol_pb2.Workflow
@@ -174,7 +184,8 @@ class TurnEffects(_message.Message):
     beginning: HistoryBeginning
     keeps_broadcast: bool
     answers: str
-    def __init__(self, turn: _Optional[int] = ..., state: _Optional[_Union[_actor_pb2.ActorState, _Mapping]] = ..., workflow: _Optional[_Union[_protocol_pb2.Workflow, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EmittedEvent, _Mapping]]] = ..., beginning: _Optional[_Union[HistoryBeginning, _Mapping]] = ..., keeps_broadcast: _Optional[bool] = ..., answers: _Optional[str] = ...) -> None: ...
+    is_rewrite: bool
+    def __init__(self, turn: _Optional[int] = ..., state: _Optional[_Union[_actor_pb2.ActorState, _Mapping]] = ..., workflow: _Optional[_Union[_protocol_pb2.Workflow, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EmittedEvent, _Mapping]]] = ..., beginning: _Optional[_Union[HistoryBeginning, _Mapping]] = ..., keeps_broadcast: _Optional[bool] = ..., answers: _Optional[str] = ..., is_rewrite: _Optional[bool] = ...) -> None: ...
 
 class EmittedEvent(_message.Message):
     __slots__ = ("name", "value")
@@ -430,7 +441,7 @@ class ListActorsResponse(_message.Message):
     def __init__(self, actors: _Optional[_Iterable[_Union[ActorInfo, _Mapping]]] = ...) -> None: ...
 
 class ActorInfo(_message.Message):
-    __slots__ = ("id", "state_type", "actions", "nodes", "times", "schemas", "lost", "state_fields", "other_names")
+    __slots__ = ("id", "state_type", "actions", "nodes", "times", "schemas", "lost", "state_fields", "other_names", "stored_name", "is_template", "state_formats")
     ID_FIELD_NUMBER: _ClassVar[int]
     STATE_TYPE_FIELD_NUMBER: _ClassVar[int]
     ACTIONS_FIELD_NUMBER: _ClassVar[int]
@@ -440,6 +451,9 @@ class ActorInfo(_message.Message):
     LOST_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELDS_FIELD_NUMBER: _ClassVar[int]
     OTHER_NAMES_FIELD_NUMBER: _ClassVar[int]
+    STORED_NAME_FIELD_NUMBER: _ClassVar[int]
+    IS_TEMPLATE_FIELD_NUMBER: _ClassVar[int]
+    STATE_FORMATS_FIELD_NUMBER: _ClassVar[int]
     id: _actor_pb2.ActorId
     state_type: str
     actions: _containers.RepeatedScalarFieldContainer[str]
@@ -449,7 +463,10 @@ class ActorInfo(_message.Message):
     lost: _containers.RepeatedScalarFieldContainer[str]
     state_fields: _containers.RepeatedScalarFieldContainer[str]
     other_names: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., state_type: _Optional[str] = ..., actions: _Optional[_Iterable[str]] = ..., nodes: _Optional[_Iterable[str]] = ..., times: _Optional[_Iterable[_Union[ActionTimes, _Mapping]]] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., lost: _Optional[_Iterable[str]] = ..., state_fields: _Optional[_Iterable[str]] = ..., other_names: _Optional[_Iterable[str]] = ...) -> None: ...
+    stored_name: str
+    is_template: bool
+    state_formats: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, id: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., state_type: _Optional[str] = ..., actions: _Optional[_Iterable[str]] = ..., nodes: _Optional[_Iterable[str]] = ..., times: _Optional[_Iterable[_Union[ActionTimes, _Mapping]]] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., lost: _Optional[_Iterable[str]] = ..., state_fields: _Optional[_Iterable[str]] = ..., other_names: _Optional[_Iterable[str]] = ..., stored_name: _Optional[str] = ..., is_template: _Optional[bool] = ..., state_formats: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ActionTimes(_message.Message):
     __slots__ = ("action", "calls", "failed", "seconds")
@@ -692,18 +709,22 @@ class ReleasePage(_message.Message):
     def __init__(self, refusals: _Optional[_Iterable[str]] = ..., items: _Optional[_Iterable[_Union[StoredItem, _Mapping]]] = ...) -> None: ...
 
 class StoredItem(_message.Message):
-    __slots__ = ("kind", "actor", "action", "value", "data_type")
+    __slots__ = ("kind", "actor", "action", "value", "data_type", "crdt_value", "is_outcome")
     KIND_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     DATA_TYPE_FIELD_NUMBER: _ClassVar[int]
+    CRDT_VALUE_FIELD_NUMBER: _ClassVar[int]
+    IS_OUTCOME_FIELD_NUMBER: _ClassVar[int]
     kind: str
     actor: _actor_pb2.ActorId
     action: str
     value: _any_pb2.Any
     data_type: str
-    def __init__(self, kind: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., data_type: _Optional[str] = ...) -> None: ...
+    crdt_value: _values_pb2.Value
+    is_outcome: bool
+    def __init__(self, kind: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., data_type: _Optional[str] = ..., crdt_value: _Optional[_Union[_values_pb2.Value, _Mapping]] = ..., is_outcome: _Optional[bool] = ...) -> None: ...
 
 class ListCallsRequest(_message.Message):
     __slots__ = ("limit",)

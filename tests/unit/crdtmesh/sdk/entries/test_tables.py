@@ -14,7 +14,8 @@ from google.protobuf.type_pb2 import Field
 
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.mirror.mirror import when_unlocked
-from crdtmesh.sdk.entries.tables import APPLICATION_ID, COLUMNS_MAX, JOURNALS, NoMirror, Tables
+from crdtmesh.sdk.entries.table import COLUMNS_MAX
+from crdtmesh.sdk.entries.tables import APPLICATION_ID, JOURNALS, NoMirror, Tables
 
 
 @pytest.fixture

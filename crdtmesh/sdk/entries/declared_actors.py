@@ -1,0 +1,100 @@
+"""What a reader without classes knows about the running release: each actor's names, and the format of its state."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from crdtmesh.common.entry_keys import split_entry_key
+from crdtmesh.common.state_formats import Presented, StateFormat, parse_format
+from crdtmesh.common.state_versions import nested_versions, state_version
+from crdtmesh.sdk.entries.read_values import JsonState
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+
+
+class DeclaredActor(NamedTuple):
+    """An actor or template with a state. `names` begins with the name in its keys, if the node reports that."""
+
+    names: tuple[str, ...]
+    format: StateFormat | None
+
+
+def declared_actor(info: actors_pb2.ActorInfo) -> DeclaredActor:
+    """Converts an item of `Actors.List`. During a deployment, the format with the most upcasters is the current one."""
+    names = dict.fromkeys((info.stored_name or info.id.name, info.id.name, *info.other_names))
+    formats = filter(None, map(parse_format, info.state_formats))
+    return DeclaredActor(tuple(names), max(formats, key=lambda each: _passed(each.type_url), default=None))
+
+
+def owner_of(key: str) -> str:
+    """Returns the name of the template or named actor that a key may belong to."""
+    name, template = split_entry_key(key)
+    return template or name
+
+
+def type_url_of(value: Any) -> str:
+    """Returns the type URL of a single-writer state, unless it is a decoded message; otherwise an empty string."""
+    match value:
+        case JsonState():
+            return value.type_url
+        case [str(type_url), bytes(), Mapping()]:
+            return type_url
+    return ""
+
+
+def presented(declared: StateFormat | None, type_url: str, value: Any) -> Presented:
+    """Returns a stored value with the defaults of the running release, and whether it awaits migration."""
+    if declared is None:
+        return Presented(value, is_outdated=False)
+    completed, is_outdated = declared.present(type_url, value)
+    if completed is not value and isinstance(value, JsonState):
+        completed = JsonState(completed, value.type_url, value.tags)
+    return Presented(completed, is_outdated and bool(type_url))
+
+
+class OutdatedStates:
+    """Counts the states that a reader shows in another format than the current one.
+
+    If no host declares a format, a state is known to be outdated if another state of its template is ahead of it.
+    """
+
+    def __init__(self) -> None:
+        self._outdated: set[str] = set()
+        # By template and number of upcasters passed: the keys of the states for which no format is known.
+        self._unjudged: dict[str, dict[int, set[str]]] = {}
+
+    def record(self, key: str, type_url: str, is_outdated: bool | None) -> None:
+        """Records the state under a key. `is_outdated` is None if that is unknown; an empty `type_url` removes it."""
+        self._outdated.discard(key)
+        template = split_entry_key(key)[1]
+        for keys in self._unjudged.get(template, {}).values():
+            keys.discard(key)
+        if is_outdated:
+            self._outdated.add(key)
+        elif is_outdated is None and type_url and template:
+            self._unjudged.setdefault(template, {}).setdefault(_passed(type_url), set()).add(key)
+
+    def counts(self) -> dict[str, int]:
+        """Returns the number of outdated states of each actor or template that has any."""
+        counts: dict[str, int] = {}
+        for owner in map(owner_of, self._outdated):
+            counts[owner] = counts.get(owner, 0) + 1
+        return counts | {owner: counts.get(owner, 0) + behind for owner, behind in self._behind() if behind}
+
+    def __len__(self) -> int:
+        return len(self._outdated) + sum(behind for _, behind in self._behind())
+
+    def _behind(self) -> Iterable[tuple[str, int]]:
+        for template, by_version in self._unjudged.items():
+            sizes = [len(keys) for _, keys in sorted(by_version.items()) if keys]
+            yield template, sum(sizes[:-1])
+
+
+def migration_notice(count: int, target: str) -> str:
+    """Returns the warning about outdated states. `target` is the argument for `crdtmesh actors migrate`."""
+    states = "1 state awaits migration, and is" if count == 1 else f"{count} states await migration, and are"
+    return f"{states} shown as stored, not as the running release reads them; run crdtmesh actors migrate {target}"
+
+
+def _passed(type_url: str) -> int:
+    return state_version(type_url) + sum(each.version for each in nested_versions(type_url))

@@ -1,0 +1,222 @@
+"""One table of a mirror or a live copy: its columns, their types, and the conversion of fields to cells."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime as dt
+import json
+import re
+import sqlite3
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final
+
+from crdtmesh.common.sqlite_collations import DECIMAL_COLLATION, TIME_COLLATION
+from crdtmesh.common.sqlite_values import quoted, scalar_cell, well_formed
+from crdtmesh.common.state_formats import DECIMAL, TIME, StateFormat
+from crdtmesh.common.terminal_text import json_text
+from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.sdk.entries.json_values import payload_json, shown
+
+# A state may be a map with a key for each user. SQLite allows 2,000 columns, but wide rows are slower to read.
+COLUMNS_MAX: Final = 200
+
+MORE: Final = "more"
+"""The column for the fields beyond COLUMNS_MAX, as one JSON object."""
+
+# Statements that a table caches, one for each combination of fields. Most tables need one.
+_SHAPES_MAX: Final = 100
+
+OWN: Final = "/* crdtmesh mirror */"
+"""Marks the definitions of the mirror's own tables and views."""
+
+# The types of columns by `Shape.kind`. In memory, a decimal or a time keeps its text, and a collation compares it.
+# Other programs lack the collations, so a file has decimals as numbers and times in UTC.
+_MEMORY_TYPES: Final = {DECIMAL: f" TEXT {DECIMAL_COLLATION}", TIME: f" TEXT {TIME_COLLATION}"}
+_FILE_TYPES: Final = {DECIMAL: " NUMERIC"}
+_ANY_TYPE: Final = "|".join(map(re.escape, (*_MEMORY_TYPES.values(), *_FILE_TYPES.values())))
+
+
+class Table:
+    """One table, with a column for each field that was seen.
+
+    Attributes:
+        columns: the column of each field. It has the field's name unless that name is taken or invalid.
+        formats: the formats that give the columns their types. The first that knows a field's type decides.
+    """
+
+    def __init__(self, database: sqlite3.Connection, name: str, keys: tuple[str, ...], *, is_file: bool) -> None:
+        self.name = name
+        self.formats: Sequence[StateFormat] = ()
+        self._is_file = is_file
+        self._message_type: Any = None
+        self._timestamps: set[str] = set()
+        self._kinds: dict[str, str] = {}
+        self.columns: dict[str, str] = {}
+        self._database = database
+        self._keys = keys
+        self._taken = {*keys, MORE}
+        self._has_more = False
+        self._statements: dict[tuple[str, ...], str] = {}
+        keyed = ", ".join(f"{each} TEXT NOT NULL" for each in keys)
+        database.execute(f"CREATE TABLE IF NOT EXISTS {quoted(name)} ({OWN} {keyed}, PRIMARY KEY ({', '.join(keys)}))")
+        self._existing = {
+            row[0].casefold() for row in database.execute("SELECT name FROM pragma_table_xinfo(?)", (name,))
+        }
+
+    def set_formats(self, formats: Sequence[StateFormat]) -> None:
+        """Changes the types of the columns. The caller then puts all rows again."""
+        self.formats = formats
+        self._kinds = {field: self._kind_of(field) for field in self.columns}
+        self._retype()
+
+    def _kind_of(self, field: str) -> str:
+        return (
+            TIME if field in self._timestamps else next(filter(None, (f.column_kind(field) for f in self.formats)), "")
+        )
+
+    def _retype(self) -> None:
+        """Recreates the table if a column needs another type, which SQLite cannot alter. Readers' indexes stay."""
+        types = _FILE_TYPES if self._is_file else _MEMORY_TYPES
+        query = (
+            "SELECT sql FROM sqlite_schema WHERE tbl_name = ? COLLATE NOCASE AND sql NOTNULL ORDER BY type != 'table'"
+        )
+        before, *dependents = (sql for (sql,) in self._database.execute(query, (self.name,)).fetchall())
+        after = before
+        for field, kind in self._kinds.items():
+            column = f"(, {re.escape(quoted(self.columns[field]))})(?:{_ANY_TYPE})?(?=[,)])"
+            after = re.sub(column, r"\g<1>" + types.get(kind, ""), after, count=1, flags=re.IGNORECASE)
+        if after == before:
+            return
+        found = self._database.execute("SELECT name FROM pragma_table_info(?)", (self.name,)).fetchall()
+        table, columns = quoted(self.name), ", ".join(["_rowid_", *(quoted(name) for (name,) in found)])
+        for statement in (
+            f"CREATE TEMP TABLE crdtmesh_rows AS SELECT {columns} FROM {table}",  # noqa: S608
+            f"DROP TABLE {table}",
+            after,
+            f"INSERT INTO {table} ({columns}) SELECT * FROM temp.crdtmesh_rows",  # noqa: S608
+            "DROP TABLE temp.crdtmesh_rows",
+            *dependents,
+        ):
+            self._database.execute(statement)
+
+    def put(self, key: tuple[str, ...], value: Any) -> None:
+        """Inserts or updates the row of a value."""
+        fields = _fields(value)
+        if (descriptor := getattr(value, "DESCRIPTOR", self._message_type)) is not self._message_type:
+            self._message_type = descriptor
+            self._timestamps = set(filter(None, map(_timestamp_name, descriptor.fields)))
+            self.set_formats(self.formats)
+        if self._is_file and self.formats:
+            fields = {name: _in_utc(item) if self._kind_of(name) == TIME else item for name, item in fields.items()}
+        known = self._statements.get(tuple(fields))
+        if known is not None:
+            self._database.execute(known, (*key, *map(_cell, fields.values())))
+            return
+        cells: dict[str, Any] = dict(zip(self._keys, key, strict=True))
+        more = {}
+        for field, item in fields.items():
+            if column := self.column(field):
+                cells[column] = _cell(item)
+            else:
+                more[field] = item
+        if more:
+            if not self._has_more:
+                self._has_more = True
+                self._add(MORE)
+            cells[MORE] = _cell(more)
+        statement = self._upsert(cells)
+        self._database.execute(statement, [*cells.values()])
+        if not more:
+            if len(self._statements) == _SHAPES_MAX:
+                self._statements.clear()
+            self._statements[tuple(fields)] = statement
+
+    def _upsert(self, columns: Collection[str]) -> str:
+        """Returns an upsert. REPLACE would bypass a reader's triggers, and delete rows to satisfy its unique index."""
+        updated = [quoted(each) for each in (*self.columns.values(), *[MORE] * self._has_more)]
+        action = "UPDATE SET " + ", ".join(f"{each} = excluded.{each}" for each in updated) if updated else "NOTHING"
+        names, places = ", ".join(map(quoted, columns)), ", ".join("?" * len(columns))
+        conflict = f"ON CONFLICT ({', '.join(self._keys)}) DO {action}"
+        return f"INSERT INTO {quoted(self.name)} ({names}) VALUES ({places}) {conflict}"  # noqa: S608
+
+    def remove(self, key: tuple[str, ...]) -> None:
+        """Deletes a row, if it exists."""
+        which = " AND ".join(f"{each} = ?" for each in self._keys)
+        self._database.execute(f"DELETE FROM {quoted(self.name)} WHERE {which}", key)  # noqa: S608
+
+    def column(self, field: str) -> str:
+        """Returns the column of a field, which is added if necessary; an empty string if there are too many."""
+        if field not in self.columns and len(self.columns) < COLUMNS_MAX:
+            column = free_name(str(field), self._taken)
+            if not self._add(column):
+                return ""
+            self.columns[field] = column
+            self._taken.add(column.casefold())
+            self._kinds[field] = self._kind_of(field)
+            if self._kinds[field] in _MEMORY_TYPES:
+                self._retype()
+        return self.columns.get(field, "")
+
+    def _add(self, column: str) -> bool:
+        """Adds a column. Returns False if the table already has too many columns from earlier runs."""
+        if column.casefold() not in self._existing:
+            if len(self._existing) >= 5 * COLUMNS_MAX and column != MORE:
+                return False
+            self._database.execute(f"ALTER TABLE {quoted(self.name)} ADD COLUMN {quoted(column)}")
+            self._existing.add(column.casefold())
+        self._statements.clear()
+        return True
+
+
+def free_name(name: str, taken: Collection[str]) -> str:
+    """Returns a name that is not taken. SQLite ignores case, ends names at a zero, and reserves `sqlite_`."""
+    name = well_formed(name).replace("\0", "") or "_"
+    if name.casefold().startswith("sqlite_"):
+        name = f"_{name}"
+    while name.casefold() in taken:
+        name += "_"
+    return name
+
+
+def _timestamp_name(field: Any) -> str:
+    is_timestamp = field.message_type is not None and field.message_type.full_name == "google.protobuf.Timestamp"
+    return str(field.name) if is_timestamp and not field.is_repeated else ""
+
+
+def _in_utc(value: Any) -> Any:
+    """Converts a date and time with an offset to UTC, so that it sorts as text. Returns any other value unchanged."""
+    with contextlib.suppress(TypeError, ValueError, OverflowError):
+        if (time := dt.datetime.fromisoformat(value)).utcoffset():
+            return time.astimezone(dt.UTC).isoformat()
+    return value
+
+
+def _fields(value: Any) -> Mapping[str, Any]:
+    """Returns the fields that become columns. Those of a message have their `.proto` names."""
+    if not hasattr(value, "SerializeToString"):
+        return value if isinstance(value, Mapping) else {"value": value}
+    document = payload_json(value, value.DESCRIPTOR.file.pool)
+    del document["@type"]
+    if document and document.keys().isdisjoint(field.json_name for field in value.DESCRIPTOR.fields):
+        # A well-known type such as a timestamp has its own JSON format, and an unknown type is shown as its bytes.
+        return {"value": next(iter(document.values()))}
+    return {field.name: _field(value, field, document) for field in value.DESCRIPTOR.fields}
+
+
+def _field(message: Any, field: Any, document: Mapping[str, Any]) -> Any:
+    if field.is_repeated or field.type in (field.TYPE_MESSAGE, field.TYPE_GROUP, field.TYPE_ENUM):
+        return document.get(field.json_name)
+    return None if field.has_presence and not message.HasField(field.name) else getattr(message, field.name)
+
+
+def _cell(value: Any) -> Any:
+    if value is None or isinstance(value, str | int | float | bytes):
+        return scalar_cell(value)
+    try:
+        with contextlib.suppress(TypeError, ValueError):
+            return json_text(value)
+        with contextlib.suppress(TypeError, ValueError, CrdtError):  # the value contains types that JSON lacks
+            return shown(value)
+        return json_text(json.loads(json.dumps(value, default=str), parse_constant=str))  # NaN becomes text
+    except RecursionError:
+        return '"(nested too deeply)"'
