@@ -18,7 +18,7 @@ from typing import Any, Final, Literal, NamedTuple
 from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, conversion_for
 from crdtmesh.sdk.actors.mismatch import Check, Invalid, Mismatch
 from crdtmesh.sdk.actors.mismatch import mismatch as _mismatch
-from crdtmesh.sdk.actors.models import constrained, model_check
+from crdtmesh.sdk.actors.models import constrained, constructor_by_name, model_check
 from crdtmesh.sdk.actors.type_hints import bare, init_aliases, is_typed_dict, is_union, members_of, split
 from crdtmesh.sdk.actors.unions import Member, union_check
 from crdtmesh.sdk.errors import DefinitionError
@@ -295,13 +295,8 @@ def _dataclass_of(kind: type, scope: _Scope) -> Check:
     required = [name for name, field in fields.items() if not _has_default(field)]
     ignores_unknown = scope.ignores_unknown
     is_result = scope.purpose is Purpose.RESULT
-    aliases = init_aliases(kind)
-    names = {alias: name for name, alias in aliases.items() if alias not in fields}
-
-    def with_aliases(**values: Any) -> Any:
-        return kind(**{aliases.get(name, name): item for name, item in values.items()})
-
-    make = with_aliases if aliases else kind
+    names = {alias: name for name, alias in init_aliases(kind).items() if alias not in fields}
+    make = constructor_by_name(kind)
 
     def check(value: Any) -> Any:
         if type(value) is kind:

@@ -9,12 +9,12 @@ import functools
 import importlib.util
 import inspect
 import json
-from collections.abc import Sequence
-from typing import Annotated, Any, Final
+from collections.abc import Callable, Sequence
+from typing import Annotated, Any, Final, cast
 
 from crdtmesh.sdk.actors.mismatch import Check, Invalid, Mismatch, mismatch
 from crdtmesh.sdk.actors.records import path_text, records_in
-from crdtmesh.sdk.actors.type_hints import known_keys
+from crdtmesh.sdk.actors.type_hints import init_aliases, known_keys, pydantic_fields
 from crdtmesh.sdk.names import nearest
 from crdtmesh.wire import payloads
 
@@ -90,6 +90,28 @@ def constrained(check: Check, kind: Any, metadata: Sequence[Any]) -> Check:
             raise _mismatch_of(error) from None
 
     return constrained_check
+
+
+def constructor_by_name(kind: Any) -> Callable[..., Any]:
+    """Returns a constructor that takes a dataclass's fields by name. Pydantic's would ignore those with an alias."""
+    if all(field.validation_alias is None for field in pydantic_fields(kind).values()):
+        return cast("Callable[..., Any]", kind)
+    import pydantic
+    from pydantic_core import ArgsKwargs
+
+    def by_name(**values: Any) -> Any:
+        made = object.__new__(kind)
+        kind.__pydantic_validator__.validate_python(
+            ArgsKwargs((), values), self_instance=made, by_name=True, by_alias=False
+        )
+        return made
+
+    def by_alias(**values: Any) -> Any:
+        aliases = init_aliases(kind)
+        return kind(**{aliases.get(name, name): item for name, item in values.items()})
+
+    has_option = "by_name" in inspect.signature(pydantic.BaseModel.model_validate).parameters  # since Pydantic 2.11
+    return by_name if has_option else by_alias
 
 
 def _refuse_unknown(model: Any, sent: Any) -> None:

@@ -102,8 +102,6 @@ def pydantic_fields(kind: Any) -> Mapping[str, Any]:
 
 def init_aliases(kind: Any) -> dict[str, str]:
     """Returns the aliases that the constructor of a Pydantic dataclass takes in place of names, by field."""
-    if not getattr(kind, "__pydantic_config__", {}).get("validate_by_alias", True):
-        return {}
     aliases = {}
     for name, field in pydantic_fields(kind).items():
         choices = getattr(field.validation_alias, "choices", [field.validation_alias])

@@ -133,7 +133,7 @@ def test_write_to_an_aliased_field_of_a_pydantic_dataclass_is_stored(stored):
     @pydantic.dataclasses.dataclass(config={"alias_generator": to_camel})
     class Order:
         first_line: Line
-        total_cents: int = 0
+        total_cents: int = Field(0, validation_alias=pydantic.AliasPath("sums", 0))
 
     def raise_price(order):
         order.first_line.unit_price += 1
