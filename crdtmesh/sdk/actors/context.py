@@ -31,7 +31,9 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.actors.progress import Progress
     from crdtmesh.sdk.actors.responses import Response
     from crdtmesh.sdk.actors.typed_actions import Callee
+    from crdtmesh.sdk.client.client import Client
     from crdtmesh.sdk.errors import CallError
+    from crdtmesh.sdk.sync import Client as BlockingClient
 
 T = TypeVar("T")
 
@@ -55,6 +57,8 @@ class _Surroundings(Protocol):
     """The clock and the clients of a host."""
 
     def now(self) -> datetime: ...
+    def client(self) -> Client: ...
+    def blocking_client(self) -> BlockingClient: ...
 
 
 class Context(Generic[StateT]):
@@ -136,6 +140,36 @@ class Context(Generic[StateT]):
         if self._now is not None:
             return self._now.astimezone(UTC)
         return utc_now() if self.surroundings is None else self.surroundings.now()
+
+    @property
+    def client(self) -> Client:
+        """A client of this host's node, for an `async` action: `await ctx.client.instances("shop", parent="order")`.
+
+        All handlers share it, and the host closes it. Its calls are not part of the turn: they take effect at once,
+        are repeated by a retry, and are not checked for deadlocks. So call other actors through `actor` or `effect`.
+
+        Raises:
+            RuntimeError: the action is not `async`, or runs in a test without a node.
+        """
+        surroundings = self._of_host()
+        if self.calls is None:
+            advice = "declare it by `async def`, or use ctx.blocking_client in a synchronous job"
+            raise RuntimeError(f"action {self.action}: only an async action can use ctx.client; {advice}")
+        return surroundings.client()
+
+    @property
+    def blocking_client(self) -> BlockingClient:
+        """Like `client`, with methods that block. It is for a synchronous job, or another thread of a handler.
+
+        Raises:
+            RuntimeError: the action runs in a test without a node. A call raises it on the host's event loop.
+        """
+        return self._of_host().blocking_client()
+
+    def _of_host(self) -> _Surroundings:
+        if self.surroundings is None:
+            raise RuntimeError("a handler's client needs a node; in a test, use ActorTestKit.running")
+        return self.surroundings
 
     @property
     def headers(self) -> Mapping[str, str]:

@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from collections.abc import Callable
 from datetime import datetime
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.host.shared_clients import SharedBlockingClient, SharedClient
 
 
 class Surroundings:
@@ -17,6 +23,29 @@ class Surroundings:
     def __init__(self, endpoint: str | None, now: Callable[[], datetime]) -> None:
         self.now = now
         self._endpoint = endpoint
+        self._loop = asyncio.get_running_loop()
+        self._lock = threading.Lock()  # jobs run in threads
+        self._client: SharedClient | None = None
+
+    def client(self) -> SharedClient:
+        """Returns the client that all handlers share. It connects at its first call."""
+        # Imported late, because most hosts need no client and start faster without it.
+        from crdtmesh.sdk.host.shared_clients import SharedClient
+
+        if self._endpoint is None:
+            raise RuntimeError("a handler's client needs a node; in a test, use ActorTestKit.running")
+        with self._lock:
+            if self._client is None:
+                self._client = SharedClient(self._endpoint)
+            return self._client
+
+    def blocking_client(self) -> SharedBlockingClient:
+        """Returns a blocking client that uses the connection of `client`."""
+        from crdtmesh.sdk.host.shared_clients import SharedBlockingClient
+
+        return SharedBlockingClient(self.client(), self._loop)
 
     async def close(self) -> None:
-        """Releases what handlers have opened."""
+        """Ends the clients' connection, if there is one."""
+        if self._client is not None:
+            await self._client.disconnect()

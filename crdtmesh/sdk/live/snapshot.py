@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
+from types import GenericAlias
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, get_origin
 
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.live.base import LiveState
+from crdtmesh.wire.model_notes import sent_fields
 
 K = TypeVar("K")
 V = TypeVar("V")
+
+
+class _OfObjects(GenericAlias):
+    """An annotation such as `LWWMap[Product]`. Calling it creates the state that a host gives to a handler."""
+
+    def __call__(self, *initial: Any, **named: Any) -> Any:
+        from crdtmesh.sdk.actors.object_states import new_state  # that module builds on this one
+
+        return new_state(self, initial, named)
 
 
 class Snapshot(LiveState, Generic[V]):
@@ -21,6 +32,13 @@ class Snapshot(LiveState, Generic[V]):
         super().__init__()
         self._value = value
         self._before = value
+
+    if not TYPE_CHECKING:
+
+        def __class_getitem__(cls, of):
+            kind = get_origin(of) or of
+            is_record = isinstance(kind, type) and sent_fields(kind) is not None
+            return _OfObjects(cls, of) if is_record else super().__class_getitem__(of)
 
     def load_value(self, value: PlainValue) -> None:
         """Loads a full state."""
