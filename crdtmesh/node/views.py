@@ -160,6 +160,9 @@ def warnings_of(
             yield Condition.LISTENER_AWAY.says(actor=str(actor), messages=messages, hours=hours)
     for report in engine.woken().unreadable_work()[:UNREADABLE_SHOWN_MAX]:
         yield Condition.WORK_UNREADABLE.says(target=f"{report.actor} {report.action}", reason=report.message)
+    for case in engine.runtime.diverged_calls():
+        target = f"{case.actor} {case.action}"
+        yield Condition.WRITE_DIVERGED.says(caller=str(case.caller), target=target, cases=case.cases)
     yield from security.warnings()
     yield from membership.warnings(voters.everyone(), linked={link.peer for link in manager.links()})
     for name, trouble in manager.troubles().items():

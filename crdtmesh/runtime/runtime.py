@@ -43,6 +43,7 @@ from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.aliases import ALIASES
+from crdtmesh.runtime.registry.diverged_calls import Diverged
 from crdtmesh.runtime.registry.hosts import check_types
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
@@ -181,6 +182,10 @@ class Runtime:
     def pending_work(self) -> Iterator[ScheduledCall]:
         """Yields the queued work of the mesh; see `CallList.pending`."""
         return self._scheduler.list.pending()
+
+    def diverged_calls(self) -> list[Diverged]:
+        """Returns the recent nested writes that a retry has made again with another argument."""
+        return self._kernel.diverged.recent(self._kernel.now_ns)
 
     def unreadable_work(self) -> list[Unreadable]:
         """Returns an example for each action whose queued work waits because a local host cannot read it."""

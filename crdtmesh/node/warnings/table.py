@@ -133,6 +133,11 @@ class Condition(Enum):
         "queued work for {target:.200} waits, because this node's host cannot read it: {reason:.300}; deploy a release "
         "that can within a day, or drop the work with crdtmesh calls drop ID",
     )
+    WRITE_DIVERGED = _Row(
+        "a retried job or other task of {caller:.128} wrote to {target:.200} with another argument than an earlier "
+        "attempt, so both writes were applied (cases: {cases}). If only a timestamp or a random id differed, correct "
+        "the state, and name the call with ctx.actor(..., operation_id=...). Shown for a week, or until a restart",
+    )
     ACTORS_NOT_RUNNING = _Row(
         "the application {actors:.200} is not running, so this node is not ready: {reason:.500}",
     )

@@ -17,6 +17,7 @@ from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.events import Event
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.crash_blame import CrashBlame
+from crdtmesh.runtime.registry.diverged_calls import DivergedCalls
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.placement import Placement
@@ -83,6 +84,7 @@ class Kernel:
         gate_0_4: says whether all members support the features that version 0.3.0 lacks.
         remote_systems: the actor systems that run in other meshes.
         unreadable: the queued work that local hosts could not read.
+        diverged: the nested writes that a retry has made again with another argument.
         crashes: decides which task is blamed for a host's crash.
         takes_tasks: False once the node is shutting down, and starts no further durable call or message.
         earlier_runs: the replica ids under which this node wrote before.
@@ -103,6 +105,7 @@ class Kernel:
         self.gate_0_4: Final = FeatureGate(Ability.RELEASE_0_4)
         self.remote_systems: Final = RemoteSystems(options.remote_systems, self.gate)
         self.unreadable: Final = UnreadableWork()
+        self.diverged: Final = DivergedCalls()
         self.crashes: Final = CrashBlame()
         self._started_ns: Final = now_ns
         self.takes_tasks = True
