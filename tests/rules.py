@@ -229,6 +229,14 @@ ROWS: Final = (
         "tests/unit/crdtmesh/persistence/test_sqlite.py::test_changed_row_stops_the_load",
     ),
     Row(
+        "When does queued work run without one of its fields?",
+        "If a Pydantic model ignores the field, and no release of the action has declared it to any node.",
+        "crdtmesh/edge/grpc_api/declared_fields.py",
+        (
+            "tests/unit/crdtmesh/edge/grpc_api/test_declared_fields.py::test_work_waits_for_a_rolled_back_release_that_declared_its_field"
+        ),
+    ),
+    Row(
         "Which connection stays if two nodes dial each other?",
         "The one that the node with the lower name opened.",
         "crdtmesh/links/peering.py",
