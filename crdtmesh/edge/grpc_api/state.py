@@ -16,6 +16,7 @@ from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.removals import removal_of
 from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
+from crdtmesh.edge.grpc_api.errors import WARNING_TRAILER
 from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.grpc_api.linearizable_registers import SwapRequest, confirmed_page, read_confirmed, swap_of, swapped
 from crdtmesh.edge.grpc_api.offloaded_values import add_entries, is_large, read_into
@@ -69,6 +70,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         self, request: state_pb2.GetStateRequest, context: Context
     ) -> state_pb2.GetStateResponse:
         """Returns one entry."""
+        self._warn_if_remote(request.key.system, context)
         system, key = self._stored(request.key)
         refuse_private(system, key)
         level = level_from_proto(request.level, request.level_options)
@@ -126,6 +128,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         self, request: state_pb2.ListStateRequest, context: Context
     ) -> state_pb2.ListStateResponse:
         """Returns a page of a system's entries, ordered by key."""
+        self._warn_if_remote(request.system, context)
         size = min(request.page_size or PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX)
         after = _page_of(request.page_token)
         level = level_from_proto(request.level, request.level_options)
@@ -155,6 +158,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         self, request: state_pb2.UpdateStateRequest, context: Context
     ) -> state_pb2.UpdateStateResponse:
         """Applies operations atomically to one entry, or to several entries of one shard."""
+        self._warn_if_remote(request.key.system, context)
         level = level_from_proto(request.level, request.level_options)
         # `ByteSize` takes about 10 ms for a large request.
         is_much = request.ByteSize() > OFFLOAD_BYTES_MIN
@@ -206,6 +210,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         self, request: state_pb2.DeleteStateRequest, context: Context
     ) -> state_pb2.DeleteStateResponse:
         """Removes an entry."""
+        self._warn_if_remote(request.key.system, context)
         level = level_from_proto(request.level, request.level_options)
         if not request.key.type and not self._types_of(*self._stored(request.key)):
             key, removal = EntryKey(*self._stored(request.key), ""), None
@@ -245,6 +250,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         return await self._swap(request, context)
 
     async def _swap(self, request: SwapRequest, context: Context) -> state_pb2.SwapResponse:
+        self._warn_if_remote(request.key.system, context)
         name = state_pb2.StateKey(system=request.key.system, key=request.key.key, type=request.key.type or OPAQUE_TYPE)
         key, _ = await self._entry_update(name, values_pb2.Mutations())
         if key.type_name != OPAQUE_TYPE:
@@ -280,6 +286,10 @@ class StateServicer(state_pb2_grpc.StateServicer):
             type_name = known[0].key.type_name
         registry.get(type_name)
         return EntryKey(system, key, type_name), await operations_of(mutations, is_large=is_large)
+
+    def _warn_if_remote(self, system: str, context: Context) -> None:
+        if warning := self._engine.runtime.remote_systems.state_warning(system):
+            context.set_trailing_metadata(((WARNING_TRAILER, warning),))
 
     def _stored(self, name: state_pb2.StateKey) -> tuple[str, str]:
         """Returns the system and the key of an entry. The state of a renamed actor is stored under its first name."""

@@ -37,7 +37,14 @@ from crdtmesh.node.security.credential_files import (
     require_files,
 )
 from crdtmesh.node.security.endpoint_security import EndpointSecurity
-from crdtmesh.node.security.expiry import certificate_warnings, date_text, ends_soon, peer_warnings, token_warnings
+from crdtmesh.node.security.expiry import (
+    certificate_warnings,
+    client_warnings,
+    date_text,
+    ends_soon,
+    peer_warnings,
+    token_warnings,
+)
 from crdtmesh.node.security.ticket_keys import TicketKeys
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
@@ -450,6 +457,12 @@ class NodeSecurity:
 
     def _credential_warnings(self, now_s: float) -> Iterator[str]:
         yield from token_warnings(self.endpoints.tokens(), now_s=now_s)
+        with contextlib.suppress(OSError):
+            if self._config.identity.issued.exists():  # only on the machine with the CA's key
+                from crdtmesh.identity.joining import issued_expiries_s
+
+                issued = issued_expiries_s(self._config.identity)
+                yield from client_warnings(issued, self.revocations.is_revoked, now_s=now_s)
         if self.links is None:
             return
         remedy = self._config.identity.renewal(self._config.name)
