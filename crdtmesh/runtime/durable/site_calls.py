@@ -231,5 +231,7 @@ def _node_digits(node: str) -> str:
 
 
 def _add(receipts: dict[str, None], more: Iterable[str]) -> None:
-    """Adds receipts, up to as many as a target can hold."""
-    receipts.update(dict.fromkeys(islice(more, RECEIPTS_MAX - len(receipts))))
+    """Adds receipts. Beyond as many as a target can hold the oldest go, because it may have dropped them already."""
+    receipts.update(dict.fromkeys(more))
+    while len(receipts) > RECEIPTS_MAX:
+        del receipts[next(iter(receipts))]

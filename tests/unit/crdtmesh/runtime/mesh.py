@@ -225,6 +225,10 @@ class Node:
 
     # --- the disk
 
+    def persist(self, output: Persist) -> None:
+        """Handles a group of records that the replica writes."""
+        self.format = format_with(output.records, self.format)
+
     def sync(self) -> None:
         """Completes all pending disk writes."""
         for seq in self.unsynced:
@@ -290,7 +294,7 @@ class Node:
                 self.pushes.append(output)
             elif isinstance(output, Persist):
                 self.unsynced.append(output.seq)
-                self.format = format_with(output.records, self.format)
+                self.persist(output)
         if not self.is_disk_held:
             for seq in self.unsynced:
                 self.replica.persisted(seq, now_ns=self.now_ns)
