@@ -4,7 +4,7 @@ The tag is text, so that `serf members` can show it: `1;c=CLUSTER;s=START;l=PORT
 cluster's name and secret, so two meshes that share a gossip network never replicate to each other. START is the start
 id, which is new for each run. Optional flags follow:
 
-- `;r=1`: the node's disk has failed. With `;d=1`, it has only lost its database, and will resume.
+- `;r=1`: the node's store does not work. With `;d=1`, the node will resume when it does.
 - `;b=1`, `;k=1`, `;w=1`, `;o=1`, `;t=1`, `;f=1`: abilities that earlier versions lack.
 - `;u=1`: the node has not caught up, and does not count toward quorum.
 - `;e=TIME`: its certificate expires soon, and can't be renewed automatically.
@@ -51,7 +51,7 @@ class MeshTag:
         link_port: TCP port of its peer links.
         grpc_port: TCP port of its gRPC endpoint, for tools.
         is_read_only: its disk has failed, so it can't store writes of other nodes.
-        has_store_outage: it is read-only until its database answers again.
+        has_store_outage: it is read-only until its disk or database works again.
         abilities: the features that it supports and earlier versions lack.
         is_uncounted: it does not count toward quorum, because it has not caught up.
         expiry_s: when its certificate expires, in seconds since 1970, if an operator has to act; otherwise 0.

@@ -54,7 +54,7 @@ from crdtmesh.node.rights.stranded_rights import StrandedRights
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.security.trust import Trust
 from crdtmesh.node.shutdown import GracePeriod
-from crdtmesh.node.store_outages import announce_outages
+from crdtmesh.node.store_outages import Fitness, Health
 from crdtmesh.node.store_pool import StorePool, finish_restore
 from crdtmesh.node.voting.bootstrapper import Bootstrapper, search_s
 from crdtmesh.node.voting.invitation import Invitation
@@ -123,6 +123,8 @@ class Node:
         self._grace = GracePeriod(config.drain_timeout_s)
         self._stalls = StallWatch()
         self._closing = contextlib.AsyncExitStack()
+        self._has_shown_refusal = False
+        self._probes_update: asyncio.Task[None] | None = None
 
     # --- lifecycle
 
@@ -234,7 +236,8 @@ class Node:
     @property
     def is_ready(self) -> bool:
         """Whether the node is ready for calls."""
-        return self._state() == "ready" and not self._bootstrapper.lacks_state and not self._actors.problem
+        has_problem = bool(self._actors.problem or self.store_problem)
+        return self._state() == "ready" and not self._bootstrapper.lacks_state and not has_problem
 
     @property
     def actors_problem(self) -> str:
@@ -243,8 +246,8 @@ class Node:
 
     @property
     def store_problem(self) -> str:
-        """Why the store takes no writes now; empty if it does."""
-        return self._storage.problem
+        """Why the node cannot store its callers' writes, or they would be lost with it; empty if it can."""
+        return "the node is revoked" if self._security.access.is_node_revoked() else self._storage.problem
 
     # --- ClusterView
 
@@ -461,7 +464,7 @@ class Node:
             # In a thread: closing waits for the last commit, which reports back to this loop.
             await asyncio.to_thread(storage.close)
             error = storage.store.failure
-            if error and not (self._phase.is_read_only or self.failure):  # no caller has seen this failure
+            if error and not (self._phase.is_read_only or self._has_shown_refusal or self.failure):  # news to callers
                 logs.event(_LOG, logging.ERROR, "storage.failed", reason=str(error))
                 self.failure = _LAST_WRITE_REFUSED.format(error)
 
@@ -474,8 +477,10 @@ class Node:
         self._pool = StorePool(storage, self._engine, self._voters, members.is_present)
         if storage.claims:
             self._closing.callback(start_task(self._pool.run(), name="store pool").cancel)
-        if self.config.database is not None:
-            self._closing.callback(start_task(announce_outages(storage.store, members), name="store outages").cancel)
+        health = Health(self.name, self._engine, storage.store, members, self._fitness_changed)
+        self._closing.callback(start_task(health.run(), name="health").cancel)
+        self._security.observers.append(self._update_probes)
+        self._update_probes()
 
     def _load(self) -> Replica:
         replica = make_replica(self.config)
@@ -605,6 +610,17 @@ class Node:
         if self._stop_requested.is_set() and not self.failure:  # the node is stopping, so the warning would go unseen
             self.failure = _LAST_WRITE_REFUSED.format(reason)
 
+    def _fitness_changed(self, fitness: Fitness) -> None:
+        self._security.access.outage.change(fitness.refusal, is_aside=fitness.is_aside)
+        self._has_shown_refusal = self._storage.store.is_refusing and not self._stop_requested.is_set()
+        self._update_probes()
+
+    def _update_probes(self) -> None:
+        """Makes gRPC's health checks fail for the same problems of the store as `/health/ready`."""
+        if not (self.is_draining or self._engine.shutdown_begun.is_set()):
+            update = self._endpoints.grpc.set_serving(serving=not self.store_problem)
+            self._probes_update = start_task(update, name="health checks")
+
     def _engine_failed(self) -> None:
         self.failure = "the node hit an internal error; its log has the details, its data is as of the last commit"
         self.request_stop()
@@ -632,7 +648,7 @@ class Node:
         if self._phase.is_read_only or self.is_draining or self._engine.shutdown_begun.is_set():
             return "read_only" if self._phase.is_read_only else "draining"
         if self._storage.outage:
-            return "store_unreachable"
+            return "read_only" if self._storage.store.is_refusing else "store_unreachable"
         return "starting" if self._actors.are_awaited or self._bootstrapper.awaits_state else "ready"
 
     def _voter_gauges(self) -> VoterGauges:

@@ -40,8 +40,8 @@ _TEXT: Final = """
 # The disk and the node itself
 
 storage.failed
-    The disk refused a write. The node is [read-only](operations/storage.md#read-only) from then on.
-  > Free space or fix the disk, then restart the node.
+    The disk refused a write. The node is [read-only](operations/storage.md#read-only) until it succeeds.
+  > Free space or fix the disk. Restart the node only if `crdtmesh status` says so.
 
 storage.not_locked
     The file system of the data directory has no locks, as NFS without a lock manager. A second node could open the
@@ -49,8 +49,8 @@ storage.not_locked
   > Move the directory to a local disk, or enable locks on the mount.
 
 store.unreachable
-    The database that holds the node's store does not answer. Calls wait until it does.
-  > Check the database and the network; see `reason`.
+    The disk or database that holds the node's store does not answer. Nothing is acknowledged until it does.
+  > Check the disk, or the database and the network; see `reason`.
 
 store.not_moved
     The data directory already holds a store, so the configured database is not used.

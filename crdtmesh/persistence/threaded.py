@@ -160,6 +160,13 @@ class ThreadedStore:
         return max(0.0, now_s - running.began_s - commit_allowance_s(running.transaction, self._previous_commit_s))
 
     @property
+    def refusal(self) -> str:
+        """Why the store has failed, or the disk refuses the running commit; empty otherwise."""
+        if self.failure is not None:
+            return str(self.failure)
+        return self.outage if self.is_refusing else ""
+
+    @property
     def is_lost(self) -> bool:
         """Whether another process has taken the store, or the database has lost commits."""
         return isinstance(self.failure, StoreLost)

@@ -1,4 +1,4 @@
-"""With a full disk, a node reports the error, stops acknowledging writes, and loses nothing.
+"""With a full disk, a node reports the error, stops acknowledging writes, loses nothing, and resumes by itself.
 
 The data on a read-only disk can still be backed up.
 """
@@ -21,6 +21,8 @@ from crdtmesh.sdk.errors import CallError, StorageFailed
 from tests.e2e.actors import Goods
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, hosted, linked
+from tests.e2e.disks import is_ready
+from tests.e2e.shop import add as add_item
 from tests.e2e.watch import status, value
 
 SIZE_BYTES = 4 << 20
@@ -85,8 +87,10 @@ async def test_a_full_disk_makes_the_node_read_only_and_loses_nothing(nodes: Nod
     assert any("disk" in warning for warning in found.warnings)
     assert "read_only" in (await crdtmesh("status", endpoint=node.grpc)).out
 
-    await node.stop()
     _remount(small_disk, f"size={4 * SIZE_BYTES}")
+    assert await eventually(lambda: is_ready(node))
+    assert await eventually(lambda: add_item(node, "resumed"))
+    await node.kill()
     await node.start()
 
     assert "ready" == (await status(node)).state

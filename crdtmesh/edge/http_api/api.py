@@ -64,7 +64,7 @@ class HttpView(Protocol):
 
     @property
     def store_problem(self) -> str:
-        """Why the store currently accepts no writes; empty if it does."""
+        """Why the node cannot store its callers' writes; empty if it can."""
 
     @property
     def actors_problem(self) -> str:

@@ -1,7 +1,7 @@
 """The storage of a running node: opens the store that the settings select, and watches it.
 
-The watch reads the key file again, reports outages of the database, and stops a node whose store in a database has
-failed. A restart is all that such a node needs, whereas a failed disk needs an operator.
+The watch reads the key file again, logs outages of the store, and stops a node whose store in a database has failed. A
+restart is all that such a node needs, whereas a failed disk needs an operator.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from crdtmesh.persistence.sql.leases import Listing
 from crdtmesh.persistence.sql.store import SqlOptions, SqlStore
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
-from crdtmesh.persistence.threaded import ThreadedStore
+from crdtmesh.persistence.threaded import OUTAGE_S, ThreadedStore
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StorageStatus, UnheldStore
@@ -43,9 +43,6 @@ _LOG: Final = logging.getLogger(__name__)
 WATCH_PERIOD_S: Final = 0.25
 FILES_PERIOD_S: Final = 2.0
 """Interval at which the key file is read again and the `DatabaseNote` is written."""
-
-OUTAGE_S: Final = 2.0
-"""A database that is silent for this long counts as unreachable. It is less than `LeaseTimes.watch_s`."""
 
 UNHELD_SHOWN_MAX: Final = 100
 """Bounds the size of a status. `crdtmesh stores` lists all stores."""
@@ -104,7 +101,9 @@ class NodeStorage:
 
     def _open_file(self, completed: Completion) -> None:
         config = self.config
-        options = SqliteOptions(directory=config.data_path, node=config.name, cluster=config.cluster, keys=self._keys)
+        options = SqliteOptions(
+            directory=config.data_path, node=config.name, cluster=config.cluster, keys=self._keys, awaits_disk=True
+        )
         store = SqliteStore(options, completed)
         self._opened(store)
         if not store.is_exclusive:
@@ -206,10 +205,14 @@ class NodeStorage:
 
     @property
     def outage(self) -> str:
-        """Why calls wait for the database; empty while it answers."""
+        """The warning about a store that does not work, but may recover; empty without one."""
         store = self.store
-        if store.failure is not None or store.silent_s < OUTAGE_S:
+        if store.failure is not None or not (store.is_refusing or store.silent_s >= OUTAGE_S):
             return ""
+        if store.is_refusing:
+            return Condition.DISK_REFUSES.says(directory=self.config.data_path, reason=store.outage)
+        if self._url is None:
+            return Condition.DISK_HANGS.says(directory=self.config.data_path, seconds=round(store.silent_s))
         reason = store.outage or "no reply"
         return Condition.STORE_UNREACHABLE.says(url=self._url, seconds=round(store.silent_s), reason=reason)
 
@@ -219,9 +222,9 @@ class NodeStorage:
 
         It names no address, because health probes are public.
         """
-        if self.store.failure is not None:
+        if self.store.refusal:
             return "the store refused a write"
-        return "the database does not answer" if self.outage else ""
+        return f"the {'database' if self._url else 'disk'} does not answer" if self.outage else ""
 
     def view(self) -> StorageStatus:
         """Returns the store as `status` shows it."""
@@ -291,12 +294,11 @@ class NodeStorage:
         while store.failure is None:
             await asyncio.sleep(WATCH_PERIOD_S)
             if (is_unreachable := bool(self.outage)) and not was_unreachable:
-                logs.event(_LOG, logging.WARNING, "store.unreachable", store=self.location, reason=store.outage)
+                self._log_outage()
                 # Another process may soon take the store, so this node must not answer as a voter meanwhile.
                 _await_store(engine)
             elif was_unreachable and not is_unreachable and store.failure is None:
                 logs.event(_LOG, logging.INFO, "store.reachable", store=self.location)
-            engine.replica.lease.suspend(is_suspended=is_unreachable)
             if len(key_ids) > 1 and len(store.key_ids) == 1:
                 logs.event(_LOG, logging.INFO, "store.encrypted", key=store.key_ids[0])
             was_unreachable, key_ids = is_unreachable, store.key_ids
@@ -310,6 +312,12 @@ class NodeStorage:
         _await_store(engine)  # an idle node learns of the failure by this write
         if self._url is not None:
             on_lost(str(store.failure))
+
+    def _log_outage(self) -> None:
+        if self.store.is_refusing:
+            logs.event(_LOG, logging.ERROR, "storage.failed", reason=self.store.outage)
+        else:
+            logs.event(_LOG, logging.WARNING, "store.unreachable", store=self.location, reason=self.store.outage)
 
     def reload_keys(self) -> None:
         """Reads the key file again. A new first key starts a rotation."""

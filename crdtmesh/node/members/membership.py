@@ -89,7 +89,7 @@ class Membership:
         # The short ids of the live nodes that had no link at the last check.
         self._unlinked: set[str] = set()
         self._on_change = on_change
-        self._ignores_outages = False
+        self._ignores_outages = True
         # A node without discovery does not contact the peers of its last run either.
         self._remembered = None if config.discovery == "none" else RememberedPeers(files or NodeFiles(config.data_path))
         # A trial cluster uses the faster timing, because it runs on one machine and users wait for it to detect faults.
@@ -143,11 +143,12 @@ class Membership:
         self._publish_tag(dataclasses.replace(self._tag, is_read_only=True, has_store_outage=False))
 
     def set_store_outage(self, *, is_announced: bool, may_be_shared: bool) -> None:
-        """Announces or withdraws an outage of the database. While it may be shared, those of peers are ignored."""
+        """Announces or withdraws an outage of the store. While it may be shared, those of peers are ignored."""
         if may_be_shared != self._ignores_outages:
             self._ignores_outages = may_be_shared
             self._on_change()
-        if is_announced != self._tag.has_store_outage:
+        has_failed = self._tag.is_read_only and not self._tag.has_store_outage
+        if is_announced != self._tag.has_store_outage and not has_failed:
             self._publish_tag(dataclasses.replace(self._tag, is_read_only=is_announced, has_store_outage=is_announced))
 
     def _publish_tag(self, tag: MeshTag) -> None:
@@ -196,6 +197,10 @@ class Membership:
             if member.name != self._config.name
         }
 
+    def peer_tags(self) -> dict[str, MeshTag]:
+        """Returns what each other node announces that is not known to be gone."""
+        return {member.name: tag for member, tag in self._present() if member.name != self._config.name}
+
     def trust_peers(self, *, includes_dead: bool = True) -> dict[str, gossip.Endpoint]:
         """Returns the gossip addresses of the other nodes that support the trust exchange and have not left."""
         return {
@@ -236,7 +241,7 @@ class Membership:
         return {member.name: tag.start_id.hex() for member, tag in self._present()}
 
     def read_only(self) -> set[str]:
-        """Names of the nodes whose disk has failed, or that have lost a database which is not down for this node."""
+        """Names of the nodes whose store has failed, or has an outage that this node does not share."""
         return {
             member.name
             for member, tag in self._present()

@@ -56,11 +56,19 @@ class Condition(Enum):
     READ_ONLY = _Row(
         "the disk refused a write ({reason}); nothing is acknowledged: fix the disk, then restart", THIS_RUN
     )
+    DISK_REFUSES = _Row(
+        "the disk of {directory} refuses writes ({reason}); nothing is acknowledged: free some space or fix the disk, "
+        "and the node resumes by itself"
+    )
+    DISK_HANGS = _Row(
+        "a write to the disk of {directory} is {seconds} s overdue; nothing is acknowledged: check the disk, and the "
+        "node resumes by itself"
+    )
     COPIED = _Row("another process used this node's replica id; the node took a new id", THIS_RUN)
     EMPTY = _Row("this node starts empty; {elsewhere}", THIS_RUN, "data.elsewhere")
     DISK_NEARLY_FULL = _Row(
-        "the disk of {directory} has {mib} MiB left: free some space, because after a refused write the node accepts "
-        "no updates until it is restarted",
+        "the disk of {directory} has {mib} MiB left: free some space, because a node with a full disk accepts no "
+        "updates",
     )
     DESCRIPTORS_USED = _Row(
         "{used} of {most} file descriptors are used up: at the limit, clients can't connect and files can't be "
@@ -86,7 +94,7 @@ class Condition(Enum):
 
     # --- its store
 
-    STORE_UNREACHABLE = _Row("the database {url} has not answered for {seconds} s ({reason}); calls wait until it does")
+    STORE_UNREACHABLE = _Row("the database {url} has not answered for {seconds} s ({reason}); nothing is acknowledged")
     STORE_NOT_MOVED = _Row(
         "{directory} already holds a store, so {url} is not used. To move the store, stop the node and run with its "
         "variables: crdtmesh backup move.backup {flags} && crdtmesh restore move.backup {flags}",
@@ -185,7 +193,10 @@ class Condition(Enum):
         "this node is isolated, and serves only local clients, because its certificate is not valid yet: it begins on "
         "{at}, and the clock says {now}. Set the clock, or if it is right, run {remedy}",
     )
-    REVOKED = _Row("this node is isolated, because its certificate is revoked; to readmit it, run {remedy}")
+    REVOKED = _Row(
+        "this node is isolated, because its certificate is revoked: it refuses callers on other machines, and the "
+        "writes of its own machine reach no other node; to readmit it, run {remedy}"
+    )
     REVOCATIONS_NOT_STORED = _Row(
         "{path} can't be updated, so this node forgets revocations when it restarts, and gets no new gossip key: check "
         "the file, the permissions of its folder and the free space",
@@ -280,7 +291,7 @@ class Condition(Enum):
         "restart the node",
     )
     VOTERS_WITHOUT_DATABASE = _Row(
-        "voters that can't write to their database: {names}{share}; crdtmesh status on them names the cause",
+        "voters that can't write to their disk or database: {names}{share}; crdtmesh status on them names the cause",
     )
     VOTER_WITHOUT_DATA = _Row(
         "{name!r} started without its data, as did more than half of the voters. What they had acknowledged may be "
