@@ -25,6 +25,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.rights.own_rights import RUNS_MAX
 from crdtmesh.persistence.base import StateRows
 from crdtmesh.replication.ended_runs.claims import CONFIRMATIONS_KEY
+from crdtmesh.replication.ended_runs.succession import LAG_STARTS
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
@@ -67,7 +68,7 @@ def _restart(mesh: RestartingMesh, name: str) -> None:
     replica, disk = mesh.replicas[name], mesh.disks[name]
     mesh.isolate(name)
     replica.renew_replica_id(mesh.rng.randbytes(16))
-    replica.succession.begin(disk.runs)
+    replica.succession.begin(disk.runs, lag=mesh.lag)
     disk.runs = [*disk.runs, replica.replica_id][-RUNS_MAX:]
     if len(mesh.replicas) > 1:
         mesh.link(name)
@@ -95,12 +96,12 @@ def _join(mesh: RestartingMesh, name: str) -> None:
     raise RuntimeError("the new node did not catch up")
 
 
-def aged(starts: int, *, linked_starts: int = _LINKED_STARTS) -> TimedMesh:
+def aged(starts: int, *, linked_starts: int = _LINKED_STARTS, lag: int = LAG_STARTS) -> TimedMesh:
     """Returns a mesh whose nodes have started this many times, and have then all updated every counter.
 
     The first node is alone until only `linked_starts` remain.
     """
-    mesh = TimedMesh(1, ReplicationOptions())
+    mesh = TimedMesh(1, ReplicationOptions(), lag=lag)
     lone_starts = max(0, starts - linked_starts)
     mesh.join(NODES[0])
     for start in range(lone_starts):

@@ -80,6 +80,7 @@ class OffloadedUpdate(OffloadedWork):
         self._clock = shard.mutation.clock.copy()
         self._keeps_deleted = shard.mutation.keeps_deleted
         self._predecessors = shard.predecessors if all(part.seen is part.copy for part in self._parts) else None
+        self._has_folded = False
         self._wall_ms = wall_ms
         self._own_store: Any = None
         self._done: list[tuple[Entry, Ready, bytes]] = []
@@ -96,7 +97,8 @@ class OffloadedUpdate(OffloadedWork):
             now_ms=self._wall_ms,
             keeps_deleted=self._keeps_deleted,
         )
-        mutation.predecessors = self._predecessors
+        if self._predecessors is not None:  # a fold must be reported in the commit that has it, and not by a thread
+            mutation.predecessors = self._predecessors._replace(on_fold=self._on_fold)
         try:
             deltas = [mutate_all(entry.data_type, seen.store, did, mutation) for entry, _, seen, did in self._parts]
         except CrdtError:
@@ -121,6 +123,9 @@ class OffloadedUpdate(OffloadedWork):
             row = b"" if is_document else write_row(entry.name, entry.data_type, ready[0], table)
             self._done.append((entry, ready, row if len(row) > OFFLOAD_BYTES_MIN else b""))
         self.event = event
+
+    def _on_fold(self) -> None:
+        self._has_folded = True
 
     def use(self) -> None:
         """Attaches this result to the update, unless the entries or the shard's next dot have changed meanwhile."""
@@ -164,6 +169,8 @@ class OffloadedUpdate(OffloadedWork):
     def join(self) -> list[Change]:
         """Applies the event, like `Shard.update_all`. Call it only once. Complexity: O(changed entries)."""
         assert self.event is not None
+        if self._has_folded and self._predecessors is not None:
+            self._predecessors.on_fold()
         mutation = self.shard.mutation
         mutation.next = self.event.last + 1
         mutation.clock.observe(self._clock.time, now_ms=self._wall_ms)

@@ -155,6 +155,7 @@ class Replica:
         }
         self._on_flush: Final[Mapping[FlushStep, Callable[[], None]]] = {
             FlushStep.BACKGROUND: lambda: kernel.pacer.flush(kernel.now_ns),
+            FlushStep.SUCCESSION: self.succession.flush,
             **self._quorum.on_flush,
             FlushStep.TOKENS: self._tokens.flush,
             FlushStep.EVENT_WRITER: self._event_writer.flush,
@@ -233,6 +234,7 @@ class Replica:
         self._explainer.peer_down(peer)
         self._bases.peer_down(peer)
         self._quorum.peer_down(peer)
+        self.succession.wake()
 
     def compact_ended_runs(self, *, is_supported: bool) -> None:
         """Turns shared bases and the folding of counters on or off (`ended_runs`). All members must support them."""

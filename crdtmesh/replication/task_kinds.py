@@ -18,6 +18,7 @@ class FlushStep(enum.IntEnum):
     """The components that may have work to do before the next disk write, in the order in which they run."""
 
     BACKGROUND = enum.auto()
+    SUCCESSION = enum.auto()
     RECOVERY = enum.auto()
     HANDOVER = enum.auto()
     VOTER = enum.auto()

@@ -1,6 +1,8 @@
 """Histories of counters on machines that restart hundreds of times.
 
-Pushes get lost, members stay away, a non-voter is replaced, and disks are set back or swapped with their copies. The
+Pushes get lost, members stay away, a non-voter is replaced, and disks are set back or swapped with their copies. A
+snapshot stands in for a node until the original returns, and a node starts on its image from before the others joined.
+Such a disk may be refused only if the lag cannot protect it, and is then replaced by an empty disk. The
 rights of a bounded counter are spent, transferred and reclaimed. After each step, every node's count must be exactly
 the sum of the updates that it has applied. A session token must never be accepted by a node that lacks its events. At
 the end, further restarts must not make counters or tokens larger.
@@ -17,10 +19,12 @@ from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, EventRun
-from simulations.restarts.mesh import RestartingMesh
+from simulations.restarts.mesh import Disk, RestartingMesh
 
 RESTARTS: Final = 200
 VOTERS: Final = "abc"
+# Far below the production value, so that a history crosses it often.
+LAG: Final = 3
 RESET: Final = EntryKey("shop", "reset", "PNCounter")
 _INCREMENT: Final = Operation("increment", (1,))
 _NESTED: Final = Operation("update", ("milk", "PNCounter", "increment", 1))
@@ -54,7 +58,7 @@ class RestartHistory:
 
     def __init__(self, seed: int) -> None:
         options = ReplicationOptions(shards=2, checkpoint_log_rows=16, trim_runs_min=16, base_runs_min=2)
-        self.mesh = RestartingMesh(seed, options)
+        self.mesh = RestartingMesh(seed, options, lag=LAG)
         self.rng = self.mesh.rng
         self.restarts = 0
         self._increments: dict[Counter, list[EventRun]] = {counter: [] for counter in COUNTERS}
@@ -65,12 +69,17 @@ class RestartHistory:
         self._tokens: list[tuple[bytes, set[EventRun]]] = []
         self._away = ""
         self._non_voter = "pod"
-        for name in VOTERS:
+        self.refusals = 0
+        self._image = self._make_image()
+        for name in VOTERS[1:]:
             self.mesh.join(name)
         self.mesh.join(self._non_voter, votes=False)
 
-    def run(self, restarts: int) -> None:
-        """Runs the history. Raises `Violation` at the first failed check."""
+    def run(self, restarts: int, *, only: str = "") -> None:
+        """Runs the history. Raises `Violation` at the first failed check.
+
+        With `only`, each node first starts a few times, all further steps have this name, and sizes are not checked.
+        """
         steps: dict[Callable[[str], None], int] = {
             self._work_a_day: 40,
             self._use_rights: 15,
@@ -78,15 +87,25 @@ class RestartHistory:
             self._stay_away: 3,
             self._set_back: 2,
             self._swap_with_a_copy: 1,
+            self._let_a_snapshot_stand_in: 4,
+            self._start_on_the_image: 1,
             self._reset: 1,
             self._replace_the_non_voter: 1,
         }
+        if only:
+            steps = {getattr(self, f"_{only}"): 1}
+            self._age()
+            self.restarts = 0
         while self.restarts < restarts:
             name = self.rng.choice([each for each in VOTERS if each != self._away])
             self.rng.choices(list(steps), list(steps.values()))[0](name)
             self._check_counts()
+            if self.mesh.refused:
+                raise Violation(f"the disk of {min(self.mesh.refused)} was refused although it could be merged")
             self._check_a_token(name)
-        self._check_sizes()
+        if not only:
+            self._check_sizes()
+        self._heal()
         self._check_counts()
         if (least := min(self._rights(VOTERS[0]).values())) < 0:
             raise Violation(f"a run has used {-least} more rights than it had")
@@ -105,6 +124,12 @@ class RestartHistory:
     def _heal(self) -> None:
         self._away = ""
         self.mesh.heal()
+
+    def _age(self) -> None:
+        self._heal()
+        for name in VOTERS * LAG:
+            self._restart(name)
+            self._sell(name)
 
     def _sell(self, name: str, counters: tuple[Counter, ...] = COUNTERS) -> None:
         if STOCK in counters:
@@ -178,7 +203,8 @@ class RestartHistory:
         self.mesh.isolate(witness)
         self._away = witness
         self.mesh.disks[name] = snapshot
-        self._restart(name)
+        for _ in range(LAG):
+            self._restart(name)
         if self.rng.random() < 0.5:
             self._return_without_repairs(witness)
         self._sell(name)
@@ -189,15 +215,20 @@ class RestartHistory:
         mesh = self.mesh
         mesh.link(name)
         for _ in range(4):
-            while ways := [way for way, payloads in mesh.links.items() if payloads]:
-                for way in ways:
-                    if way[0] == name and b"\x04shop" in mesh.links[way][0][:8]:
-                        mesh.links[way].popleft()
-                    else:
-                        mesh.deliver(*way)
+            self._deliver_without_counters(name)
             mesh.now_ns += mesh.options.repair_interval_ns
             for each in mesh.replicas:
                 mesh.tick(each)
+
+    def _deliver_without_counters(self, name: str) -> None:
+        """Delivers all messages, except a node's messages about the counters' system."""
+        mesh = self.mesh
+        while ways := [way for way, payloads in mesh.links.items() if payloads]:
+            for way in ways:
+                if way[0] == name and b"\x04shop" in mesh.links[way][0][:8]:
+                    mesh.links[way].popleft()
+                else:
+                    mesh.deliver(*way)
 
     def _swap_with_a_copy(self, name: str) -> None:
         """Runs a node offline on its disk, then on an earlier copy of the stopped disk, then on the original again."""
@@ -206,6 +237,7 @@ class RestartHistory:
         original = self.mesh.disks[name]
         copied = copy.deepcopy(original)
         self._restart(name)
+        self._sell(name)  # these updates fold, and their pushes are lost
         self.mesh.isolate(name)
         self._sell(name)
         self.mesh.disks[name] = copied
@@ -215,11 +247,94 @@ class RestartHistory:
         self.mesh.disks[name] = original
         self._restart(name)
 
+    def _make_image(self) -> Disk:
+        """Lets the first voter work alone for a few starts, and returns a copy of its disk."""
+        name = VOTERS[0]
+        self.mesh.join(name)
+        self._sell(name)
+        for _ in range(self.rng.choice((0, 2 * LAG))):
+            self._restart(name)
+            self._sell(name)
+        image = copy.deepcopy(self.mesh.disks[name])
+        self._restart(name)
+        return image
+
+    def _start_on_the_image(self, _: str) -> None:
+        """Starts the first voter on its image, without a network at first. Afterwards it returns to its own disk."""
+        mesh, name = self.mesh, VOTERS[0]
+        self._sell(name)
+        self._heal()
+        original = mesh.disks[name]
+        mesh.disks[name] = copy.deepcopy(self._image)
+        starts = self.rng.choice((1, 1, LAG + 1))
+        has_sold = self.rng.random() < 0.7
+        for _start in range(starts):
+            self._start_offline(name, sells=has_sold)
+        self._meet(name, may_be_refused=has_sold and len(self._image.runs) + starts > LAG)
+        mesh.disks[name] = original
+        self._restart(name)
+
+    def _let_a_snapshot_stand_in(self, name: str) -> None:
+        """Replaces a node with a snapshot of its running disk for some starts. Then the original returns."""
+        mesh = self.mesh
+        self._heal()
+        self._restart(name)
+        self._sell(name, tuple(self.rng.sample(COUNTERS, 2)))
+        mesh.drain()
+        snapshot = copy.deepcopy(mesh.disks[name])
+        ending = self.rng.choice(("idle", "offline", "offline", "pushes lost", "folds lost"))
+        if ending == "offline":
+            mesh.isolate(name)
+        if ending != "idle":
+            self._sell(name)
+        if ending == "folds lost":
+            self._deliver_without_counters(name)
+        original, mesh.disks[name] = mesh.disks[name], snapshot
+        starts = self.rng.choice((1, LAG - 1, LAG, LAG + 2))
+        for _ in range(starts):
+            self._restart(name)
+            self._sell(name)
+            mesh.drain()
+        self._heal()
+        mesh.disks[name] = original
+        self._start_offline(name, sells=self.rng.random() < 0.5)
+        self._meet(name, may_be_refused=ending == "pushes lost" or (ending != "idle" and starts >= LAG))
+
+    def _start_offline(self, name: str, *, sells: bool) -> None:
+        self.restarts += 1
+        self.mesh.start(name)
+        self.mesh.wait(1_000)
+        if sells:
+            self._sell(name)
+
+    def _meet(self, name: str, *, may_be_refused: bool) -> None:
+        """Links a node that runs on an old disk. If the disk is refused, an empty disk replaces it."""
+        mesh = self.mesh
+        digest = mesh.replicas[name].digest("shop")
+        mesh.link(name)
+        self._heal()
+        self._check_counts()
+        if name not in mesh.refused or not may_be_refused:
+            return
+        self.refusals += 1
+        peer = mesh.refused[name].peer
+        if mesh.replicas[name].digest("shop") != digest:
+            raise Violation(f"the refused disk of {name} was changed")
+        for counter, events in self._increments.items():
+            unsent = self._applied(name, counter) - self._applied(peer, counter)
+            if unsent and counter.key not in mesh.refused[name].unsent:
+                raise Violation(f"the refusal of {name} does not list {counter.key.key}")
+            self._increments[counter] = [event for event in events if event not in unsent]
+        mesh.disks[name] = Disk()
+        self._restart(name)
+        self._heal()
+
     def _reset(self, name: str) -> None:
         """Resets a counter at a node that is partitioned right after it has confirmed the writer's claim."""
         self.mesh.update(name, RESET, _INCREMENT)
         self._heal()
-        self._restart(name)
+        for _ in range(LAG):
+            self._restart(name)
         self.mesh.isolate(self._non_voter)
         self.mesh.update(self._non_voter, RESET, Operation("reset"))
         self.mesh.wait(5_000, 5_000)
@@ -274,6 +389,7 @@ class RestartHistory:
             raise Violation(f"{reader} accepts a session token whose events it lacks")
 
     def _check_sizes(self) -> None:
+        self._age()
         totals, token_bytes = self._settled_sizes()
         self._away = self._non_voter
         self.mesh.isolate(self._away)
@@ -281,7 +397,7 @@ class RestartHistory:
             self._restart(name)
             self._sell(name)
         totals_after, token_bytes_after = self._settled_sizes()
-        if totals_after > totals:
+        if totals_after > totals + LAG * len(VOTERS):  # the rows of a bounded counter may wait for a further lag
             raise Violation(f"restarts grew the counters from {totals} to {totals_after} totals")
         if token_bytes_after > token_bytes + 8:
             raise Violation(f"restarts grew a session token from {token_bytes} to {token_bytes_after} bytes")
@@ -301,11 +417,11 @@ class RestartHistory:
         return totals, len(replica.token(COUNTERS[0].key))
 
 
-def history(seed: int, restarts: int = RESTARTS) -> list[str]:
+def history(seed: int, restarts: int = RESTARTS, *, only: str = "") -> list[str]:
     """Runs the history of a seed and returns its violations."""
     run = RestartHistory(seed)
     try:
-        run.run(restarts)
+        run.run(restarts, only=only)
     except Violation as violation:
         return [f"after {run.restarts} restarts: {violation}"]
     return []

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.rights.own_rights import RUNS_MAX
 from crdtmesh.persistence.base import StoreImage
+from crdtmesh.replication.ended_runs.admission import Admission, Refusal
+from crdtmesh.replication.ended_runs.succession import LAG_STARTS
 from crdtmesh.replication.levels import MESH_SYSTEM, NON_VOTERS_KEY, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Committed, EntryKey, Event, EventRun, Persist
@@ -28,9 +30,12 @@ class RestartingMesh:
     Attributes:
         events: the latest outputs of all replicas.
         sent_bytes: the total size of the delivered payloads.
+        refused: the nodes whose disks were refused since their start. They get no further links.
     """
 
-    def __init__(self, seed: int, options: ReplicationOptions) -> None:
+    def __init__(self, seed: int, options: ReplicationOptions, *, lag: int = LAG_STARTS) -> None:
+        self.lag = lag
+        self.refused: dict[str, Refusal] = {}
         self.rng = random.Random(seed)
         self.options = options
         self.now_ns = SECOND_NS
@@ -48,6 +53,7 @@ class RestartingMesh:
     def start(self, name: str) -> None:
         """Starts a node from its disk, without links. If it is running, it crashes first."""
         self.isolate(name)
+        self.refused.pop(name, None)
         disk = self.disks.setdefault(name, Disk())
         replica = self.replicas[name] = Replica(
             self.options,
@@ -58,7 +64,7 @@ class RestartingMesh:
             wall_ms=self.wall_ms,
         )
         replica.load(disk.store.load())
-        replica.succession.begin(disk.runs)
+        replica.succession.begin(disk.runs, lag=self.lag)
         replica.compact_ended_runs(is_supported=True)
         disk.runs = [*disk.runs, replica.replica_id][-RUNS_MAX:]
 
@@ -71,14 +77,28 @@ class RestartingMesh:
         self.wait(1_000, 1_000)
 
     def link(self, name: str, *, without: str = "") -> None:
-        """Links a node to all others."""
+        """Links a node to all others that admit it."""
         for peer in self.replicas:
-            if peer not in (name, without) and (name, peer) not in self.links:
+            if peer not in (name, without) and (name, peer) not in self.links and self._admits(name, peer):
                 self.links[name, peer] = deque()
                 self.links[peer, name] = deque()
                 for one, other in ((name, peer), (peer, name)):
                     self.replicas[one].peer_up(other, now_ns=self.now_ns)
                     self.flush(one)
+
+    def _admits(self, name: str, peer: str) -> bool:
+        """Runs the check that precedes a link, and records a refusal."""
+        if name in self.refused or peer in self.refused:
+            return False
+        inboxes: dict[str, deque[bytes]] = {name: deque(), peer: deque()}
+        checks = {
+            one: Admission(self.replicas[one].succession, other, inboxes[other].append)
+            for one, other in ((name, peer), (peer, name))
+        }
+        while receivers := [one for one in inboxes if inboxes[one]]:
+            checks[receivers[0]].receive(inboxes[receivers[0]].popleft())
+        self.refused |= {one: check.refusal for one, check in checks.items() if check.refusal is not None}
+        return not checks[name].has_conflict
 
     def isolate(self, name: str, *, keep: str = "") -> None:
         """Takes a node's links down, and drops the messages in flight."""

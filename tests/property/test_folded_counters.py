@@ -34,22 +34,28 @@ class Machine:
         self.runs.append(self.rng.randbytes(16))
         self.state = State(before.data_type, before.table, replica_id=self.runs[-1])
         self.state.join(before)
-        self.state._mutation.predecessors = Predecessors(frozenset(), frozenset())
+        self.state._mutation.predecessors = Predecessors(frozenset(), frozenset(), frozenset(), lambda: None)
 
-    def confirm(self, machines: list["Machine"]) -> None:
+    def confirm(self, machines: list["Machine"], lag: int = 1) -> None:
         for machine in machines:
             machine.state.join(self.state.delta())
-        ended = frozenset(self.runs[:-1])
-        self.state._mutation.predecessors = Predecessors(ended, frozenset(map(self.state.table.intern, ended)))
+        ended = frozenset(self.runs[:-lag])
+        replicas = frozenset(map(self.state.table.intern, ended))
+        self.state._mutation.predecessors = Predecessors(ended, replicas, frozenset(self.runs[-lag:-1]), lambda: None)
 
     def apply(self, name: str, *arguments) -> None:
         self.state.apply(Operation(name, arguments))
 
     def reclaim(self) -> None:
+        holders = self._holders()
         for run in self.runs[:-1]:
-            store = self.store
-            if BOUNDED_COUNTER.held(store, run) or run in BOUNDED_COUNTER.reusable_accounts(store, self.runs[-1]):
+            if run in holders:
                 self.apply("reclaim", run.hex())
+                holders = self._holders()
+
+    def _holders(self) -> set[bytes]:
+        holders = {run for run, held in BOUNDED_COUNTER.rights(self.store).items() if held}
+        return holders | BOUNDED_COUNTER.reusable_accounts(self.store, self.runs[-1])
 
 
 def machines_of(data_type, rng: random.Random) -> list[Machine]:
@@ -87,7 +93,7 @@ def test_bounded_counter_never_oversells_and_ends_with_one_row_for_each_machine(
                     one.restart()
                     one.reclaim()
                 case 5 if seed % 4:  # without folding, the store grows large enough for an index
-                    one.confirm(machines)
+                    one.confirm(machines, lag=1 + seed % 3)
                 case _:
                     one.state.join(other.state)
         held = BOUNDED_COUNTER.held(one.store, one.runs[-1])
@@ -105,6 +111,34 @@ def test_bounded_counter_never_oversells_and_ends_with_one_row_for_each_machine(
     assert 3 == len(machines[0].store)
     # Each peer's anchor and current run, and two pairs for the row's own anchor.
     assert 6 >= max(len(transfers) for *_, transfers in machines[0].store.values())
+
+
+@pytest.mark.parametrize("idle_share", [0.0, 0.4])
+def test_bounded_counter_whose_rights_are_traded_stops_growing_beyond_the_lag(idle_share: float) -> None:
+    lag = 4
+    rng = random.Random(1)
+    machines = machines_of(BOUNDED_COUNTER, rng)
+    owned = dict.fromkeys(machines, 0)
+    for _ in range(120):
+        one, other = rng.sample(machines, 2)
+        one.restart()
+        one.confirm(machines, lag)
+        if rng.random() >= idle_share:
+            one.reclaim()
+            one.apply("increment", 2)
+            one.apply("transfer", other.runs[-1].hex(), 1)
+            owned[one] += 1
+            owned[other] += 1
+            one.confirm(machines, lag)
+    for machine in machines:
+        machine.reclaim()
+        machine.confirm(machines, lag)
+    assert {each.runs[-1].hex(): held for each, held in owned.items()} == machines[0].state.value["rights"]
+    rows = machines[0].store.values()
+    assert 2 * lag * len(machines) >= len(rows)
+    ranks = [rank for rank, _ in Claims(rows).winners.values()]
+    assert len(machines) == ranks.count(bounded_folding._ANCHOR_RANK)
+    assert 150 > sum(len(transfers) for *_, transfers in rows)
 
 
 @pytest.mark.parametrize("data_type", [G_COUNTER, PN_COUNTER], ids=lambda each: each.name)
@@ -223,5 +257,5 @@ def stores_after_a_snapshot(before: int, on_original: int, on_snapshot: int) -> 
 
 
 def test_stores_do_not_determine_the_count_if_a_folded_run_continues() -> None:
-    # No join could return both 10 and 9. This is the reason for the limit on disk snapshots in the guarantees.
+    # No join could return both 10 and 9. This is the reason for refusing such a disk.
     assert stores_after_a_snapshot(5, 3, 2) == stores_after_a_snapshot(6, 2, 1)

@@ -58,10 +58,16 @@ class Predecessors(NamedTuple):
     """Ended runs whose counter totals a replica may add to its own, by replica id and as interned in its table.
 
     The replica must have their final totals, and no other replica may fold them.
+
+    Attributes:
+        recent: the replica's later predecessors, which it will fold in a later run.
+        on_fold: called for each delta that folds a total.
     """
 
     ids: frozenset[bytes]
     replicas: frozenset[int]
+    recent: frozenset[bytes]
+    on_fold: Callable[[], None]
 
 
 class Mutation(Protocol):

@@ -11,6 +11,9 @@ then drops the other aliases:
     giver: 7 to r1               r3 drops the alias r2
 
 The giver must not merge them into r3. By then r4 may have folded r3 without an alias, and the 7 would seem unspent.
+
+A node has one anchor, in a row that is too recent to fold in most runs. The runs that have received transfers wait for
+that row, because their aliases could never be merged in any other.
 """
 
 from collections.abc import Collection, Iterator
@@ -34,11 +37,16 @@ def has_aliases(rows: Collection[Sums]) -> bool:
     return False
 
 
-def fold_rows(own: Sums, others: Collection[Sums], predecessors: frozenset[bytes]) -> tuple[Sums, set[bytes]]:
+def fold_rows(
+    own: Sums, others: Collection[Sums], predecessors: frozenset[bytes], recent: frozenset[bytes] = frozenset()
+) -> tuple[Sums, set[bytes]]:
     """Returns a replica's row after folding, and the ids whose rows it includes.
 
     If the row would come near a limit, only a batch of the predecessors is folded, so that folding never makes an
     update fail. Later updates fold the rest, once the givers have merged their transfers to this batch.
+
+    Args:
+        predecessors, recent: see `Predecessors`.
     """
     own_id = own[0]
     rows = [own, *others]
@@ -46,34 +54,45 @@ def fold_rows(own: Sums, others: Collection[Sums], predecessors: frozenset[bytes
     if claims.holder(own_id) != own_id:
         return own, set()
     foldable = _foldable_runs(own_id, rows, claims, predecessors)
+    if any(rank == _ANCHOR_RANK and heir in recent for rank, heir in claims.winners.values()):
+        foldable = _without_receivers(foldable, rows, claims)
     for batch in _batches(foldable, claims):
         merged = _merged_ids(own_id, batch, claims)
-        row = _merged_row(own, others, claims, merged, predecessors)
+        row = _merged_row(own, others, claims, merged, predecessors | recent)
         if _fits(row, own):
             return row, merged.intersection([each[0] for each in others])
     return own, set()
 
 
 def _foldable_runs(own_id: bytes, rows: list[Sums], claims: Claims, predecessors: frozenset[bytes]) -> list[bytes]:
-    """Returns the predecessors whose rights this replica has reclaimed, or that have none left."""
+    """Returns the predecessors whose rights this replica has reclaimed, or that have none left.
+
+    Aliases are left out, because they are folded with the row that has them.
+    """
     rights = balances(rows, claims)
     found: list[bytes] = []
     for run in sorted(predecessors.intersection([*rights, *claims.winners])):
         holder = claims.holder(run)
-        if holder == own_id or (holder in predecessors and not rights.get(holder)):
+        is_free = holder == own_id or (holder in predecessors and not rights.get(holder))
+        if is_free and claims.rank(run) < _ALIAS_RANK:
             found.append(run)
     return found
+
+
+def _without_receivers(runs: list[bytes], rows: list[Sums], claims: Claims) -> list[bytes]:
+    """Returns the runs that can be folded without an alias for a transfer."""
+    waiting = {receiver for giver in rows for receiver, _ in giver[3]}.intersection(runs)
+    return [run for run in runs if run not in waiting and claims.holder(run) not in waiting]
 
 
 def _batches(runs: list[bytes], claims: Claims) -> Iterator[list[bytes]]:
     """Yields all runs, then half of them, and so on until none is left."""
     yield runs
-    # An alias is folded with the row that has it. A row with an anchor comes first, because givers need the anchor to
-    # merge transfers. The rest follows the chain of claims, because each gap in it costs an alias and a claim.
+    # A row with an anchor comes first, because givers need the anchor to merge transfers. The rest follows the chain of
+    # claims, because each gap in it costs an alias and a claim.
     anchored = {heir for rank, heir in claims.winners.values() if rank == _ANCHOR_RANK}
     depths = _claim_depths(claims)
-    batch = [run for run in runs if claims.rank(run) < _ALIAS_RANK]
-    batch.sort(key=lambda run: (run not in anchored, depths.get(run, 0)))
+    batch = sorted(runs, key=lambda run: (run not in anchored, depths.get(run, 0)))
     while batch:
         batch = batch[: len(batch) // 2]
         yield batch

@@ -350,7 +350,10 @@ def _folded(store: BoundedStore, own: Sums, predecessors: Predecessors, *, is_ne
         has_ended_rows = predecessors.replicas and foldable(store, predecessors)
         if not has_ended_rows and not (own[3] and has_aliases(store.values())):
             return own, []
-    row, runs = fold_rows(own, [each for each in slots(store).values() if each[0] != own[0]], predecessors.ids)
+    others = [each for each in slots(store).values() if each[0] != own[0]]
+    row, runs = fold_rows(own, others, predecessors.ids, predecessors.recent)
+    if runs:
+        predecessors.on_fold()
     if snapshot is not None and row == own and not runs:
         snapshot.folded_for = predecessors
     return row, [dot for dot, each in store.items() if each[0] in runs]

@@ -72,6 +72,7 @@ class GCounter(DotFunType[int]):
             if folded <= AMOUNT_MAX // 2:  # folding must not bring a replica near its limit
                 total = folded
                 own += ended
+                predecessors.on_fold()
         return written(mutation, total, own)
 
     def value(self, store: SumStore) -> int:

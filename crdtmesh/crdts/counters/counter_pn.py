@@ -123,6 +123,7 @@ class PNCounter:
             if max(folded) <= AMOUNT_MAX // 2:  # folding must not bring a replica near its limit
                 added, subtracted = folded
                 own += ended
+                predecessors.on_fold()
         dot = mutation.next_dot()
         return Delta({dot: (added, subtracted)}, CausalContext.of_write(mutation.table, dot, own))
 

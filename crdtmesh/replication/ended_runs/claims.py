@@ -18,6 +18,9 @@ CLAIMS_KEY: Final = EntryKey(MESH_SYSTEM, "ended-runs\x1fclaims", "LWWMap")
 CONFIRMATIONS_KEY: Final = EntryKey(MESH_SYSTEM, "ended-runs\x1fconfirmations", "LWWMap")
 """Maps a member's name to the concatenated digests of the claims that it has confirmed."""
 
+LAGGING: Final = bytes(REPLICA_ID_BYTES)
+"""Stands among the settled runs of a claim whose heir keeps the lag. Version 0.3.0 takes it for an ordinary run."""
+
 _DIGEST_BYTES: Final = 8
 
 
@@ -27,9 +30,9 @@ class Claim(NamedTuple):
     Attributes:
         run: the heir's replica id.
         node: the name of its node.
-        settled: predecessors whose events all members have compared for an earlier claim, oldest first.
+        settled: predecessors whose events need no comparison, because they are sealed or contested; oldest first.
         recent: the other predecessors.
-        since_ms: when the oldest of the recent predecessors was first claimed.
+        since_ms: since when the node's claims have lacked a confirmation.
         digest: the heir's result of `digest_of`. Empty if the node has left, and offers its runs to another node.
     """
 

@@ -1,7 +1,7 @@
 """Systems (namespaces of keys) and their shards. `keyspace` assigns the keys to the shards."""
 
 import hashlib
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from heapq import merge
 from typing import Final, NamedTuple
 
@@ -121,11 +121,11 @@ class System:
         """Returns the shard of a key, and creates it if necessary."""
         return self.shard(shard_number(key, len(self._shards)))
 
-    def configure(self, runs: frozenset[bytes], *, is_compacting: bool) -> None:
+    def configure(self, runs: Predecessors, *, is_compacting: bool) -> None:
         """Sets whether encoded contexts name their bases, and whether counters fold the totals of these runs."""
         self.table.names_bases = is_compacting
-        replicas = frozenset([replica for run in runs if (replica := self.table.find(run)) is not None])
-        self.predecessors = Predecessors(runs, replicas) if is_compacting and self.name != MESH_SYSTEM else None
+        replicas = frozenset([replica for run in runs.ids if (replica := self.table.find(run)) is not None])
+        self.predecessors = runs._replace(replicas=replicas) if is_compacting and self.name != MESH_SYSTEM else None
         for shard in self:
             shard.predecessors = self.predecessors
 
@@ -172,7 +172,7 @@ class Systems:
         self._keeps_deleted = options.keeps_deleted
         self.clock = clock
         self.is_compacting = False
-        self.foldable: frozenset[bytes] = frozenset()
+        self.foldable = Predecessors(frozenset(), frozenset(), frozenset(), lambda: None)
         self.recent: Final = RecentChanges()
         self.decoded: Final = DecodedEntries(options.decoded_entries_max)
         self.offloaded_rows: Final = OffloadedRows(options, events)
@@ -206,12 +206,12 @@ class Systems:
         for shard in self:
             shard.revision += 1
 
-    def permit_folding(self, runs: frozenset[bytes]) -> None:
-        """Names the ended runs whose totals local updates of counters fold."""
-        if runs != self.foldable:
-            self.foldable = runs
+    def permit_folding(self, runs: frozenset[bytes], recent: frozenset[bytes], on_fold: Callable[[], None]) -> None:
+        """Names the ended runs whose totals local updates of counters fold; see `Predecessors`."""
+        if runs != self.foldable.ids or recent != self.foldable.recent:
+            self.foldable = Predecessors(runs, frozenset(), recent, on_fold)
             for system in self._systems.values():
-                system.configure(runs, is_compacting=self.is_compacting)
+                system.configure(self.foldable, is_compacting=self.is_compacting)
 
     def summary(self) -> list[SystemSummary]:
         """Returns size statistics for each system."""

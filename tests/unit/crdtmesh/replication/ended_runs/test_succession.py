@@ -1,11 +1,14 @@
 """When a run may fold the totals of its predecessors. `simulations.restarts` covers lost messages and copied disks."""
 
 import copy
+from unittest.mock import Mock
 
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node import views
+from crdtmesh.replication.ended_runs import claims
+from crdtmesh.replication.ended_runs.succession import LAG_STARTS
 from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.update import Update
@@ -18,7 +21,7 @@ DAY_MS = 86_400_000
 @pytest.fixture
 def mesh() -> RestartingMesh:
     """A voter that has counted once and restarted, and a non-voter. They have no link."""
-    mesh = RestartingMesh(1, ReplicationOptions(shards=1))
+    mesh = RestartingMesh(1, ReplicationOptions(shards=1), lag=1)
     mesh.join("a")
     mesh.join("b", votes=False)
     mesh.update("a", STOCK, increment())
@@ -64,7 +67,7 @@ def test_total_of_a_former_member_is_folded_only_if_it_left(mesh: RestartingMesh
 
 
 def test_disk_that_was_set_back_to_a_single_node_stops_folding_when_it_meets_the_rival() -> None:
-    mesh = RestartingMesh(1, ReplicationOptions(shards=1))
+    mesh = RestartingMesh(1, ReplicationOptions(shards=1), lag=1)
     mesh.join("a")
     mesh.update("a", STOCK, increment())
     old_disk = copy.deepcopy(mesh.disks["a"])
@@ -101,3 +104,63 @@ def test_turn_with_an_outdated_snapshot_folds_nothing(mesh: RestartingMesh) -> N
 def test_system_that_has_used_half_of_its_ids_is_named(mesh: RestartingMesh, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(views, "REPLICA_CAPACITY_MAX", 4)
     assert "'shop' has used 2 of 4" in " ".join(views.ageing_warnings(mesh.replicas["a"], wall_ms=mesh.wall_ms))
+
+
+def aged_mesh(starts: int, members: str = "ab") -> RestartingMesh:
+    """Returns a mesh with the production lag, whose first node has counted once in each of its runs."""
+    mesh = RestartingMesh(1, ReplicationOptions(shards=1))
+    for name in members:
+        mesh.join(name)
+    mesh.update("a", STOCK, increment())
+    for _ in range(starts):
+        mesh.start("a")
+        mesh.link("a")
+        mesh.wait(100, 200, 200)
+        mesh.update("a", STOCK, increment())
+        mesh.drain()
+    return mesh
+
+
+def test_counter_keeps_one_total_for_each_start_within_the_lag() -> None:
+    counter = aged_mesh(LAG_STARTS + 3).replicas["b"].read(STOCK)
+    assert LAG_STARTS == len(counter.store)
+    assert LAG_STARTS + 4 == counter.value()
+
+
+def test_node_that_is_alone_folds_after_ten_minutes_or_once_eight_runs_are_due() -> None:
+    mesh = aged_mesh(LAG_STARTS + 6, members="a")
+    assert LAG_STARTS + 7 == totals_after_an_update(mesh)
+    mesh.start("a")
+    mesh.wait(100)
+    assert LAG_STARTS == totals_after_an_update(mesh)
+    mesh.start("a")
+    mesh.wait(100, 590_000)
+    assert LAG_STARTS + 1 == totals_after_an_update(mesh)
+    assert mesh.replicas["a"].next_deadline_ns() is not None
+    mesh.wait(10_000)
+    assert LAG_STARTS == totals_after_an_update(mesh)
+
+
+def test_node_with_other_members_folds_only_while_it_has_a_link(mesh: RestartingMesh) -> None:
+    mesh.heal()
+    mesh.isolate("a")
+    assert 2 == totals_after_an_update(mesh)
+    mesh.link("a")
+    assert 1 == totals_after_an_update(mesh)
+
+
+def test_one_check_computes_a_bounded_number_of_digests(monkeypatch: pytest.MonkeyPatch) -> None:
+    mesh = RestartingMesh(1, ReplicationOptions(shards=1), lag=1)
+    for name in "abcdefg":
+        mesh.join(name)
+    for name in "bcdefg":
+        mesh.start(name)
+        mesh.link(name)
+        mesh.tick(name)
+    mesh.drain()
+    digest_of = Mock(wraps=claims.digest_of)
+    monkeypatch.setattr(claims, "digest_of", digest_of)
+    mesh.tick("a")
+    assert 4 == digest_of.call_count
+    mesh.wait(*[100] * 6)
+    assert all(mesh.replicas[name].succession.is_confirmed for name in "bcdefg")

@@ -1,0 +1,233 @@
+"""Admission: before a new link carries state, both nodes check that merging their disks keeps all counts exact.
+
+Each side sends these messages, in this order:
+
+    Checksums  of its pages of the `ledger`
+    Records    of the pages that differ
+    Verdict    on its own disk
+
+There are two kinds of conflict. A disk has more events of a run than the other side's seal, so it holds a newer total
+than the one that was folded. Or each side has a fold that the other lacks, by two copies of one disk. Without a
+conflict the link is admitted. Otherwise it stays idle, and the node with the old disk is refused. That node first asks
+which of its events the peer has (`Query`, `Progress`), so that it can list the rest.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+from crdtmesh.crdts.core.codec import AMOUNT_MAX, Reader
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, ReplicaTable
+from crdtmesh.crdts.errors import CodecError
+from crdtmesh.replication.ended_runs.ledger import FoldRecord, Seal, count_events
+from crdtmesh.replication.ended_runs.succession import Succession
+from crdtmesh.replication.fields import BINARY, FLAG, Field, Fields, body_of, integer, many
+from crdtmesh.replication.levels import MESH_SYSTEM
+from crdtmesh.replication.messages import decode
+from crdtmesh.replication.outputs import EntryKey
+
+# Limit on the pages in one message, which then has about 600 KiB. The oldest are sent, because they show where two
+# disks have diverged.
+_PAGES_MAX: Final = 64
+
+# Limit on the items of a list in a message. A link's limit on the size of a message is reached first.
+_ITEMS_MAX: Final = 1 << 20
+
+# Limit on the runs in a query. A node remembers 64 of its own.
+_RUNS_MAX: Final = 128
+
+
+class Checksums(NamedTuple):
+    """The key and the checksum of each page of the sender's ledger."""
+
+    pages: tuple[tuple[str, bytes], ...]
+
+
+class Records(NamedTuple):
+    """The sender's records in the pages that differ."""
+
+    seals: tuple[Seal, ...]
+    folds: tuple[FoldRecord, ...]
+
+
+class Verdict(NamedTuple):
+    """What a node has found out about its own disk.
+
+    Attributes:
+        has_conflict: the disks must not be merged.
+        is_cause: this disk has unsent events of a sealed run, or is one of two copies that have both folded.
+        has_mesh: the node has, or has had, other members.
+    """
+
+    has_conflict: bool
+    is_cause: bool
+    has_mesh: bool
+
+
+class Query(NamedTuple):
+    """Asks which events of these runs the peer has."""
+
+    runs: tuple[bytes, ...]
+
+
+class Progress(NamedTuple):
+    """The system, shard, run and greatest applied number, for each run of a `Query` and each shard that it wrote."""
+
+    greatest: tuple[tuple[str, int, bytes, int], ...]
+
+
+class Refusal(NamedTuple):
+    """This node's disk must not be merged.
+
+    Attributes:
+        peer: the node that showed the conflict.
+        has_sealed_events: the disk has unsent events of a folded run. Otherwise a copy of it has folded too.
+        unsent: the entries that hold updates which the peer lacks.
+    """
+
+    peer: str
+    has_sealed_events: bool
+    unsent: list[EntryKey]
+
+
+_TEXT: Final = Field(lambda writer, value: writer.text(value), lambda reader: reader.text())
+_NUMBER: Final = integer(AMOUNT_MAX)
+_SEAL: Final = Fields(Seal, BINARY, _NUMBER)
+_FOLD: Final = Fields(FoldRecord, BINARY, _TEXT, _NUMBER, _NUMBER, _NUMBER)
+
+# The first byte of a message is its position here.
+_KINDS: Final[list[Any]] = [Checksums, Records, Verdict, Query, Progress]
+_FORMATS: Final[list[Fields[Any]]] = [
+    Fields(Checksums, many(_ITEMS_MAX, _TEXT, BINARY)),
+    Fields(Records, many(_ITEMS_MAX, Field(_SEAL.write, _SEAL.read)), many(_ITEMS_MAX, Field(_FOLD.write, _FOLD.read))),
+    Fields(Verdict, FLAG, FLAG, FLAG),
+    Fields(Query, many(_RUNS_MAX, BINARY)),
+    Fields(Progress, many(_ITEMS_MAX, _TEXT, _NUMBER, BINARY, _NUMBER)),
+]
+
+
+def encode_message(message: object) -> bytes:
+    """Encodes one of this module's messages."""
+    kind = _KINDS.index(type(message))
+    return bytes((kind,)) + body_of(ReplicaTable(), _FORMATS[kind].write, message)
+
+
+def decode_message(payload: bytes) -> object:
+    """Decodes the result of `encode_message`. Raises `CodecError` if it is malformed."""
+    if not payload or payload[0] >= len(_FORMATS):
+        raise CodecError(f"expected an admission message, got {payload[:8].hex()}")
+    read: Callable[[Reader], object] = _FORMATS[payload[0]].read
+    return decode(payload[1:], ReplicaTable(), read)
+
+
+class Admission:
+    """The check of one link. The node does not fold until `has_ended`, or until `close` is called.
+
+    Args:
+        send: sends a message to the peer, reliably and in order.
+
+    Attributes:
+        has_ended: both verdicts are known.
+        has_conflict: one of them forbids the merge.
+        refusal: set if this node must stop. A node that has other links is never refused, so that one stray disk
+            cannot stop a mesh.
+    """
+
+    def __init__(self, succession: Succession, peer: str, send: Callable[[bytes], object]) -> None:
+        self._succession: Final = succession
+        self._peer: Final = peer
+        self._send: Final = send
+        self.has_ended = False
+        self.has_conflict = False
+        self.refusal: Refusal | None = None
+        self._sent: Records | None = None
+        self._verdict: Verdict | None = None
+        self._overrun: list[bytes] = []
+        self._query: Query | None = None
+        succession.pause_for(peer, is_paused=True)
+        succession.ledger.refresh()
+        pages = succession.ledger.pages
+        send(encode_message(Checksums(tuple([(key, page.checksum) for key, page in pages.items()]))))
+
+    def close(self) -> None:
+        """Lets the node fold again, because the check has ended or the link is down."""
+        self._succession.pause_for(self._peer, is_paused=False)
+
+    def receive(self, payload: bytes) -> None:
+        """Handles a message of the peer. Raises `CodecError` if it is malformed or out of order."""
+        message = decode_message(payload)
+        if isinstance(message, Checksums) and self._sent is None:
+            self._sent = self._records_for(message)
+            self._send(encode_message(self._sent))
+        elif isinstance(message, Records) and self._sent is not None and self._verdict is None:
+            self._verdict = self._judge(self._sent, message)
+            self._send(encode_message(self._verdict))
+        elif isinstance(message, Verdict) and self._verdict is not None and not self.has_ended:
+            self._end(self._verdict, message)
+        elif isinstance(message, Query) and self.has_conflict:
+            self._send(encode_message(self._progress(message)))
+        elif isinstance(message, Progress) and self._query is not None and self.refusal is None:
+            self.refusal = Refusal(self._peer, bool(self._overrun), sorted(self._unsent(self._query, message)))
+        else:
+            raise CodecError(f"the admission message of kind {payload[0]} is out of order")
+
+    def peer_has_admitted(self) -> None:
+        """Ends the check because the peer sends state, which may overtake its verdict on another channel."""
+        if self._verdict is not None and not self._verdict.has_conflict and not self.has_ended:
+            self._end(self._verdict, self._verdict)
+
+    def _records_for(self, theirs: Checksums) -> Records:
+        known = set(theirs.pages)
+        pages = self._succession.ledger.pages
+        differing = [pages[key] for key in sorted(pages) if (key, pages[key].checksum) not in known][:_PAGES_MAX]
+        seals = [seal for page in differing for seal in page.seals]
+        return Records(tuple(seals), tuple([record for page in differing for record in page.folds]))
+
+    def _judge(self, ours: Records, theirs: Records) -> Verdict:
+        succession = self._succession
+        for run, events in sorted(set(theirs.seals).difference(ours.seals)):
+            if count_events(run, succession.systems) > events:
+                self._overrun.append(run)
+        only_ours = set(ours.folds).difference(theirs.folds)
+        only_theirs = set(theirs.folds).difference(ours.folds)
+        forked = {one.node for one in only_ours for other in only_theirs if one.conflicts_with(other)}
+        if any(succession.is_rival(record) for record in only_theirs):
+            succession.stop_folding()
+        is_cause = bool(self._overrun) or succession.node in forked
+        return Verdict(is_cause or bool(forked), is_cause, succession.has_mesh)
+
+    def _end(self, ours: Verdict, theirs: Verdict) -> None:
+        self.has_ended = True
+        self.has_conflict = ours.has_conflict or theirs.has_conflict
+        self.close()
+        # A disk from before the mesh existed seals runs by itself, so the mesh's further events are not the cause.
+        is_old = ours.is_cause if ours.has_mesh == theirs.has_mesh else theirs.has_mesh
+        if self.has_conflict and is_old and not self._succession.has_links:
+            self._query = Query(tuple([*self._overrun, *self._succession.own_runs()][-_RUNS_MAX:]))
+            self._send(encode_message(self._query))
+
+    def _progress(self, query: Query) -> Progress:
+        found: list[tuple[str, int, bytes, int]] = []
+        for shard in self._succession.systems:
+            for run in query.runs:
+                replica = shard.table.find(run)
+                if replica is not None and (greatest := shard.applied.greatest(replica)):
+                    found.append((shard.system, shard.number, run, greatest))
+        return Progress(tuple(found))
+
+    def _unsent(self, query: Query, progress: Progress) -> Iterator[EntryKey]:
+        """Yields the entries with live dots that the peer lacks. Complexity: O(state); the node stops afterwards."""
+        systems = self._succession.systems
+        sent = {(system, number, run): greatest for system, number, run, greatest in progress.greatest}
+        for shard in systems:
+            limits: dict[int, int] = {}
+            for run in query.runs:
+                replica, limit = shard.table.find(run), sent.get((shard.system, shard.number, run), 0)
+                if replica is not None and shard.applied.greatest(replica) > limit:
+                    limits[replica] = limit
+            if not limits or shard.system == MESH_SYSTEM:
+                continue
+            for name, number in shard.entries.names():
+                entry = shard.entries.peek(number)
+                dots = () if entry is None else entry.data_type.dots(entry.store)
+                if any(dot & N_MAX > limits.get(dot >> DOT_BITS, N_MAX) for dot in dots):
+                    yield EntryKey(shard.system, name.key, name.type_name)
