@@ -116,8 +116,11 @@ async def test_only_a_repeated_write_is_deduplicated(client, kind, caplog):
     assert 1 == warnings("repeat_calls=True")
     assert [1, 1, 1] == await run("named", 1, 2)
     assert 0 == warnings("operation_id=")
+    assert not any("another argument" in each for each in (await client.status()).warnings)
     assert [1, 3, 2] == await run("plain", 1, 2)
     assert 1 == warnings("operation_id=")
+    (shown,) = [each for each in (await client.status()).warnings if "another argument" in each]
+    assert "task of s/work wrote to" in shown
 
 
 async def test_new_job_with_an_expired_id_applies_its_calls_and_effects(client):

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Final
 
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import (
     CallFailure,
@@ -103,7 +104,7 @@ class Responses:
             ):
                 if activation.is_provisional:
                     self._first_calls.create(activation, turn, now_ns)
-                mark = replays.mark_of(self._kernel.replica, turn, activation.key) if turn.operation_id else ""
+                mark = self._mark(turn, activation.key, now_ns) if turn.operation_id else ""
                 self._results.show(
                     activation, turn, mark + type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms
                 )
@@ -115,6 +116,13 @@ class Responses:
             host.starts.started(count, busy_ns, is_awaited=bool(host.blocked), now_ns=now_ns)
             if host.blocked:
                 self._turns.unblock(host, now_ns=now_ns)
+
+    def _mark(self, turn: Turn, key: EntryKey, now_ns: int) -> str:
+        """Returns the mark for a turn's reply, and records a nested write that has diverged."""
+        mark = replays.mark_of(self._kernel.replica, turn, key)
+        if mark:
+            self._kernel.diverged.add(turn, now_ns)
+        return mark
 
     def _write_init_before(self, activation: Activation, turn: Turn, changes: Operations, now_ns: int) -> None:
         if self._first_calls.is_accepted(activation, turn, changes, now_ns):
