@@ -10,6 +10,7 @@ from typing import Final
 from crdtmesh.common.call_metadata import ANSWERED_SEPARATOR, JOB_ANSWERS_METADATA, JOB_ENDED_METADATA
 from crdtmesh.edge.adapters.registration import DefinitionReader
 from crdtmesh.edge.grpc_api.context import Context
+from crdtmesh.edge.grpc_api.declared_fields import known_fields
 from crdtmesh.edge.grpc_api.pubsub import is_subscription
 from crdtmesh.engine.engine import Engine
 from crdtmesh.replication.state.entry import EntryView
@@ -21,7 +22,7 @@ from crdtmesh.runtime.registry.host_names import HostNames
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.state.opaque_state import from_plain
-from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ReleasePage, StoredItem
+from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import FieldPaths, ReleasePage, StoredItem
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.values import fill_value
 
@@ -46,7 +47,7 @@ async def check_release(
         await context.write(ReleasePage(refusals=[str(error)]))
         return
     page, size_bytes = ReleasePage(refusals=list(_refusals(runtime, declared))), 0
-    for count, item in enumerate(chain(_states(engine, system, names), _work(runtime, system, names)), 1):
+    for count, item in enumerate(chain(_states(engine, system, names), _work(engine, system, names)), 1):
         if item is not None:
             page.items.append(item)
             size_bytes += item.ByteSize()
@@ -98,16 +99,18 @@ def _state(engine: Engine, view: EntryView, names: HostNames, stateful: Collecti
     return item if is_state else None
 
 
-def _work(runtime: Runtime, system: str, names: HostNames) -> Iterator[StoredItem | None]:
+def _work(engine: Engine, system: str, names: HostNames) -> Iterator[StoredItem | None]:
     """Yields an item for each task, or None if no actor of the system runs it. Its reply actions follow it."""
-    instances = runtime.instances
+    runtime, instances = engine.runtime, engine.runtime.instances
 
     def item_for(kind: str, target: ActorAddress, action: str) -> StoredItem | None:
         actor = instances.resolve(target)
         if actor.system != system or not actor.name or is_subscription(actor):
             return None
+        paths = known_fields(engine, actor, action)
+        declared = None if paths is None else FieldPaths(paths=paths)
         action = names.action(actor, instances.aliases.action(actor, action))
-        return StoredItem(kind=kind, actor=_id(names.actor(actor)), action=action)
+        return StoredItem(kind=kind, actor=_id(names.actor(actor)), action=action, declared_fields=declared)
 
     for task in runtime.pending_work():
         item = item_for(task.about.kind, task.actor, task.action)

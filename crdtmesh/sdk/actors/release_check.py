@@ -8,7 +8,9 @@ from functools import partial
 from typing import Any, Final, Literal, TypeAlias
 
 from crdtmesh.common.call_metadata import READ_ACTIONS
+from crdtmesh.common.field_paths import declared_paths
 from crdtmesh.sdk.actors.binding import BindingError
+from crdtmesh.sdk.actors.json_schema import action_schemas
 from crdtmesh.sdk.actors.object_states import read_object
 from crdtmesh.sdk.actors.opaque import LoadedState, OpaqueType, StateUnreadable
 from crdtmesh.sdk.actors.stored_fields import StoredField
@@ -59,6 +61,7 @@ class ReleaseCheck:
     def __init__(self, system: System) -> None:
         self.states = self.tasks = 0
         self._system = system
+        self._own_fields = {(each.actor, each.action): declared_paths(each.argument) for each in action_schemas(system)}
         self._refusals: list[Finding] = []
         self._found: dict[tuple[Problem, str, str], Finding] = {}
         self._unchecked: dict[str, None] = {}
@@ -158,13 +161,21 @@ class ReleaseCheck:
         elif item.kind == "job" and spec.state is not None:
             self._add("unreadable_work", item, "a job waits, but only an actor without state can run jobs")
         else:
+            others = self._other_fields(spec, item)
             try:
                 if item.is_outcome:
-                    action.signature.read_outcome(item.value.type_url, item.value.value)
+                    action.signature.read_outcome(item.value.type_url, item.value.value, others)
                 else:
-                    action.signature.read(item.value.type_url, item.value.value, is_queued=True)
+                    action.signature.read(item.value.type_url, item.value.value, is_queued=True, other_fields=others)
             except (BindingError, PayloadError) as error:
                 self._add("unreadable_work", item, f"a {item.kind} does not fit: {error}")
+
+    def _other_fields(self, spec: ActorSpec, item: StoredItem) -> list[str] | None:
+        """Returns what the node would tell a host of the release; see `binding.may_ignore_unknown`."""
+        own = self._own_fields.get((spec.name, item.action))
+        if own is None or not item.HasField("declared_fields"):
+            return None
+        return [path for path in item.declared_fields.paths if path not in own]
 
     def _add(self, problem: Problem, item: StoredItem, message: str) -> None:
         name, parent = item.actor.name, item.actor.parent

@@ -3874,9 +3874,11 @@ type StoredItem struct {
 	// The state, if it is a map or register whose values may have a class.
 	CrdtValue *Value `protobuf:"bytes,6,opt,name=crdt_value,json=crdtValue,proto3" json:"crdt_value,omitempty"`
 	// The work is the call of a job's reply action.
-	IsOutcome     bool `protobuf:"varint,7,opt,name=is_outcome,json=isOutcome,proto3" json:"is_outcome,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IsOutcome bool `protobuf:"varint,7,opt,name=is_outcome,json=isOutcome,proto3" json:"is_outcome,omitempty"`
+	// For work: the fields that any release of its action has declared. Absent if the node cannot tell.
+	DeclaredFields *FieldPaths `protobuf:"bytes,8,opt,name=declared_fields,json=declaredFields,proto3" json:"declared_fields,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StoredItem) Reset() {
@@ -3956,6 +3958,13 @@ func (x *StoredItem) GetIsOutcome() bool {
 		return x.IsOutcome
 	}
 	return false
+}
+
+func (x *StoredItem) GetDeclaredFields() *FieldPaths {
+	if x != nil {
+		return x.DeclaredFields
+	}
+	return nil
 }
 
 type ListCallsRequest struct {
@@ -4469,7 +4478,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05found\x18\x01 \x01(\bR\x05found\"X\n" +
 	"\vReleasePage\x12\x1a\n" +
 	"\brefusals\x18\x01 \x03(\tR\brefusals\x12-\n" +
-	"\x05items\x18\x02 \x03(\v2\x17.crdtmesh.v1.StoredItemR\x05items\"\x80\x02\n" +
+	"\x05items\x18\x02 \x03(\v2\x17.crdtmesh.v1.StoredItemR\x05items\"\xc2\x02\n" +
 	"\n" +
 	"StoredItem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12+\n" +
@@ -4480,7 +4489,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\n" +
 	"crdt_value\x18\x06 \x01(\v2\x12.crdtmesh.v1.ValueR\tcrdtValue\x12\x1d\n" +
 	"\n" +
-	"is_outcome\x18\a \x01(\bR\tisOutcome\"(\n" +
+	"is_outcome\x18\a \x01(\bR\tisOutcome\x12@\n" +
+	"\x0fdeclared_fields\x18\b \x01(\v2\x17.crdtmesh.v1.FieldPathsR\x0edeclaredFields\"(\n" +
 	"\x10ListCallsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\"V\n" +
 	"\x11ListCallsResponse\x12+\n" +
@@ -4694,65 +4704,66 @@ var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
 	60, // 66: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
 	66, // 67: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
 	68, // 68: crdtmesh.v1.StoredItem.crdt_value:type_name -> crdtmesh.v1.Value
-	52, // 69: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	60, // 70: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	63, // 71: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	70, // 72: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	71, // 73: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	21, // 74: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	23, // 75: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	25, // 76: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	39, // 77: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	41, // 78: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	44, // 79: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	46, // 80: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	71, // 81: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
-	1,  // 82: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	2,  // 83: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
-	27, // 84: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	36, // 85: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	34, // 86: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
-	32, // 87: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	50, // 88: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	72, // 89: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	73, // 90: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	73, // 91: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	74, // 92: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
-	75, // 93: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	76, // 94: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	63, // 95: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
-	7,  // 96: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	67, // 97: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	77, // 98: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	78, // 99: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	22, // 100: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	24, // 101: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	26, // 102: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	40, // 103: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	43, // 104: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	45, // 105: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	47, // 106: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	78, // 107: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	5,  // 108: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	3,  // 109: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
-	28, // 110: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	37, // 111: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	35, // 112: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	33, // 113: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	51, // 114: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	79, // 115: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	80, // 116: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	80, // 117: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	81, // 118: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
-	82, // 119: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	83, // 120: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	48, // 121: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
-	13, // 122: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	97, // [97:123] is the sub-list for method output_type
-	71, // [71:97] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	15, // 69: crdtmesh.v1.StoredItem.declared_fields:type_name -> crdtmesh.v1.FieldPaths
+	52, // 70: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	60, // 71: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	63, // 72: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	70, // 73: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	71, // 74: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	21, // 75: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	23, // 76: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	25, // 77: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	39, // 78: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	41, // 79: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	44, // 80: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	46, // 81: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	71, // 82: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	1,  // 83: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
+	2,  // 84: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
+	27, // 85: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	36, // 86: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	34, // 87: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	32, // 88: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	50, // 89: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	72, // 90: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	73, // 91: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	73, // 92: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	74, // 93: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
+	75, // 94: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	76, // 95: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	63, // 96: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	7,  // 97: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	67, // 98: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	77, // 99: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	78, // 100: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	22, // 101: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	24, // 102: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	26, // 103: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	40, // 104: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	43, // 105: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	45, // 106: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	47, // 107: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	78, // 108: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	5,  // 109: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	3,  // 110: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
+	28, // 111: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	37, // 112: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	35, // 113: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	33, // 114: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	51, // 115: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	79, // 116: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	80, // 117: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	80, // 118: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	81, // 119: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
+	82, // 120: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	83, // 121: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	48, // 122: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	13, // 123: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	98, // [98:124] is the sub-list for method output_type
+	72, // [72:98] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_actors_proto_init() }

@@ -709,7 +709,7 @@ class ReleasePage(_message.Message):
     def __init__(self, refusals: _Optional[_Iterable[str]] = ..., items: _Optional[_Iterable[_Union[StoredItem, _Mapping]]] = ...) -> None: ...
 
 class StoredItem(_message.Message):
-    __slots__ = ("kind", "actor", "action", "value", "data_type", "crdt_value", "is_outcome")
+    __slots__ = ("kind", "actor", "action", "value", "data_type", "crdt_value", "is_outcome", "declared_fields")
     KIND_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
@@ -717,6 +717,7 @@ class StoredItem(_message.Message):
     DATA_TYPE_FIELD_NUMBER: _ClassVar[int]
     CRDT_VALUE_FIELD_NUMBER: _ClassVar[int]
     IS_OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    DECLARED_FIELDS_FIELD_NUMBER: _ClassVar[int]
     kind: str
     actor: _actor_pb2.ActorId
     action: str
@@ -724,7 +725,8 @@ class StoredItem(_message.Message):
     data_type: str
     crdt_value: _values_pb2.Value
     is_outcome: bool
-    def __init__(self, kind: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., data_type: _Optional[str] = ..., crdt_value: _Optional[_Union[_values_pb2.Value, _Mapping]] = ..., is_outcome: _Optional[bool] = ...) -> None: ...
+    declared_fields: FieldPaths
+    def __init__(self, kind: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., data_type: _Optional[str] = ..., crdt_value: _Optional[_Union[_values_pb2.Value, _Mapping]] = ..., is_outcome: _Optional[bool] = ..., declared_fields: _Optional[_Union[FieldPaths, _Mapping]] = ...) -> None: ...
 
 class ListCallsRequest(_message.Message):
     __slots__ = ("limit",)

@@ -10,7 +10,10 @@ from crdtmesh.common.field_paths import declared_paths, has_path
 from crdtmesh.runtime.abilities import FeatureGate
 from crdtmesh.sdk import Context, System, action, applies, follows, listens
 from crdtmesh.sdk.actors.advice import warn_once
+from crdtmesh.sdk.actors.release_check import ReleaseCheck
+from crdtmesh.sdk.client.releases import release_pages
 from crdtmesh.sdk.host.calls import HostCalls
+from crdtmesh.sdk.host.host_session import registration
 from crdtmesh.testing import ActorTestKit
 from crdtmesh.testing.system.kit import _hosting
 
@@ -91,6 +94,21 @@ async def test_work_waits_for_a_rolled_back_release_that_declared_its_field(name
         await kit.send("shop", "mail", "confirm", {"email": "eve", "cents": 950}, delay=0)
         await kit.advance("10s")
         assert ["eve"] == old_runs
+
+
+@pytest.mark.parametrize(
+    ("order", "problems"), [({"cents": 1}, []), ({"lines": {"a": [{"email": "bo"}]}}, ["unreadable_work"])]
+)
+async def test_release_check_agrees_with_the_hosts(order, problems):
+    old = release(Order, [])
+    check = ReleaseCheck(old)
+    async with ActorTestKit.running(release(NewOrder, [])) as kit:
+        await kit.send("shop", "mail", "confirm", {"email": "ann", **order}, delay=60)
+        async for page in release_pages(kit, registration(old)):
+            for item in page.items:
+                check.check(item)
+    assert 1 == check.tasks
+    assert problems == [finding.problem for finding in check.findings]
 
 
 async def test_projection_whose_model_has_fewer_fields_gets_its_events():
