@@ -50,6 +50,7 @@ from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import CallTuple
 from crdtmesh.runtime.registry.renames import RenamePlan
+from crdtmesh.runtime.registry.start_window import StartWindow
 from crdtmesh.runtime.registry.unreadable_work import Unreadable
 from crdtmesh.runtime.routing.peer_codec import Calls, Malformed, decode
 from crdtmesh.runtime.routing.peers import reply_messages
@@ -77,6 +78,7 @@ class Runtime:
         dead_letters, crons: the dead letters and the cron schedules.
         calls: the operator commands for durable calls.
         jobs: durable calls whose results are stored.
+        queue_stats: the delay and the refusals of the node's queues. The endpoints add theirs.
         instances: resolves addresses to actors and their templates.
         liveness: says whether another node has failed.
         renames: translates between stored names and the names that hosts declare.
@@ -105,6 +107,7 @@ class Runtime:
         self._scheduler = parts.scheduler
         self._messages = parts.messages
         self._turns = parts.turns
+        self._responses = parts.responses
         self._hosts = parts.hosts
         self._remote_offers = parts.remote_offers
         self._lifecycle = parts.lifecycle
@@ -132,6 +135,7 @@ class Runtime:
         self._conflicts = parts.conflicts
         self._type_rules = parts.type_rules
         self.jobs = parts.jobs
+        self.queue_stats = parts.turns.backlogs.stats
         self.renames = parts.renames
         self.publishing = parts.publishing
 
@@ -254,6 +258,17 @@ class Runtime:
         """
         if (record := self._hosts.get(host)) is not None:
             self.publishing.host_answered(record, answers, failures)
+
+    def host_reports_starts(self, host: HostId) -> None:
+        """Turns on flow control for a host that has just connected and will call `host_started`; see `start_window`."""
+        if (record := self._hosts.get(host)) is not None:
+            record.starts = StartWindow()
+
+    def host_started(self, host: HostId, count: int, busy_ns: int) -> None:
+        """Handles a host's report that it has started `count` further turns, which took it `busy_ns`."""
+        if (record := self._hosts.get(host)) is not None:
+            self._responses.started(record, count, busy_ns, now_ns=self._kernel.now_ns)
+            self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
 
     def large_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
         """Returns the state update in a host's result, if it is so large that a worker thread must compute it.

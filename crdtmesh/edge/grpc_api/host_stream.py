@@ -153,7 +153,11 @@ class HostStream:
         columns.extras = [(turn, extra) for turn, extra in columns.extras if turn in columns.turns]
         assert self._host is not None, "turns come to hosts that are registered"
         # Deferred, because the engine is currently delivering turns.
-        asyncio.get_running_loop().call_soon(self._engine.host_answered, self._host, (), failures)
+        asyncio.get_running_loop().call_soon(self._fail_unsent, self._host, failures)
+
+    def _fail_unsent(self, host: HostId, failures: list[TurnFailure]) -> None:
+        self._engine.woken().host_started(host, len(failures), 0)  # the host cannot report what it has not received
+        self._engine.host_answered(host, (), failures)
 
     def deliver_notice(self, message: str) -> None:
         """Queues a warning for the host's operator. A warning that was sent recently is not repeated."""
@@ -207,6 +211,8 @@ class HostStream:
             for each in self._read_definitions(first.register)
         ]
         host = self._host = self._engine.open_host(self, definitions)
+        if first.reports_starts:
+            self._engine.runtime.host_reports_starts(host)
         if self._is_own:
             self._engine.own_host.streams += 1
             self._engine.own_host.refusal = ""
@@ -215,6 +221,8 @@ class HostStream:
     def _take(self, host: HostId, batch: actors_pb2.HostBatch) -> Awaitable[None] | None:
         if batch.bindings:
             self._names.bind(batch.bindings)
+        if batch.started:
+            self._engine.woken().host_started(host, batch.started, batch.busy_us * 1_000)
         if batch.steps:
             steps = [(step.turn, step.fraction, step.text) for step in batch.steps]
             self._engine.woken().jobs.report_progress(host, steps)
@@ -315,6 +323,7 @@ class HostStream:
                     extras=self._extras(columns, cut, extras) if extras else None,
                     # Cancellations go in the last batch, because they may refer to any of these turns.
                     cancelled=cancelled if cancelled and cut is parts[-1] else None,
+                    wants_report=columns.wants_report and cut is parts[-1],
                 )
                 states, released = [], []
             if columns.recalled:
@@ -371,6 +380,7 @@ def _merged(items: list[TurnColumns]) -> Iterator[TurnColumns]:
         whole.cancelled += more.cancelled
         whole.recalled += more.recalled
         whole.released += more.released
+        whole.wants_report |= more.wants_report
     yield whole
 
 

@@ -45,6 +45,12 @@ class Pace:
             if len(self._samples) >= _SAMPLES_MIN:
                 self.item_ns = min(self._samples)
 
+    def at_most(self, other_ns: int) -> int:
+        """Returns the estimate. Without one, returns `other_ns`, or less if the few measurements so far are lower."""
+        if self.item_ns:
+            return self.item_ns
+        return min([other_ns, *self._samples, self._elapsed_ns // self._count if self._count else other_ns])
+
 
 class QueueStats:
     """The delay and the refusals of all queues of a node, for `status` and the metrics.

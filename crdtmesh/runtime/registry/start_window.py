@@ -29,27 +29,31 @@ _GROWTH: Final = 3
 class ActionPaces:
     """The pace of one queue for each action, because a slow action says nothing about a quick one.
 
+    A burst may be spread over so many named actors that none of them is measured often enough. The pace of all actions
+    of the same name stands in for theirs.
+
     Attributes:
         since_ns: when the queue last made progress; 0 while it is not being measured.
     """
 
     def __init__(self) -> None:
         self.since_ns = 0
-        self._paces: dict[tuple[ActorAddress, str], Pace] = {}
+        self._paces: dict[tuple[ActorAddress | None, str], Pace] = {}
 
     def record(self, call: CallTuple, count: int, elapsed_ns: int) -> None:
-        """Records that `count` calls were served, the last of which was `call`."""
+        """Records how long `count` calls like this one took."""
         _, actor, action, _, _, _, _ = call
-        key = declared_as(actor), action
-        if key not in self._paces:
-            self._paces[key] = Pace()
-        self._paces[key].record(count, elapsed_ns)
+        for key in ((declared_as(actor), action), (None, action)):
+            if key not in self._paces:
+                self._paces[key] = Pace()
+            self._paces[key].record(count, elapsed_ns)
 
     def cost_ns(self, call: CallTuple) -> int:
         """Returns how long a call is expected to occupy the queue's server; 0 if that is unknown."""
         _, actor, action, _, _, _, _ = call
-        pace = self._paces.get((declared_as(actor), action))
-        return 0 if pace is None else pace.item_ns
+        own, named = self._paces.get((declared_as(actor), action)), self._paces.get((None, action))
+        named_ns = 0 if named is None else named.item_ns
+        return named_ns if own is None else own.at_most(named_ns)
 
     def remaining_ns(self, calls: list[CallTuple], now_ns: int) -> int:
         """Returns how long the server still needs for the calls that it has. It is working on the first of them."""
@@ -87,11 +91,13 @@ class StartWindow:
             count = used
         if not count:
             return
-        if is_awaited and paces.since_ns:
-            paces.record(unstarted[count - 1], count, now_ns - paces.since_ns)
+        is_measured = is_awaited and paces.since_ns > 0
+        for number in range(1, count + 1):
+            call = unstarted.popleft()
+            if is_measured:
+                # A host reports as soon as it has blocked for a while, so a slow turn is the last of its report.
+                paces.record(call, 1, now_ns - paces.since_ns if number == count else 0)
         paces.since_ns = now_ns if is_awaited else 0
-        for _ in range(count):
-            unstarted.popleft()
         if is_awaited:
             self.size += _GROWTH * count
         if self.size * busy_ns > AHEAD_NS * count:
