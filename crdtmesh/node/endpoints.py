@@ -79,6 +79,7 @@ class Endpoints:
             access=access,
             changing=self.contracts,
             open_states=partial(StateFastPath, engine, access, config.system),
+            queue_stats=engine.runtime.queue_stats,
         )
         await self.grpc.start(
             host=config.api_address,

@@ -1,13 +1,14 @@
 """`Multiplex.Unary`: carries unary calls over one stream, and dispatches each to the method that it names.
 
 The method sees an ordinary call, and its guard checks the caller's rights. Columnar calls to `State` that need no task
-may bypass both the method and its guard; `state_fast_path` then checks the rights.
+may bypass both the method and its guard; `state_fast_path` then checks the rights. Calls that cannot be served where
+they are read wait in `request_queue`.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, NoReturn
 
@@ -16,17 +17,19 @@ import grpc.aio
 
 from crdtmesh.edge.grpc_api.context import CallerContext
 from crdtmesh.edge.grpc_api.pump import Pump
+from crdtmesh.edge.grpc_api.request_queue import Request, RequestQueue
 from crdtmesh.edge.grpc_api.shortcuts import each, passed
 from crdtmesh.edge.grpc_api.state_fast_path import Answers, StateFastPath, Take, failure_response
 from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.registry.queue_times import QueueStats
 from crdtmesh.wire.columns import MalformedBatch, bound, check_handle, check_names, column, cuts, cuts_by_size
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 
 IN_FLIGHT_MAX: Final = 1_024
-"""The limit of concurrent calls on one stream. Each has a task of about 5 KiB. Further calls are read later."""
+"""The limit of concurrent calls on one stream. Each has a task of about 5 KiB. Further calls are queued."""
 
 LONG_POLLS_MAX: Final = 100_000
 """The limit of long polls on one stream: one for each job that a mesh can store. Further polls are refused.
@@ -71,9 +74,11 @@ class MultiplexServicer(shortcuts_pb2_grpc.MultiplexServicer):
         find: looks up the guarded methods of the node's own services. Users' contracts are excluded, because they may
             send response headers, which this stream cannot carry.
         open_states: creates the fast path for `State` requests; None disables it.
+        stats: records the queue delay and the refusals.
     """
 
-    def __init__(self, find: Find, open_states: OpenStates | None) -> None:
+    def __init__(self, find: Find, open_states: OpenStates | None, stats: QueueStats) -> None:
+        self._stats = stats
         self._find = find
         self._open_states = open_states
 
@@ -81,11 +86,11 @@ class MultiplexServicer(shortcuts_pb2_grpc.MultiplexServicer):
         self, request_iterator: AsyncIterator[pb.UnaryCalls], context: CallerContext
     ) -> None:
         """Serves one client until it has closed its side and has all responses, or until it disconnects."""
-        await _UnaryStream(self._find, context, self._open_states).run(request_iterator)
+        await _UnaryStream(self._find, context, self._open_states, self._stats).run(request_iterator)
 
 
 class _UnaryStream:
-    def __init__(self, find: Find, context: CallerContext, open_states: OpenStates | None) -> None:
+    def __init__(self, find: Find, context: CallerContext, open_states: OpenStates | None, stats: QueueStats) -> None:
         self._find = find
         self._context = context
         self._metadata = tuple(context.invocation_metadata() or ())
@@ -97,14 +102,15 @@ class _UnaryStream:
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._long_polls: set[int] = set()
         self._is_done = asyncio.Event()
+        self._queue = RequestQueue(self, stats, reads_slowly=passed(context) is None)
         self._states = None if open_states is None else open_states(self._send)
 
     async def run(self, requests: AsyncIterator[pb.UnaryCalls]) -> None:
         try:
             await self._context.write(pb.UnaryAnswers(takes_columns=True))
-            async with companion(self._pump.run()) as writer:
+            async with companion(self._pump.run()) as writer, companion(self._queue.run()):
                 await each(requests, self._take)
-                await self._until(lambda: not self._count and not self._long_polls)
+                await self._until(lambda: not (self.in_flight or self._long_polls or self._queue))
                 self._flush()
                 self._pump.end()
                 await writer
@@ -117,30 +123,37 @@ class _UnaryStream:
                 self._states.close()
 
     @property
-    def _count(self) -> int:
+    def in_flight(self) -> int:
         """The number of calls in flight, without long polls."""
         return len(self._tasks) - len(self._long_polls) + (0 if self._states is None else len(self._states))
 
     def _take(self, message: pb.UnaryCalls) -> Awaitable[None] | None:
         for head in message.heads:
             self._bind(head)
+        queue, count = self._queue, len(message.id) + len(message.calls)
+        if queue.is_idle and count <= queue.part_size and self.in_flight < IN_FLIGHT_MAX:
+            self._serve_at_once(message, count)
+        elif count:
+            queue.add(self._requests(message))
+        for number in message.cancelled:
+            queue.remove(number)
+            if number in self._tasks:
+                self._tasks[number].cancel()
+            elif self._states is not None:
+                self._states.cancel(number)
+        return None if self._pump.has_room and queue.has_room else self._room()
+
+    def _serve_at_once(self, message: pb.UnaryCalls, count: int) -> None:
         if message.id:
             self._take_columns(message)
         for call in message.calls:
             self._check_new(call.id)
             self._begin(call)
-        for number in message.cancelled:
-            if number in self._tasks:
-                self._tasks[number].cancel()
-            elif self._states is not None:
-                self._states.cancel(number)
-        if self._count < IN_FLIGHT_MAX and self._pump.has_room:
-            self._taken += len(message.id)
-            if self._taken < APART_CALLS_MIN or 2 * self._taken < self._count:
-                return None
+        self._taken += count
+        is_half = self._taken >= APART_CALLS_MIN and 2 * self._taken >= self.in_flight
+        if is_half or self._taken >= self._queue.part_size:
+            self._queue.pause(self._taken)
             self._taken = 0
-            return asyncio.sleep(0)
-        return self._room()
 
     def _bind(self, head: pb.Head) -> None:
         check_handle(head.handle)
@@ -150,22 +163,62 @@ class _UnaryStream:
         take = None if self._states is None else self._states.begin(head.method, head.request)
         self._heads[head.handle] = _Head(head.method, head.request, take)
 
-    def _take_columns(self, message: pb.UnaryCalls) -> None:
+    def _columns(self, message: pb.UnaryCalls) -> Iterator[tuple[int, _Head, bytes, int]]:
         count = len(message.id)
         heads = column(bound(self._heads, message.head, "head"), count, _NO_HEAD, "head")
         rests = column(message.rest, count, b"", "rest")
         timeouts_ms = column(message.timeout_ms, count, 0, "timeout_ms")
-        for number, (method, request, take), rest, timeout_ms in zip(
-            message.id, heads, rests, timeouts_ms, strict=False
-        ):
+        return zip(message.id, heads, rests, timeouts_ms, strict=False)
+
+    def _take_columns(self, message: pb.UnaryCalls) -> None:
+        for number, head, rest, timeout_ms in self._columns(message):
             self._check_new(number)
-            if take is None or not take(number, rest, timeout_ms):
-                self._begin(pb.UnaryCall(id=number, method=method, request=request + rest, timeout_ms=timeout_ms))
+            self._begin_column(number, head, rest, timeout_ms)
         if self._states is not None:
             self._states.settle()
 
-    def _check_new(self, number: int) -> None:
-        if number in self._tasks or (self._states is not None and number in self._states):
+    def _begin_column(self, number: int, head: _Head, rest: bytes, timeout_ms: int) -> None:
+        method, request, take = head
+        if take is None or not take(number, rest, timeout_ms):
+            self._begin(pb.UnaryCall(id=number, method=method, request=request + rest, timeout_ms=timeout_ms))
+
+    def _requests(self, message: pb.UnaryCalls) -> Iterator[Request]:
+        for number, head, rest, timeout_ms in self._columns(message):
+            self._check_new(number, self._queue)
+            yield Request(number, timeout_ms, len(head.request) + len(rest), (head, rest))
+        for call in message.calls:
+            self._check_new(call.id, self._queue)
+            yield Request(call.id, call.timeout_ms, call.ByteSize(), call)
+
+    def serve(self, requests: list[tuple[Request, int]]) -> None:
+        """Starts requests that have waited, each with the milliseconds that it has left."""
+        for request, left_ms in requests:
+            if isinstance(request.content, tuple):
+                head, rest = request.content
+                self._begin_column(request.number, head, rest, left_ms)
+            else:
+                request.content.timeout_ms = left_ms
+                self._begin(request.content)
+        if self._states is not None:
+            self._states.settle()
+        self._is_done.set()
+
+    def refuse(self, numbers: list[int], message: str) -> None:
+        """Fails requests that cannot end in time."""
+        failure = CallFailure(0, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
+        shared = failure_response(failure).SerializeToString()  # parsing it is far cheaper than building it again
+        answers = [pb.UnaryAnswer.FromString(shared) for _ in numbers]
+        for answer, number in zip(answers, numbers, strict=True):
+            answer.id = number
+        self._is_done.set()
+        self._pump.put(Answers([], [], answers), len(shared) * len(answers))
+
+    def wait_for_room(self) -> Awaitable[None] | None:
+        """Returns None if more calls can be in flight, and otherwise an awaitable that ends when they can."""
+        return None if self.in_flight < IN_FLIGHT_MAX else self._until(lambda: self.in_flight < IN_FLIGHT_MAX)
+
+    def _check_new(self, number: int, queued: Container[int] = ()) -> None:
+        if number in self._tasks or number in queued or (self._states is not None and number in self._states):
             raise MalformedBatch(f"call {number} is already in flight")
 
     def _begin(self, call: pb.UnaryCall) -> None:
@@ -181,7 +234,7 @@ class _UnaryStream:
 
     async def _room(self) -> None:
         await self._pump.room()
-        await self._until(lambda: self._count < IN_FLIGHT_MAX)
+        await self._queue.room()
 
     async def _until(self, is_reached: Callable[[], bool]) -> None:
         """Waits for a condition that can only become true when a call ends."""
@@ -219,7 +272,7 @@ class _UnaryStream:
     def _tell(self, answer: pb.UnaryAnswer) -> None:
         """Sends a response together with the others of this loop iteration, or at once if no other call is open."""
         self._answers.append(answer)
-        if self._count + len(self._long_polls) <= 1:
+        if self.in_flight + len(self._long_polls) <= 1:
             self._flush()
         elif len(self._answers) == 1:
             asyncio.get_running_loop().call_soon(self._flush)

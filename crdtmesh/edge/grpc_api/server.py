@@ -30,6 +30,7 @@ from crdtmesh.edge.grpc_api.shared_port import SharedPort
 from crdtmesh.edge.grpc_api.shortcuts import Shortcuts
 from crdtmesh.errors import StartError
 from crdtmesh.links.security import is_loopback
+from crdtmesh.runtime.registry.queue_times import QueueStats
 from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import healthcheck_pb2_grpc
@@ -188,6 +189,7 @@ class GrpcServer:
         access: decides which caller may use which method.
         changing: the services in users' files, if any.
         open_states: creates the fast path for `State` requests on a stream; None disables it.
+        queue_stats: records the delay and the refusals of requests that wait on a stream.
     """
 
     def __init__(
@@ -198,6 +200,7 @@ class GrpcServer:
         access: Access,
         changing: ChangingServices | None = None,
         open_states: OpenStates | None = None,
+        queue_stats: QueueStats | None = None,
     ) -> None:
         self._server = grpc.aio.server(options=_OPTIONS)
         self._health = _Health()
@@ -209,7 +212,8 @@ class GrpcServer:
         for service in services:
             service.add(guarded)
         shortcuts_pb2_grpc.add_ShortcutsServicer_to_server(self._shortcuts, guarded)
-        shortcuts_pb2_grpc.add_MultiplexServicer_to_server(MultiplexServicer(guarded.own, open_states), guarded)
+        multiplex = MultiplexServicer(guarded.own, open_states, queue_stats or QueueStats())
+        shortcuts_pb2_grpc.add_MultiplexServicer_to_server(multiplex, guarded)
         by_path = ServerByPath(self._server)
         health_pb2_grpc.add_HealthServicer_to_server(self._health, by_path)
         self._spawn_health = spawn_health.SpawnHealth()

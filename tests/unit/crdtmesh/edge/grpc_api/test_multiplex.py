@@ -177,14 +177,15 @@ async def test_engine_runs_between_large_messages_that_arrive_together(
     served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     seen: list[str] = []
-    take = _UnaryStream._take_columns
+    begin = _UnaryStream._begin_column
 
-    def note(stream: _UnaryStream, message: shortcuts_pb2.UnaryCalls) -> None:
-        seen.append("taken")
-        asyncio.get_running_loop().call_soon(seen.append, "turn")
-        take(stream, message)
+    def note(stream: _UnaryStream, *call: Any) -> None:
+        if seen[-1:] != ["taken"]:
+            seen.append("taken")
+            asyncio.get_running_loop().call_soon(seen.append, "turn")
+        begin(stream, *call)
 
-    monkeypatch.setattr(_UnaryStream, "_take_columns", note)
+    monkeypatch.setattr(_UnaryStream, "_begin_column", note)
 
     await asyncio.gather(*map(served.get, map(str, range(2 * APART_CALLS_MIN))))
     assert ["taken", "turn"] * 2 == seen
@@ -322,5 +323,5 @@ async def test_client_that_disconnects_before_the_first_message_leaves_no_caller
     context = Mock(invocation_metadata=tuple, write=AsyncMock(side_effect=asyncio.CancelledError))
     states = Mock()
     with pytest.raises(asyncio.CancelledError):
-        await _UnaryStream(Mock(), context, lambda _: states).run(Mock())
+        await _UnaryStream(Mock(), context, lambda _: states, Mock()).run(Mock())
     states.close.assert_called_once_with()

@@ -1,0 +1,68 @@
+"""The queue of clients' large updates for the node's worker thread, bounded by time."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from crdtmesh.edge.grpc_api.failures import Failed
+from crdtmesh.engine.engine import Engine
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.registry.queue_times import Pace, Shedder, refusal_message
+
+_MS_NS: Final = 1_000_000
+
+
+class LargeUpdates:
+    """Precomputes large updates one at a time, and refuses those that would wait too long."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._lock = asyncio.Lock()
+        self._count = 0
+        self._pace = Pace()
+        self._stats = engine.runtime.queue_stats
+        self._shedder = Shedder(self._stats)
+
+    def admit(self, timeout_ms: int) -> None:
+        """Checks that one more update can end in time. It is cheap, so call it before a large request is decoded.
+
+        Raises:
+            Failed: the update would miss its timeout.
+        """
+        if self._count:
+            self._check(timeout_ms, _now_ns(), self._count + 1)
+
+    async def precompute(self, update: Update) -> None:
+        """Waits until the worker thread has computed an update.
+
+        Raises:
+            Failed: the update would miss its timeout. Nothing was changed.
+        """
+        self.admit(update.timeout_ms)
+        arrived_ns, has_to_wait = _now_ns(), self._count > 0
+        self._count += 1
+        try:
+            async with self._lock:
+                began_ns = _now_ns()
+                if has_to_wait:
+                    self._stats.record_delay(began_ns - arrived_ns, began_ns)
+                    self._check(update.timeout_ms, arrived_ns, 1)
+                await self._engine.requests.precompute(update)
+                self._pace.record(1, _now_ns() - began_ns)
+        finally:
+            self._count -= 1
+            if not self._count:
+                self._pace = Pace()  # the next backlog may consist of other updates
+
+    def _check(self, timeout_ms: int, arrived_ns: int, position: int) -> None:
+        now_ns, timeout_ns = _now_ns(), timeout_ms * _MS_NS
+        wait_ns, left_ns = position * self._pace.item_ns, arrived_ns + timeout_ns - now_ns
+        if timeout_ns and self._shedder.is_too_late(wait_ns, left_ns=left_ns, timeout_ns=timeout_ns, now_ns=now_ns):
+            self._shedder.record_refusals(1, now_ns)
+            raise Failed(ErrorCode.MAILBOX_FULL, refusal_message("the thread for large updates", wait_ns, left_ns))
+
+
+def _now_ns() -> int:
+    return int(asyncio.get_running_loop().time() * 1e9)
