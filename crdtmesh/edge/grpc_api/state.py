@@ -18,6 +18,7 @@ from crdtmesh.crdts.removals import removal_of
 from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.errors import WARNING_TRAILER
 from crdtmesh.edge.grpc_api.failures import Failed, answering
+from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
 from crdtmesh.edge.grpc_api.linearizable_registers import SwapRequest, confirmed_page, read_confirmed, swap_of, swapped
 from crdtmesh.edge.grpc_api.offloaded_values import add_entries, is_large, read_into
 from crdtmesh.edge.grpc_api.watch import stored_prefix, watch
@@ -28,6 +29,7 @@ from crdtmesh.engine.ports import LevelUnreached
 from crdtmesh.engine.watch_flush import flush_watch
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.levels import MESH_SYSTEM, Level
+from crdtmesh.replication.offloaded_updates import OFFLOAD_OPERATIONS_MIN
 from crdtmesh.replication.options import KEY_BYTES_MAX, OFFLOAD_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.session_tokens import token_of
@@ -64,6 +66,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
     def __init__(self, engine: Engine, pending: PendingCalls, *, system: str) -> None:
         self._engine = engine
         self._pending = pending
+        self._large = LargeUpdates(engine)
         self._system = system
 
     async def Get(  # noqa: N802 - the name is the protocol's
@@ -162,6 +165,8 @@ class StateServicer(state_pb2_grpc.StateServicer):
         level = level_from_proto(request.level, request.level_options)
         # `ByteSize` takes about 10 ms for a large request.
         is_much = request.ByteSize() > OFFLOAD_BYTES_MIN
+        if is_much or len(request.mutations.operations) > OFFLOAD_OPERATIONS_MIN:
+            self._large.admit(timeout_ms_of(context))
         named = [(request.key, request.mutations), *((other.key, other.mutations) for other in request.others)]
         updates = [await self._entry_update(name, did, is_large=is_much) for name, did in named]
         (key, operations), *others = updates
@@ -179,7 +184,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
             wants_value=not (request.without_value or is_read_apart),
         )
         if takes_long:
-            await self._engine.requests.precompute(update)
+            await self._large.precompute(update)
         reply = await self._pending.update(update)
         if isinstance(reply, CallFailure):
             await self._fail(reply, request, key)
@@ -227,7 +232,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
             timeout_ms = timeout_ms_of(context)
             update = Update(key, (removal,), level=level, ttl_ms=NO_EXPIRY_MS, timeout_ms=timeout_ms, wants_value=False)
             if self._engine.replica.should_offload(update.parts):
-                await self._engine.requests.precompute(update)
+                await self._large.precompute(update)
             reply = await self._pending.update(update)
             if isinstance(reply, CallFailure):
                 await self._fail(reply, request, key)
