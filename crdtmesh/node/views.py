@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, Protocol
 
@@ -203,6 +204,8 @@ def named_counters(
         "actor.put_out_early": engine.runtime.evicted_count,
         **{f"operation_ids.evicted.{each.name.lower()}": engine.replica.evicted_ids[each] for each in IdSource},
         "memory.short": memory.count,
+        "queue.delay_ms": engine.runtime.queue_stats.delay_ns(time.monotonic_ns()) // 1_000_000,
+        "queue.refused": engine.runtime.queue_stats.refused_count,
         **{f"replication.{name}": count for name, count in engine.replica.counters().items()},
     }
     for counters in others:

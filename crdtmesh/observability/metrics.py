@@ -155,6 +155,7 @@ TOTALS: Final[Mapping[str, str]] = {
     "link.queue_refusals": "Messages that a full queue of a link refused.",
     "loop.stalls": "Times that the event loop stalled for half a second or more.",
     "memory.short": "Times that idle actors were evicted because memory was short.",
+    "queue.refused": "Calls and updates that were refused because they could not have met their deadline.",
     "replication.audit.compared": "Shards compared with a peer that applied the same events.",
     "replication.audit.mismatches": "Compared shards that differed; should be 0.",
     "replication.audit.restored": "Entries whose missing data was restored from a peer; should be 0.",
@@ -169,6 +170,9 @@ TOTALS: Final[Mapping[str, str]] = {
 _SKIPPED: Final = frozenset({"loop.stall_worst_ms"})
 # Values that can decrease are exported as gauges, because `rate` would treat each decrease as a counter reset.
 _GOING_DOWN: Final[Mapping[str, _Family]] = {
+    "queue.delay_ms": _Family(
+        "crdtmesh_queue_delay_seconds", "The longest wait of a call or update in the last second; 0 below 25 ms."
+    ),
     "replication.expiry.waiting": _Family(
         "crdtmesh_replication_expiry_waiting", "Expired entries whose removal waits for others."
     ),
@@ -317,7 +321,7 @@ def _counter_families(counts: Counts) -> Iterator[Metric]:
     families: dict[_Family, list[tuple[str, int]]] = {LABELLED["call.failed."]: [("", counts.calls_ok)]}
     for name, count in sorted(counts.totals.items()):
         if name in _GOING_DOWN:
-            yield GaugeMetricFamily(*_GOING_DOWN[name][:2], count)
+            yield GaugeMetricFamily(*_GOING_DOWN[name][:2], count / 1_000 if name.endswith("_ms") else count)
         elif name not in _SKIPPED:
             family, label = _family(name)
             families.setdefault(family, []).append((label, count))
