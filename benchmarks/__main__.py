@@ -44,6 +44,7 @@ BENCHMARKS: Final = (
     "crdt_core",
     "documents",
     "holds",
+    "overload",
     "idle_cluster",
     "key_value",
     "failover",

@@ -40,11 +40,11 @@ def run(children: Children, options: Options) -> Iterator[Line]:
     node = start_node(children, "states")
     python = Side(command=("benchmarks.sdks",), servers=(node,), address=str(node.ready["grpc"]))
     for case in filter(options.wants, CASES):
-        language, tool, build = ("Go", "go", _go) if case == "go" else ("TypeScript", "npm", _typescript)
+        language, tool, build = ("Go", "go", build_go) if case == "go" else ("TypeScript", "npm", build_typescript)
         if shutil.which(tool) is None:
             progress(f"sdks: {case} is skipped, because {tool} is not installed")
             continue
-        side = dataclasses.replace(python, case=shlex.join(build(children.folder(case))))
+        side = dataclasses.replace(python, case=shlex.join(build(children.folder(case), "updates")))
         yield from compare_sides(
             children,
             options,
@@ -56,19 +56,19 @@ def run(children: Children, options: Options) -> Iterator[Line]:
         )
 
 
-def _go(folder: Path) -> list[str]:
-    """Builds the Go client, and returns its command."""
-    _build(ROOT / "sdks" / "go", "go", "build", "-o", str(folder / "updates"), str(_CLIENTS / "updates.go"))
-    return [str(folder / "updates")]
+def build_go(folder: Path, name: str) -> list[str]:
+    """Builds a Go program of `sdk_clients` into a folder, and returns its command."""
+    _build(ROOT / "sdks" / "go", "go", "build", "-o", str(folder / name), str(_CLIENTS / f"{name}.go"))
+    return [str(folder / name)]
 
 
-def _typescript(_folder: Path) -> list[str]:
-    """Builds the TypeScript SDK, and returns the command of its client."""
+def build_typescript(_folder: Path, name: str) -> list[str]:
+    """Builds the TypeScript SDK, and returns the command of a program of `sdk_clients`."""
     sdk = ROOT / "sdks" / "typescript"
     if not (sdk / "node_modules").exists():
         _build(sdk, "npm", "ci", "--prefer-offline", "--no-audit", "--no-fund")
     _build(sdk, "npm", "run", "--silent", "build")
-    return ["node", str(_CLIENTS / "updates.mjs")]
+    return ["node", str(_CLIENTS / f"{name}.mjs")]
 
 
 def _build(folder: Path, *command: str) -> None:
