@@ -35,6 +35,7 @@ from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
+from tests.unit.crdtmesh.replication.mesh import with_all_features
 
 KEY = EntryKey("shops", "stock", "PNCounter")
 
@@ -43,8 +44,8 @@ class Bench:
     """An engine that records its writes, its messages and its replies."""
 
     def __init__(self, clock_ns: Callable[[], int] = time.monotonic_ns) -> None:
-        replica = Replica(
-            ReplicationOptions(), node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1_000
+        replica = with_all_features(
+            Replica(ReplicationOptions(), node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1_000)
         )
         runtime = Runtime(
             RuntimeOptions(),
@@ -83,7 +84,9 @@ async def bench() -> Bench:
 
 async def take_push(bench: Bench) -> None:
     """Delivers a peer's update, which the node writes to disk without anybody waiting for the commit."""
-    peer = Replica(ReplicationOptions(), node="b", replica_id=b"b" * 16, rng=random.Random(1), now_ns=0, wall_ms=1_000)
+    peer = with_all_features(
+        Replica(ReplicationOptions(), node="b", replica_id=b"b" * 16, rng=random.Random(1), now_ns=0, wall_ms=1_000)
+    )
     peer.peer_up("a", now_ns=0)
     peer.update(KEY, (Operation("increment", (1,)),), ticket=None, wall_ms=1_000)
     outputs = peer.take_outgoing()

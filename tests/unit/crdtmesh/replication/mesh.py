@@ -44,6 +44,12 @@ LIST = EntryKey("shop", "list", "ORSet")
 PRICE = EntryKey("shop", "price", "LWWRegister")
 
 
+def with_all_features(replica: Replica) -> Replica:
+    """Turns on what a node turns on once it sees that all members are current. Every harness calls this."""
+    replica.compact_ended_runs(is_supported=True)
+    return replica
+
+
 def kind_of(message: SendTo) -> messages.Kind:
     """The kind of a message that fits one payload."""
     first, second, *_ = message.payload
@@ -109,9 +115,20 @@ class Node:
 
 
 class Mesh:
-    """Replicas by name. Links are up between all of them unless cut."""
+    """Replicas by name. Links are up between all of them unless cut.
 
-    def __init__(self, names: Iterable[str], *, seed: int = 1, options: ReplicationOptions | None = None) -> None:
+    All features are on, unless `has_older_member` says that the mesh waits for a node of 0.2.0.
+    """
+
+    def __init__(
+        self,
+        names: Iterable[str],
+        *,
+        seed: int = 1,
+        options: ReplicationOptions | None = None,
+        has_older_member: bool = False,
+    ) -> None:
+        self.has_older_member = has_older_member
         self.options = options or ReplicationOptions()
         self.rng = random.Random(seed)
         self.now_ns = 0
@@ -126,8 +143,8 @@ class Mesh:
     def wall_ms(self) -> int:
         return 1_700_000_000_000 + self.now_ns // 1_000_000
 
-    def new_replica(self, name: str) -> Replica:
-        return Replica(
+    def new_replica(self, name: str, disk: StoreImage | None = None) -> Replica:
+        replica = Replica(
             self.options,
             node=name,
             replica_id=self.rng.randbytes(16),
@@ -135,6 +152,9 @@ class Mesh:
             now_ns=self.now_ns,
             wall_ms=self.wall_ms,
         )
+        if disk is not None:
+            replica.load(disk.load())
+        return replica if self.has_older_member else with_all_features(replica)
 
     def shard(self, name: str, key: EntryKey) -> Shard:
         """Returns the shard of a key at a node. The shard must exist."""
@@ -233,9 +253,7 @@ class Mesh:
             if other != name:
                 self[other].replica.peer_down(name, now_ns=self.now_ns)
         disk = self[name].disk if keep_disk else StoreImage()
-        replica = self.new_replica(name)
-        replica.load(disk.load())
-        self.nodes[name] = Node(name, replica, disk)
+        self.nodes[name] = Node(name, self.new_replica(name, disk), disk)
 
     def acknowledge(self, name: str, key: EntryKey, *operations: Operation, level: str, ticket: Hashable) -> None:
         """An update whose ticket waits for a level, for LEVEL_TIMEOUT_NS."""

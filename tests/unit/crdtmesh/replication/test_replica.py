@@ -250,6 +250,7 @@ def test_replica_with_a_failed_disk_takes_nothing_from_peers() -> None:
     mesh["b"].replica.persist_failed(1, "disk full")
     mesh.update("a", STOCK, increment())
     mesh.drain()
+    mesh.advance()
     assert mesh.value("b", STOCK) is None
     assert mesh["b"].replica.next_deadline_ns() is None
 

@@ -43,6 +43,7 @@ from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.state.state_lineage import NO_LINEAGE, Lineage
+from tests.unit.crdtmesh.replication.mesh import with_all_features
 
 MS_NS = 1_000_000
 CALLER = CallerId(1)
@@ -103,13 +104,15 @@ class Node:
         self.name = name
         self.now_ns = 1_000 * MS_NS
         self.wall_ms = 1_700_000_000_000
-        self.replica = Replica(
-            ReplicationOptions(),
-            node=name,
-            replica_id=name.encode().ljust(16, b"-"),
-            rng=random.Random(name),
-            now_ns=self.now_ns,
-            wall_ms=self.wall_ms,
+        self.replica = with_all_features(
+            Replica(
+                ReplicationOptions(),
+                node=name,
+                replica_id=name.encode().ljust(16, b"-"),
+                rng=random.Random(name),
+                now_ns=self.now_ns,
+                wall_ms=self.wall_ms,
+            )
         )
         self.runtime = Runtime(
             RuntimeOptions(**options),

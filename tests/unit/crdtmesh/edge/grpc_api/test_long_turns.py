@@ -29,6 +29,7 @@ from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
+from tests.unit.crdtmesh.replication.mesh import with_all_features
 
 LIST, STOCK = ActorAddress("shop", "list"), ActorAddress("shop", "stock")
 KEY = EntryKey("shop", "list", "ORSet")
@@ -43,13 +44,15 @@ class Bench:
     """A node that offloads all data from 300 bytes on, with a caller and a host that the test drives."""
 
     def __init__(self) -> None:
-        replica = Replica(
-            ReplicationOptions(offload_bytes_min=300),
-            node="a",
-            replica_id=bytes(16),
-            rng=random.Random(1),
-            now_ns=0,
-            wall_ms=1_000,
+        replica = with_all_features(
+            Replica(
+                ReplicationOptions(offload_bytes_min=300),
+                node="a",
+                replica_id=bytes(16),
+                rng=random.Random(1),
+                now_ns=0,
+                wall_ms=1_000,
+            )
         )
         runtime = Runtime(
             RuntimeOptions(), placement=Placement("a", b"key"), replica=replica, encode_state=self._encode, now_ns=0

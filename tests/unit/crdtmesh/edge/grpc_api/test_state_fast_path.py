@@ -26,6 +26,7 @@ from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, values_pb2
 from crdtmesh.wire.gen.crdtmesh.v1.shortcuts_pb2 import UnaryAnswer
+from tests.unit.crdtmesh.replication.mesh import with_all_features
 
 PATHS: dict[type, str] = {
     state_pb2.GetStateRequest: "crdtmesh.v1.State/Get",
@@ -62,7 +63,9 @@ class Node:
                 asyncio.get_running_loop().call_soon(self.finish)
 
         options = ReplicationOptions()
-        replica = Replica(options, node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1)
+        replica = with_all_features(
+            Replica(options, node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1)
+        )
         runtime = Runtime(
             RuntimeOptions(),
             placement=Placement("a", b"key"),

@@ -23,6 +23,7 @@ from crdtmesh.replication.log.checkpoint import PEERS_KEY, PeersRow
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
+from tests.unit.crdtmesh.replication.mesh import with_all_features
 
 WALL_MS = 1_700_000_000_000
 KEY = EntryKey("shop", "stock", "PNCounter")
@@ -32,7 +33,9 @@ def opened(directory: Path, node: str) -> tuple[SqliteStore, Replica]:
     store = SqliteStore(SqliteOptions(directory=directory, node=node, cluster="c"), lambda seq, error: None)
     store.open()
     rng = random.Random(f"{directory.name} {node}")
-    replica = Replica(ReplicationOptions(), node=node, replica_id=rng.randbytes(16), rng=rng, now_ns=0, wall_ms=WALL_MS)
+    replica = with_all_features(
+        Replica(ReplicationOptions(), node=node, replica_id=rng.randbytes(16), rng=rng, now_ns=0, wall_ms=WALL_MS)
+    )
     replica.load(store.load())
     return store, replica
 

@@ -22,6 +22,7 @@ from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.state.counter_shares import own_rights
 from crdtmesh.wire import values
+from tests.unit.crdtmesh.replication.mesh import with_all_features
 
 KEY = EntryKey("shops", "stock", "BoundedCounter")
 OTHER = EntryKey("shops", "visitors", "PNCounter")
@@ -39,13 +40,15 @@ def engines(*names: str, deliver: Deliver = at_once, options: ReplicationOptions
     """Engines with linked peers and disks that answer at once."""
     made: dict[str, Engine] = {}
     for number, name in enumerate(names, 1):
-        replica = Replica(
-            options or ReplicationOptions(),
-            node=name,
-            replica_id=bytes([number]) * 16,
-            rng=random.Random(1),
-            now_ns=0,
-            wall_ms=1_000,
+        replica = with_all_features(
+            Replica(
+                options or ReplicationOptions(),
+                node=name,
+                replica_id=bytes([number]) * 16,
+                rng=random.Random(1),
+                now_ns=0,
+                wall_ms=1_000,
+            )
         )
         runtime = Runtime(
             RuntimeOptions(),

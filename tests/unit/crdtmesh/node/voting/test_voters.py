@@ -5,11 +5,13 @@ from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Reconciled
 from crdtmesh.replication.replica import Replica
-from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
+from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, with_all_features
 
 
 def _replica() -> Replica:
-    return Replica(ReplicationOptions(), node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1_000)
+    return with_all_features(
+        Replica(ReplicationOptions(), node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1_000)
+    )
 
 
 def _founder() -> Replica:

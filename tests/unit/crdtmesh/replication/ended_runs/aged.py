@@ -7,7 +7,7 @@ RUNS = 10
 
 def aged(names: str = "ab") -> Mesh:
     """Returns unlinked nodes, of which `a` has incremented `STOCK` in each of `RUNS` ended runs."""
-    mesh = Mesh(names)
+    mesh = Mesh(names, has_older_member=True)
     for _ in range(RUNS):
         mesh.update("a", STOCK, increment())
         mesh["a"].replica.renew_replica_id(mesh.rng.randbytes(16))

@@ -39,6 +39,9 @@ def test_update_with_relaxed_durability_is_acknowledged_and_sent_before_it_is_wr
 
 
 def test_interval_update_is_written_on_every_node_when_the_interval_ends(mesh: Mesh) -> None:
+    for _ in range(10):
+        mesh.advance(10)  # until the checks of ended runs have become rare
+        mesh.drain()
     mesh.update("a", BRIEF, add("milk"))
     mesh["a"].flush()
     for message in mesh.take_sent("a"):

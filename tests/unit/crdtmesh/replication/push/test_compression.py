@@ -66,8 +66,15 @@ def test_log_stores_the_decompressed_push() -> None:
     assert [5, 5] == mesh.values(STOCK)
 
 
-def test_losing_a_compressed_push_does_not_affect_the_others() -> None:
+def applying_every_push() -> Mesh:
+    """Returns a mesh as with a member of 0.2.0. Otherwise a counter's push would wait for a lost one (`push_order`)."""
     mesh = connected()
+    mesh["b"].replica.compact_ended_runs(is_supported=False)
+    return mesh
+
+
+def test_losing_a_compressed_push_does_not_affect_the_others() -> None:
+    mesh = applying_every_push()
     lost, last = push(mesh), push(mesh)
     assert not is_whole(lost[0])
     deliver(mesh, last)
@@ -111,7 +118,7 @@ def test_peer_that_lacks_the_reference_gets_it_first() -> None:
 
 
 def test_reference_is_resent_after_a_link_refused_a_push() -> None:
-    mesh = connected()
+    mesh = applying_every_push()
     push(mesh)
     mesh["a"].replica.refused("b", now_ns=mesh.now_ns)
     sent = push(mesh)

@@ -193,6 +193,8 @@ def overtaken() -> tuple[Node, Node, Host]:
         publisher.advance(500)
         listener.advance(500)
         deliver(publisher, listener)
+    # Within one run, only a mesh with a member of 0.2.0 applies a push whose predecessor is missing.
+    listener.replica.compact_ended_runs(is_supported=False)
     for payload in (b"first", b"second"):
         publisher.pushes.clear()
         publish(publisher, shop, payload)
