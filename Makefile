@@ -6,7 +6,7 @@ STAMP := $(VENV)/.installed
 USABLE := $(VENV)/.usable
 DEVELOPMENT := '.[dev,uvloop,text]'
 
-.PHONY: install help trial demo setup test test-all lint proto reference docs constraints wheel wheels \
+.PHONY: install help trial demo setup test test-all test-previous lint proto reference docs constraints wheel wheels \
 	test-random test-deep test-nightly seeds fuzz e2e figures clean
 
 define make_venv
@@ -49,11 +49,14 @@ $(STAMP): pyproject.toml constraints.txt
 	$(BIN)/python -m pip install --no-compile --constraint constraints.txt --build-constraint constraints.txt --editable $(DEVELOPMENT)
 	@touch $@ $(USABLE)
 
-test: setup  ## linters, unit and property tests, a few simulator seeds and real clusters; needs no root
+test: setup  ## linters, quick unit and property tests, a few simulator seeds and real clusters; needs no root
 	PYTHON=$(BIN)/python scripts/test.sh
 
-test-all: setup  ## make test, then browsers, Serf, the SDKs, the compiled wheel and the oldest dependencies
+test-all: setup  ## make test, then the slow tests, browsers, Serf, the SDKs, the compiled wheel and the oldest dependencies
 	PYTHON=$(BIN)/python scripts/test_all.sh
+
+test-previous: setup  ## the previous release's tests of the SDK, commands, examples and manual, on today's code
+	$(BIN)/python -m tests.previous $(if $(PART),--part $(PART))
 
 lint: setup  ## ruff, mypy for Linux, macOS and Windows, and the import contracts
 	$(BIN)/ruff check .

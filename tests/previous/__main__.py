@@ -1,0 +1,107 @@
+"""Runs the previous release's own tests of the SDK, the commands, the examples and the manual on today's code.
+
+The compatibility of names says nothing about behaviour: a stricter check breaks programs although every name remains.
+The tests, examples and pages are taken from git. A failure must be fixed, or be listed in `differences.toml`.
+"""
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import tarfile
+import tempfile
+import tomllib
+from io import BytesIO
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+RELEASE = "4a26ece9"
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+PACKAGES = ("crdtmesh", "gossip")
+
+PARTS = {
+    "sdk": ("tests/unit/crdtmesh/sdk", "tests/unit/crdtmesh/testing", "tests/unit/examples", "examples/shop"),
+    "nodes": ("tests/unit/crdtmesh/cli", "tests/e2e"),
+}
+PLANTED_PATHS = ("tests/unit/crdtmesh/testing/test_actors.py",)
+
+
+def unpack(folder: Path) -> None:
+    """Fills a folder with the previous release's checkout, in which the product is replaced by today's."""
+    archive = subprocess.run(["git", "-C", str(ROOT), "archive", RELEASE], capture_output=True, check=False)
+    if archive.returncode:
+        sys.exit(f"the git history of this checkout lacks {RELEASE}: {archive.stderr.decode().strip()}")
+    with tarfile.open(fileobj=BytesIO(archive.stdout)) as packed:
+        members = [member for member in packed if member.name.partition("/")[0] not in PACKAGES]
+        packed.extractall(folder, members, filter="data")
+    for package in PACKAGES:
+        (folder / package).symlink_to(ROOT / package)
+    shutil.copy(HERE / "planted_check.py", folder)
+
+
+def outcomes(folder: Path, arguments: list[str]) -> dict[str, bool]:
+    """Runs pytest. Returns whether each test passed in all its cases, named as in `differences.toml`."""
+    report = folder / "report.xml"
+    options = ["-q", "--tb=short", "--continue-on-collection-errors", "-o", "junit_family=xunit1"]
+    command = [sys.executable, "-m", "pytest", *options, f"--junitxml={report}", f"--basetemp={folder / 't'}"]
+    environment = {**os.environ, "PYTHONPATH": str(folder)}
+    environment.pop("PYTHONDONTWRITEBYTECODE", None)
+    code = subprocess.run([*command, *arguments], cwd=folder, env=environment, check=False).returncode
+    if code not in (0, 1):
+        sys.exit(f"pytest ended with code {code}")
+    found: dict[str, bool] = {}
+    for case in ET.parse(report).iter("testcase"):
+        path, function = case.attrib["file"], case.attrib["name"].partition("[")[0]
+        name = f"{path}::{function}" if case.attrib["classname"] else path
+        has_passed = case.find("failure") is None and case.find("error") is None
+        found[name] = found.get(name, True) and has_passed
+    return found
+
+
+def problems(folder: Path, passed: dict[str, bool]) -> list[str]:
+    """Compares the outcomes with `differences.toml`."""
+    differences = tomllib.loads((HERE / "differences.toml").read_text())
+    listed = {**differences["corrected"], **differences["internal"]}
+    found = [f"{name} fails" for name, is_passed in passed.items() if not is_passed and name not in listed]
+    found += [f"{name} passes; remove it from differences.toml" for name in listed if passed.get(name)]
+    manual = "".join(page.read_text() for page in (folder / "docs").glob("reference/python*.md"))
+    for name, used in differences["internal"].items():
+        if used in manual or not any(used in file.read_text() for file in _test_and_helpers(folder, name)):
+            found.append(f"{name} is listed for {used!r}, which it does not use, or which the manual describes")
+    return found
+
+
+def _test_and_helpers(folder: Path, name: str) -> list[Path]:
+    test = folder / name.partition("::")[0]
+    beside = [*test.parent.glob("*.py"), *test.parent.parent.glob("*.py")]
+    return [test, *(file for file in beside if not file.name.startswith("test_"))]
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.previous", description=__doc__)
+    parser.add_argument("--part", choices=PARTS, help="only the tests without real nodes (sdk), or only the others")
+    parser.add_argument("--planted", action="store_true", help="plant a stricter check; succeed if it is caught")
+    parser.add_argument("paths", nargs="*", help="run only these files or folders of the release")
+    given = parser.parse_args()
+    paths = given.paths or [path for part, paths in PARTS.items() if given.part in (None, part) for path in paths]
+    arguments = ["-n", "3", "--dist", "worksteal", *paths]
+    if given.planted:
+        arguments = ["-p", "planted_check", "--tb=no", "-rN", "--no-summary", "-q", *PLANTED_PATHS]
+    # The folder is short, because the path of a Unix socket is limited to 107 bytes.
+    with tempfile.TemporaryDirectory(prefix="p", dir="/tmp") as temporary:
+        folder = Path(temporary)
+        unpack(folder)
+        passed = outcomes(folder, arguments)
+        found = problems(folder, passed)
+    if given.planted:
+        print(f"the planted check was caught by {len(found)} of {len(passed)} tests")
+        return 0 if 0 < len(found) < len(passed) else 1
+    print(*found, sep="\n")
+    print(f"{len(passed)} tests of {RELEASE} ran, with {len(found)} unexplained results")
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
