@@ -8,8 +8,8 @@ unset PYTHONDONTWRITEBYTECODE
 started=$(date +%s)
 work=$(mktemp -d)
 
-# `make test` runs these files of tests/simulation and tests/e2e; `make test-all` adds the other files.
-QUICK_SIMULATIONS=(tests/simulation/test_seeds.py)
+# `make test` runs tests/unit and these files, without the tests that are marked `slow`. `make test-all` adds the rest.
+QUICK_SEEDED=(tests/property/test_crdt_{laws,specifications}.py tests/simulation/test_seeds.py)
 QUICK_E2E=(tests/e2e/test_{crashes,levels,readme}.py)
 
 # `background NAME COMMAND...` starts a command, and `finish NAME` waits for it and prints its output. The command has

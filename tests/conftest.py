@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
+import tempfile
+import zlib
 from collections.abc import Generator, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,6 +17,13 @@ from hypothesis import HealthCheck, Phase, settings
 # Garbage collection took a quarter of the time of test collection, although that creates no reference cycles.
 _THRESHOLD = gc.get_threshold()
 gc.set_threshold(100_000, 20, 50)
+
+# A shell makes background jobs ignore SIGINT, and the programs that the tests start would inherit that.
+signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# Nodes and hosts put Unix sockets into temporary folders, and the path of such a socket is limited to 107 bytes.
+if len(tempfile.gettempdir()) > len("/var/tmp") and os.access("/tmp", os.W_OK):
+    tempfile.tempdir = os.environ["TMPDIR"] = "/tmp"
 
 # No deadline per example, because shared cores stall at random. Seeds are fixed, so that a commit has the same result
 # everywhere. `make test-random` draws new examples.
@@ -63,3 +74,9 @@ def no_collector() -> Iterator[None]:
     gc.disable()
     yield
     gc.enable()
+
+
+@pytest.fixture
+def tmp_path(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Like pytest's fixture, with a short name that leaves room for sockets and is still distinct for each test."""
+    return tmp_path_factory.mktemp(f"t{zlib.crc32(request.node.nodeid.encode()):08x}")

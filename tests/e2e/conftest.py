@@ -6,7 +6,6 @@ import asyncio
 import functools
 import inspect
 import secrets
-import signal
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,9 +21,6 @@ from tests.nursery.node import NurseryNode
 ACTORS = "tests.e2e.actors:system"
 # Far above what a loaded machine needs for any test here; a test that hangs must not hang the suite.
 TEST_TIMEOUT_S = 180.0
-
-# A shell makes background jobs ignore SIGINT, and the programs that the tests start would inherit that.
-signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 class Nodes:

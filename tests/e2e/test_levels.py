@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import pytest
 
@@ -73,9 +72,9 @@ async def test_levels_with_one_and_with_two_of_three_nodes_gone(trio: Trio) -> N
         with pytest.raises(CallTimeout) as late:
             await client.state.get("test", "stock", "PNCounter", read="majority", timeout=2)
         assert "not_applied" == late.value.outcome
-        before = time.monotonic()
         await client.state.update("test", "stock", "PNCounter", INCREMENT, write="local")
-        assert time.monotonic() - before < 1
+        entry = await client.state.get("test", "stock", "PNCounter")
+        assert 5 == entry.value, "a local write needs no other node"
 
 
 async def test_calls_of_actors_take_levels_in_their_metadata(trio: Trio) -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from tests.e2e.cli import eventually
 from tests.e2e.machine import Machine
+from tests.preconditions import require_multicast
 
 ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"
@@ -36,6 +37,7 @@ async def test_one_machine_needs_no_certificates(tmp_path: Path) -> None:
 @pytest.fixture
 async def machines(tmp_path: Path) -> AsyncIterator[list[Machine]]:
     """Two machines with `home.py` and a running node each; the second one was invited."""
+    require_multicast()
     print(f"logs in {tmp_path}")
     (python,) = _blocks("python")
     _, first_up, second_up = (line.replace("0.0.0.0", "127.0.0.1") for line in _commands("up"))

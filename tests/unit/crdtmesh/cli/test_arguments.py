@@ -7,7 +7,6 @@ import os
 import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import click
@@ -36,6 +35,7 @@ from crdtmesh.edge.grpc_api.kept_calls import IDS_MAX
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk import Client
 from crdtmesh.sdk.errors import NotConnected
+from crdtmesh.sdk.transport.connection import open_channel
 
 
 @click.command(cls=JsonCommand)
@@ -257,15 +257,21 @@ def test_a_last_attempt_that_a_busy_machine_holds_up_keeps_the_advice(monkeypatc
     assert "error: attempt 1; start a node with crdtmesh up" in ran.output
 
 
-def test_stalled_node_is_awaited_once_and_no_second_start_is_suggested() -> None:
+def test_stalled_node_is_awaited_once_and_no_second_start_is_suggested(monkeypatch: pytest.MonkeyPatch) -> None:
+    waits_s = []
+
+    async def recorded(address: str, *, timeout_s: float) -> object:
+        waits_s.append(timeout_s)
+        return await open_channel(address, timeout_s=timeout_s)
+
+    monkeypatch.setattr("crdtmesh.sdk.transport.connection.open_channel", recorded)
     with socket.create_server(("127.0.0.1", 0)) as still:
         endpoint = f"127.0.0.1:{still.getsockname()[1]}"
-        began_s = time.monotonic()
         ran = CliRunner().invoke(cli, ["members", "--endpoint", endpoint, "--timeout", "1"])
 
     assert 1 == ran.exit_code
     assert f"no node answered at {endpoint} in 1 s; if the node hangs, kill" in ran.output
-    assert time.monotonic() - began_s < 1.9
+    assert 0 < sum(waits_s) <= 1
 
 
 def test_home_of_another_user_is_reported_in_one_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

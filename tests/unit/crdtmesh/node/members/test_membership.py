@@ -18,6 +18,7 @@ from crdtmesh.node.members import membership, own_address
 from crdtmesh.node.members.membership import Membership, _agent_config
 from crdtmesh.node.mesh_tag import MeshTag
 from crdtmesh.node.security.security import NodeSecurity
+from tests.preconditions import require_multicast
 
 TAG = MeshTag(cluster="c", start_id=bytes(16), link_port=1, grpc_port=2)
 
@@ -46,6 +47,7 @@ def test_members_may_be_confined_to_networks() -> None:
 
 
 async def test_a_node_that_finds_nobody_by_multicast_warns_of_it(tmp_path: Path) -> None:
+    require_multicast()
     config = NodeConfig(name="a", identity_dir=tmp_path, data_dir=tmp_path, gossip_port=0)
     node = Membership(config, TAG, NodeSecurity(config), on_change=lambda: None)
     await node.start()

@@ -33,7 +33,7 @@ def test_the_addresses_of_this_machine_are_known_with_their_interfaces() -> None
 
 
 def test_an_address_of_another_machine_is_refused_by_its_setting() -> None:
-    OwnAddress(NodeConfig(bind="0.0.0.0", api_bind="127.0.0.1"))
+    OwnAddress(NodeConfig(bind="0.0.0.0", advertise="127.0.0.1", api_bind="127.0.0.1"))
     with pytest.raises(ConfigError, match=r"^bind: 192\.0\.2\.1 is no address of this machine, which has .*--bind"):
         OwnAddress(NodeConfig(bind="192.0.2.1"))
     with pytest.raises(ConfigError, match=r"^api_bind: 192\.0\.2\.1 is no address"):
