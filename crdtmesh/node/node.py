@@ -35,10 +35,12 @@ from crdtmesh.node.background import start_task
 from crdtmesh.node.cores import make_replica, make_runtime
 from crdtmesh.node.data import document_compaction
 from crdtmesh.node.data.location import has_store, missed_data
+from crdtmesh.node.data.refusal import require_not_refused, store_refusal
 from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.departure import depart, depart_together, handed_over, heirs, leave, remove_member, remove_revoked
 from crdtmesh.node.endpoints import Endpoints
 from crdtmesh.node.entry_changes import changes_of
+from crdtmesh.node.members.admitted_links import AdmittedLinks
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.lockout import Lockout, TrustGreeter
 from crdtmesh.node.members.membership import Membership
@@ -68,6 +70,7 @@ from crdtmesh.observability.descriptors import raise_limit
 from crdtmesh.observability.memory import MemoryWatch, default_bytes_max
 from crdtmesh.observability.metrics import Counts, Gauges, Metrics, VoterGauges
 from crdtmesh.observability.stalls import StallWatch
+from crdtmesh.replication.ended_runs.admission import Refusal
 from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.definition import MESH_SYSTEM
@@ -286,6 +289,7 @@ class Node:
                 *self._noted.shown(),
                 *self._storage.warnings(),
                 *views.expected_nodes_warnings(majority),
+                *self._admitted.warnings(),
                 *self._pool.warnings(),
                 *self._stranded.warnings(),
                 *self._gateway.warnings(),
@@ -485,6 +489,7 @@ class Node:
     def _load(self) -> Replica:
         replica = make_replica(self.config)
         self._storage.load(replica)
+        require_not_refused(self._storage)
         if elsewhere := missed_data(self.config, replica):
             self._noted.note(Condition.EMPTY, elsewhere=elsewhere)
         return replica
@@ -492,18 +497,25 @@ class Node:
     async def _start_links(self) -> None:
         config = self.config
         make = LinkManager if self._cuts is None else self._cuts.links(self._closing, on_orphaned=self.request_stop)
+        self._admitted = AdmittedLinks(
+            self._engine.replica.succession,
+            self._bootstrapper,
+            send=self._send,
+            admit=self._engine.peer_up,
+            refuse=self._disk_refused,
+        )
         self._links = make(
             LinkOptions(),
             LinkIdentity(cluster=config.cluster, node=config.name, start_id=self.start_id),
             rng=random.Random(secrets.randbits(64)),  # noqa: S311 - spreads load, hides nothing
-            on_up=lambda peer, _: self._engine.peer_up(peer),
+            on_up=lambda peer, _: self._admitted.link_up(peer),
             on_down=self._link_down,
-            on_message=self._engine.peer_message,
+            on_message=self._peer_message,
             on_silence=lambda peer, silence: self._engine.woken().peer_silent(peer, silence),
             security=self._security.links,
         )
         self._trust = Trust(self._security, is_member=lambda name: name in self._voters.enrolled())
-        self._links.greeter = TrustGreeter(self._trust, self._bootstrapper)
+        self._links.greeter = TrustGreeter(self._trust, self._admitted)
         self._security.observers.append(self._links.recheck)
         self._closing.push_async_callback(self._links.aclose)
         try:
@@ -531,7 +543,8 @@ class Node:
 
     def _link_down(self, peer: str, reason: CloseReason) -> None:
         self._bootstrapper.parted(peer)
-        self._engine.peer_down(peer)
+        if self._admitted.link_down(peer):
+            self._engine.peer_down(peer)
         self._membership.link_down(peer, reason, heard_ns=self._links.heard_ns(peer))
 
     async def _start_membership(self) -> None:
@@ -574,6 +587,15 @@ class Node:
 
     def _send(self, peer: str, channel: Channel, payload: bytes) -> bool:
         return self._links.send(peer, channel, payload)
+
+    def _peer_message(self, peer: str, channel: Channel, payload: bytes) -> None:
+        if self._admitted.passes(peer, channel, payload):
+            self._engine.peer_message(peer, channel, payload)
+
+    def _disk_refused(self, refusal: Refusal) -> None:
+        if not self.failure:
+            self.failure = store_refusal(self._storage, self._engine.replica, refusal)
+            self.request_stop()
 
     def _members_changed(self) -> None:
         self._versions.met(self._membership.unsupported())

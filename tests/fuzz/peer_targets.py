@@ -15,6 +15,8 @@ from crdtmesh.links.session import LinkSession
 from crdtmesh.links.states import HelloReceived
 from crdtmesh.node.mesh_tag import MeshTag
 from crdtmesh.node.mesh_tag import decode as decode_tag
+from crdtmesh.replication.ended_runs import admission
+from crdtmesh.replication.ended_runs.ledger import FoldRecord, Seal
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -185,11 +187,30 @@ def _peer_call_seeds() -> list[bytes]:
     return [encode_calls([(1, ACTOR, "add", "t", b"p", 5, None)], [3]), encode_replies(columns)]
 
 
+def _admission_seeds() -> list[bytes]:
+    run = bytes(16)
+    messages = (
+        admission.Checksums((("page", bytes(8)),)),
+        admission.Records((Seal(run, 2),), (FoldRecord(run, "a", 1, 2, 3),)),
+        admission.Verdict(has_conflict=True, is_cause=False, has_mesh=True),
+        admission.Query((run,)),
+        admission.Progress((("shop", 1, run, 5),)),
+    )
+    return [admission.encode_message(message) for message in messages]
+
+
+def _admission(data: bytes) -> None:
+    with suppress(CodecError):
+        message = admission.decode_message(data)
+        assert message == admission.decode_message(admission.encode_message(message))
+
+
 TARGETS: Final = (
     Target("gossip_packet", ("gossip.",), _gossip_packets, _gossip_packet),
     Target("gossip_stream", ("gossip.",), _gossip_streams, _gossip_stream),
     Target("link_session", ("crdtmesh.links.",), _sessions, _session),
     Target("bases", ("crdtmesh.replication.", "crdtmesh.crdts.core."), _base_messages, _bases),
+    Target("admission", ("crdtmesh.replication.ended_runs.",), _admission_seeds, _admission),
     Target("replication", ("crdtmesh.replication.", "crdtmesh.crdts."), _replications, _replication),
     Target(
         "rights_request",

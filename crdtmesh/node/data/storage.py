@@ -198,6 +198,11 @@ class NodeStorage:
         """The file or the URL of the store, without a password."""
         return str(self._url or self.config.data_path / DATABASE_NAME)
 
+    def flags(self) -> str:
+        """Returns the flags by which commands find this node's store in its database."""
+        assert self._url is not None
+        return _flags(self.config, self._url)
+
     @property
     def goes_with_node(self) -> bool:
         """Whether the node can't count on returning with its store, and so has to leave the voters when it stops."""

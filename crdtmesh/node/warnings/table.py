@@ -87,6 +87,15 @@ class Condition(Enum):
         "stock of {amount} in {counters} bounded counters cannot be sold, because members that were removed, replaced "
         "or restored hold it ({holders:.200}). To free it: crdtmesh state reclaim"
     )
+    DISK_CONFLICTS = _Row(
+        "no state is exchanged with {name!r:.64}, because counters would count twice: one of the two nodes runs on an "
+        "old copy of a disk. Restart that node to see its unsent updates and how to recover it",
+        event="link.disk_conflicts",
+    )
+    COUNTED_TWICE = _Row(
+        "this node's disk was merged although a copy of it had folded the same runs, so counters that it has updated "
+        "may be too high: check them, and correct them by an update"
+    )
     FOLDING_DELAYED = _Row(
         "{name!r:.64} has been away for over a week, and counters grow with each restart until it returns. If it is "
         "gone permanently: crdtmesh members remove {name:.64}",
