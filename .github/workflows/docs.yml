@@ -24,8 +24,8 @@ jobs:
         with:
           python-version: "3.13"
       - run: make docs PYTHON=python
-      - uses: actions/upload-pages-artifact@v4
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: build/docs/site
       - id: deployment
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5

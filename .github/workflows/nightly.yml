@@ -24,7 +24,7 @@ jobs:
           .venv/bin/python scripts/compiled.py -m simulations run --actors --budget 3600 --seeds "$first:$((first + 9999))"
       - run: make test-random
         if: ${{ !cancelled() }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: failure()
         with:
           name: simulation-traces

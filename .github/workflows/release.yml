@@ -17,7 +17,7 @@ jobs:
         run: python3 scripts/set_version.py "${GITHUB_REF_NAME#v}" && git diff --exit-code
       - name: The source archive, and a plain wheel for all other platforms
         run: pipx run build
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist-source
           path: dist
@@ -36,7 +36,7 @@ jobs:
           CIBW_SKIP: "*-musllinux_*"
           CIBW_ENVIRONMENT: CRDTMESH_COMPILE=1
           CIBW_TEST_COMMAND: crdtmesh demo --seconds 5
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist-${{ matrix.os }}
           path: dist
@@ -63,7 +63,7 @@ jobs:
       - run: |
           mkdir dist
           podman save "crdtmesh:${GITHUB_REF_NAME#v}" | gzip >"dist/crdtmesh-image-$GITHUB_REF_NAME-$ARCHITECTURE.tar.gz"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist-image-${{ matrix.architecture }}
           path: dist
@@ -75,7 +75,7 @@ jobs:
       contents: write
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           pattern: dist-*
           merge-multiple: true
