@@ -29,6 +29,7 @@ BENCHMARKS: Final = (
     "states",
     "sdks",
     "kept_work",
+    "checkpoints",
     "growth",
     "ageing",
     "many_actors",
