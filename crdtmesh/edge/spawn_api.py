@@ -42,6 +42,11 @@ HOST_PERIOD_S: Final = 0.05
 # The most subscriptions that one request asks the peers to confirm, so that the request fits into one message.
 _CONFIRMED_AT_ONCE: Final = 256
 
+# A request may name a hundred thousand instances. They are handled this many at a time, which takes about 5 ms, with a
+# pause of the same length in between.
+_SPAWNED_AT_ONCE: Final = 128
+_SPAWN_PAUSE_S: Final = 0.005
+
 
 class Invoked(NamedTuple):
     """The result of a call: Spawn's response, and the precise failure if there was one."""
@@ -154,16 +159,26 @@ class SpawnApi:
         wanted = _revision(revision)
         if wanted is None:
             return _not_spawned(f"revision: a number expected, got {revision[:64]!r}")
-        instances = [address_from(actor, system) for actor in request.actors]
+        instances: list[ActorAddress] = []
+        subscriptions: list[InstanceTopic] = []
+        outcome = Outcome.NOT_APPLIED
         try:
-            await self.host_awaited(*instances)
-            subscriptions = self._engine.woken().spawn(instances)
+            # All instances are checked before the first is stored, so that a refusal changes nothing.
+            for start in range(0, len(request.actors), _SPAWNED_AT_ONCE):
+                batch = await _next_instances(request, start, system)
+                await self.host_awaited(*batch)
+                self._engine.runtime.instances.spawnable(batch)
+                instances += batch
+            for start in range(0, len(instances), _SPAWNED_AT_ONCE):
+                batch = await _next_instances(request, start, system)
+                subscriptions += self._engine.woken().spawn(batch)
+                outcome = Outcome.UNKNOWN
             await self._engine.committed()
         except RuntimeRefusal as refused:
-            return _not_spawned(str(refused), refused.code)
+            return _not_spawned(str(refused), refused.code, outcome)
         except ReplicationError as error:
             code, words = refusal(error)
-            return _not_spawned(words, code)
+            return _not_spawned(words, code, outcome)
         except CommitLost as lost:
             return _not_spawned(str(lost), ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN)
         if subscriptions and (failure := await self._subscriptions_awaited(subscriptions)) is not None:
@@ -197,17 +212,24 @@ class SpawnApi:
                 return
             await asyncio.sleep(HOST_PERIOD_S)
 
-    def name_taken(self, request: protocol_pb2.SpawnRequest, *, system: str = "") -> Spawned | None:
+    async def name_taken(self, request: protocol_pb2.SpawnRequest, *, system: str = "") -> Spawned | None:
         """Returns a refusal if the name of a requested instance already addresses another actor, or else None."""
-        for actor in request.actors:
-            instance = address_from(actor, system)
-            namesake = self._engine.runtime.instances.namesake(instance) if instance.parent else ""
-            if namesake:
-                return _not_spawned(
-                    f"{instance.system}/{instance.name} is {namesake} already, which calls by that name "
-                    f"reach; choose another name, or delete that one first"
-                )
+        for start in range(0, len(request.actors), _SPAWNED_AT_ONCE):
+            for instance in await _next_instances(request, start, system):
+                namesake = self._engine.runtime.instances.namesake(instance) if instance.parent else ""
+                if namesake:
+                    return _not_spawned(
+                        f"{instance.system}/{instance.name} is {namesake} already, which calls by that name "
+                        f"reach; choose another name, or delete that one first"
+                    )
         return None
+
+
+async def _next_instances(request: protocol_pb2.SpawnRequest, start: int, system: str) -> list[ActorAddress]:
+    """Returns the batch of a request's instances that begins at `start`. Before a later batch, other requests run."""
+    if start:
+        await asyncio.sleep(_SPAWN_PAUSE_S)
+    return [address_from(actor, system) for actor in request.actors[start : start + _SPAWNED_AT_ONCE]]
 
 
 def spawn_refused(message: str) -> protocol_pb2.SpawnResponse:

@@ -116,7 +116,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         self, request: protocol_pb2.SpawnRequest, context: CallerContext
     ) -> protocol_pb2.SpawnResponse:
         """Creates instances of templates. Unlike Spawn's HTTP API, it refuses a name that another actor has."""
-        spawned = self._spawn.name_taken(request, system=self._system)
+        spawned = await self._spawn.name_taken(request, system=self._system)
         if spawned is None:
             revision = dict(context.invocation_metadata() or ()).get(REVISION_METADATA, "")
             spawned = await self._spawn.spawn(request, system=self._system, revision=str(revision))

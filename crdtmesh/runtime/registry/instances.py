@@ -160,6 +160,12 @@ class Instances:
             SpawnRefused: a template is unknown. No instance was stored.
             ReplicationError: the node is read-only. No instance was stored.
         """
+        for address in self.spawnable(instances):
+            if self._template(address.system, address.name) is None:
+                self.remember(address, wall_ms=wall_ms)
+
+    def spawnable(self, instances: Sequence[ActorAddress]) -> list[ActorAddress]:
+        """Returns the instances that `spawn` would store, or raises as `spawn` would. Changes nothing."""
         spawned = [self.aliases.actor(self._from_template(address)) for address in instances if address.parent]
         for address in spawned:
             check_name("actor", address.name)
@@ -170,9 +176,7 @@ class Instances:
                     f"actor {address}: parent {address.parent[:256]!r} expected to be an actor of this system, "
                     f"none is known; register it first"
                 )
-        for address in spawned:
-            if self._template(address.system, address.name) is None:
-                self.remember(address, wall_ms=wall_ms)
+        return spawned
 
     def _from_template(self, instance: ActorAddress) -> ActorAddress:
         """Returns an instance's address with a template as its parent.

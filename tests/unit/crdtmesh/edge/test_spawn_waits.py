@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from types import SimpleNamespace
 from typing import Any
 
@@ -10,6 +11,7 @@ import pytest
 from crdtmesh.edge import spawn_api
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.spawn_api import SpawnApi
+from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import SpawnRefused
 from crdtmesh.runtime.messaging.publishing import CONFIRM_MS
@@ -17,14 +19,15 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import consume, send
 from tests.unit.crdtmesh.runtime.durable.messages.test_publishing import pair
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, listening
-from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node, run
+from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node, definition, run
 
 
 class Engine:
     """A fake engine that knows no template until its host has connected."""
 
     def __init__(self, *, awaits_host: bool) -> None:
-        self.runtime = SimpleNamespace(awaits_host=awaits_host, instances=SimpleNamespace(kind=self.kind))
+        instances = SimpleNamespace(kind=self.kind, spawnable=self.spawn)
+        self.runtime = SimpleNamespace(awaits_host=awaits_host, instances=instances)
         self.looks = 0
 
     def kind(self, _: Any) -> Kind | None:
@@ -34,9 +37,10 @@ class Engine:
     def woken(self) -> Engine:
         return self
 
-    def spawn(self, _: Any) -> None:
+    def spawn(self, _: Any) -> list[Any]:
         if self.looks < 3:
             raise SpawnRefused("no such parent")
+        return []
 
     async def committed(self) -> None:
         pass
@@ -102,3 +106,35 @@ async def test_spawn_waits_for_a_peer_that_lacks_the_subscription_for_two_second
     began_ns = a.now_ns
     await spawn_bills(NodeEngine(a), "bills-1")
     assert 2_000 <= (a.now_ns - began_ns) // 1_000_000 <= 2_200
+
+
+def rooms(count: int) -> tuple[SpawnApi, protocol_pb2.SpawnRequest, Any]:
+    """Returns an API, a request for many instances, and a function that counts those that exist."""
+    node = Node()
+    node.connect(definition(ActorAddress(SYSTEM, "room"), kind=Kind.UNNAMED))
+    engine: Any = NodeEngine(node)
+    ids = [actor_pb2.ActorId(name=f"room-{number}", system=SYSTEM, parent="room") for number in range(count)]
+
+    def existing() -> int:
+        return sum(node.runtime.instances.is_recorded(ActorAddress(SYSTEM, each.name, "room")) for each in ids)
+
+    return SpawnApi(engine, engine, Access("default")), protocol_pb2.SpawnRequest(actors=ids), existing
+
+
+async def test_large_request_lets_other_work_run_between_its_batches() -> None:
+    api, request, existing = rooms(300)
+    spawning, seen = asyncio.create_task(api.spawn(request)), set()
+    while not spawning.done():
+        seen.add(existing())
+        await asyncio.sleep(0)
+    assert spawning.result().failure is None
+    assert [0, 128, 256, 300] == sorted({*seen, existing()})
+
+
+async def test_large_request_with_a_wrong_last_instance_creates_none() -> None:
+    api, request, existing = rooms(300)
+    request.actors[-1].parent = "hall"
+    failure = (await api.spawn(request)).failure
+    assert "'hall' expected to be an actor" in failure.message
+    assert "not_applied" == failure.outcome.name.lower()
+    assert 0 == existing()
