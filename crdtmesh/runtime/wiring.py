@@ -82,7 +82,7 @@ class Parts:
         self.messages = DurableMessages(kernel, self.channels, self.instances)
         schedules = ScheduledCalls(kernel.replica, kernel.replica.replica_id.hex(), self.messages)
         stored = schedules.stored()
-        index = CallIndex(schedules.find, stored)
+        index = CallIndex(schedules.find_target, stored)
         self.shared_calls = SharedCalls(kernel, has_calls=bool(stored))
         self.outbox = OutboxCalls(kernel, self.instances, self.messages, index)
         self.turns = Turns(kernel, self.replies, self.outbox, self.instances, encode_state)

@@ -11,6 +11,7 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, plain
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.durable_calls import CALL_TYPE
 from crdtmesh.replication.state.entry import Entry, EntryView
 from crdtmesh.replication.state.rows import single_write_in
 
@@ -42,6 +43,8 @@ class PackedEntry:
         """Returns the value as newly allocated plain data."""
         if self.key.type_name == REGISTER_TYPE and (written := single_write_in(self.row)) is not None:
             return plain(values.plain(written[0]))
+        if self.key.type_name == CALL_TYPE and (written := single_write_in(self.row)) is not None:
+            return values.plain(written[0])
         return self._unpacked().value()
 
     def copied(self) -> EntryView:

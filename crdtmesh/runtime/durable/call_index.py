@@ -33,7 +33,7 @@ class CallIndex:
     """Finds stored calls by id, and counts them by target. Pending calls and dead letters each have an index.
 
     Args:
-        find: decodes the call under a key; None if there is none.
+        find: decodes the call under a key, or at least the fields of `Indexed`; None if there is none.
         keys: the keys of the calls that are stored at startup.
     """
 
@@ -83,11 +83,27 @@ class CallIndex:
         """Indexes up to this many of the calls that are not indexed yet."""
         for _ in range(min(most, len(self._pending))):
             key = self._pending.popitem()[0]
-            if (call := self._find(key)) is not None:
-                indexed = Indexed(call.about.kind, call.actor, call.action, call.call_id)
-                if len(self._shared) >= SLICE:
-                    self._shared.clear()
-                self._add(key, self._shared.setdefault(indexed, indexed))
+            if (indexed := self._decode(key)) is not None:
+                self._add(key, indexed)
+
+    def find(self, key: EntryKey) -> Indexed | None:
+        """Returns the indexed fields of a call; None if it is not stored. A call of a backlog is decoded only once."""
+        if key in self._calls:
+            return self._calls[key]
+        indexed = self._decode(key)
+        if indexed is not None and self.has_backlog and key in self._pending:
+            del self._pending[key]
+            self._add(key, indexed)
+        return indexed
+
+    def _decode(self, key: EntryKey) -> Indexed | None:
+        call = self._find(key)
+        if call is None:
+            return None
+        if len(self._shared) >= SLICE:
+            self._shared.clear()
+        indexed = Indexed(call.about.kind, call.actor, call.action, call.call_id)
+        return self._shared.setdefault(indexed, indexed)
 
     def _add(self, key: EntryKey, indexed: Indexed) -> None:
         self._totals[_group_of(indexed)] += 1

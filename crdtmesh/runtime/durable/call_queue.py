@@ -12,7 +12,7 @@ from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.shared_calls import SharedCalls
-from crdtmesh.runtime.durable.task import ScheduledCall, TaskList, due_time_of
+from crdtmesh.runtime.durable.task import ScheduledCall, TaskList, due_time_of, time_of
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import CallKind
@@ -59,23 +59,28 @@ class CallQueue:
         self._taken: set[EntryKey] = set()
         self._woken: dict[TaskList, None] = {}
 
-    def add(self, call: ScheduledCall) -> None:
+    def add(self, key: EntryKey, actor: ActorAddress, action: str) -> None:
         """Queues a call that has become due."""
-        if call.key in self._due:
+        if key in self._due:
             return
         now_ms = self._kernel.agreed_ms
+        at_ms = time_of(key)
         # `order_ms` only orders the queue. A call without a delay may carry a time from a clock that was far ahead. The
         # cap keeps such a call from staying last in line until that time.
-        order_ms = min(call.at_ms, now_ms + DRIFT_MS_MAX)
-        task_list = TaskList(CallKind.CALL, self._kernel.remote_systems.lane_of(call.actor))
-        action = declared_as(call.actor), call.action
+        order_ms = min(at_ms, now_ms + DRIFT_MS_MAX)
+        task_list = TaskList(CallKind.CALL, self._kernel.remote_systems.lane_of(actor))
+        group = declared_as(actor), action
         # A due time in 1970 means "at once", so such a call's wait starts now.
-        waits_ms = min(call.asked_ms, now_ms) if order_ms > _DAY_MS else now_ms
-        self.by_action.setdefault(action, OrderedDict())[call.key] = waits_ms
-        ready = self._ready.setdefault(task_list, _Ready())
+        waits_ms = min(at_ms, now_ms) if order_ms > _DAY_MS else now_ms
+        if group not in self.by_action:
+            self.by_action[group] = OrderedDict()
+        self.by_action[group][key] = waits_ms
+        if task_list not in self._ready:
+            self._ready[task_list] = _Ready()
+        ready = self._ready[task_list]
         ready.count += 1
-        ready.heap.put(call.key, order_ms)
-        self._due[call.key] = task_list, order_ms, action
+        ready.heap.put(key, order_ms)
+        self._due[key] = task_list, order_ms, group
         self._woken[task_list] = None
 
     def remove(self, key: EntryKey) -> None:

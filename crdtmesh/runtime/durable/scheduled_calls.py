@@ -7,21 +7,28 @@ due. Cron schedules, projections and retention have a second heap, because they 
 """
 
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from heapq import heappop, heappush
 from typing import Any, Final
 
+from msgpack import ExtType
+
+from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.crdts.core.values import PlainValue, decode
+from crdtmesh.crdts.core.scalars import unpack_scalars
+from crdtmesh.crdts.core.values import PlainValue, decode, plain
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.durable_calls import is_block
+from crdtmesh.replication.state.packed_entry import PackedEntry
+from crdtmesh.replication.state.rows import single_write_in
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.task import PREFIX, TIME_MS_MAX, ScheduledCall, due_time_of
-from crdtmesh.runtime.state.durable_calls import decode_details, mark_if_immediate
+from crdtmesh.runtime.state.durable_calls import CallKind, decode_details, mark_if_immediate
 
 __all__ = ["RECHECK_NS", "ScheduledCall", "ScheduledCalls", "is_client_call", "schedule_in"]
 
@@ -45,6 +52,8 @@ be split.
 
 # The number of fields that `durable_calls.stored_call` writes before the `CallDetails`.
 _CALL_FIELDS: Final = 6
+
+_CALL_ID: Final = CALL_ID_METADATA.encode()
 
 
 class ScheduledCalls:
@@ -150,6 +159,23 @@ class ScheduledCalls:
         call = None if view is None else schedule_in(key, view.value())
         return call if call is None or self._messages is None else self._messages.redirected(call)
 
+    def find_target(self, key: EntryKey) -> ScheduledCall | None:
+        """Like `find`, but may leave out all of a call except its target, kind and call id.
+
+        After a start, this is all that is needed of a backlog, and it takes a third of the time.
+        """
+        view = self._replica.peek(key)
+        written = single_write_in(view.row) if isinstance(view, PackedEntry) and not is_block(key) else None
+        if written is None or not isinstance(written[0], ExtType):
+            return self.find(key)
+        fields: list[Any] = unpack_scalars(written[0].data)
+        if len(fields) < _CALL_FIELDS:
+            return None
+        actor, action, _, _, metadata, _ = fields[:_CALL_FIELDS]
+        is_plain = isinstance(metadata, ExtType) and _CALL_ID not in metadata.data and isinstance(action, str)
+        target = _target_in(actor, fields[_CALL_FIELDS] if len(fields) > _CALL_FIELDS else None) if is_plain else None
+        return self.find(key) if target is None else ScheduledCall(key, target, action, "", b"", {}, None)
+
     def clear(self, key: EntryKey, *, wall_ms: int) -> None:
         """Removes a task, if it is still stored.
 
@@ -184,6 +210,12 @@ class ScheduledCalls:
                 (key, self._replica.apply(Update(key, first, companions=others), wall_ms=wall_ms).event, group)
             )
         return written
+
+
+@lru_cache(maxsize=64)
+def _target_in(actor: Any, details: Any) -> ActorAddress | None:
+    """Decodes the target of a call from its encoded fields; None unless its kind is `CallKind.CALL`."""
+    return _caller(plain(actor)) if decode_details(plain(details)).kind is CallKind.CALL else None
 
 
 def is_client_call(key: EntryKey) -> bool:

@@ -398,13 +398,13 @@ class Scheduler:
             if is_its(key):
                 take(key)
                 return
-        call = None if job_in(key) else self.schedules.find(key)  # jobs are started by the package `jobs`
-        if call is None:
+        indexed = None if job_in(key) else self.index.find(key)  # jobs are started by the package `jobs`
+        if indexed is None:
             return
-        if call.action == CANCEL_COMMAND:
-            self._cancel(call)
-        else:
-            self._queue.add(call)
+        if indexed.action != CANCEL_COMMAND:
+            self._queue.add(key, indexed.actor, indexed.action)
+        elif (request := self.schedules.find(key)) is not None:
+            self._cancel(request)
 
     def _cancel(self, request: ScheduledCall) -> None:
         """Executes a stored request, made by an actor's turn, to cancel durable calls.
