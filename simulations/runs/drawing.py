@@ -106,6 +106,7 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
             takeovers=streams.stream("plan", "takeovers").choice((0, 0, 0, 2)),
             vanishings=streams.stream("plan", "vanishings").choice((0, 0, 0, 0, 1, 3)),
             firewalls=streams.stream("plan", "firewalls").choice((0, 0, 0, 1, 3)),
+            orderly_stops=streams.stream("plan", "orderly_stops").choice((0, 0, 0, 1, 3)),
         ),
         workload=plan.workload,
         state=plan.state,
