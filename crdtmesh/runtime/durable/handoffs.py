@@ -111,8 +111,7 @@ class Handoffs:
         if claim.has_ballot and not claim.needs_reload and lease.is_current and lease.since_ns <= claim.asked_ns:
             return []  # it only renews its ballot, and the actor cannot have left while this node had its lease
         is_moving = self._kernel.now_ns < max(self._moving_until_ns, lease.since_ns + MOVING_NS)
-        is_eager = activation.definition.is_eager and not actor.parent
-        if not lease.may_take_over or (is_moving and is_eager):
+        if not lease.may_take_over or (is_moving and _is_eager(activation)):
             # This node has just returned or got its host, so it may not know the actor's tasks and other hosts yet.
             return sorted(lease.voters.union(self._offers.nodes(actor)) - {self._kernel.placement.node})
         return list(self._offers.nodes(actor)) if is_moving and self._dispatcher.has_due_tasks(actor) else []
@@ -165,8 +164,10 @@ class Handoffs:
             self._linking_until_ns = now_ns + LINK_WAIT_NS
         if now_ns < self._linking_until_ns:
             return True
-        is_new = now_ns < self._lease.since_ns + LINK_WAIT_NS
-        return is_new and self._dispatcher.has_due_tasks(wait.activation.definition.address)
+        if self._lease.is_current and now_ns >= self._lease.since_ns + LINK_WAIT_NS:
+            return False
+        # Other activations go ahead, or a voter that is switched off would delay the first calls after each start.
+        return _is_eager(wait.activation) or self._dispatcher.has_due_tasks(wait.activation.definition.address)
 
     def _time_left_ns(self, wait: _Wait) -> int:
         # The time restarts with each change of the lease, because this node may have stalled again during the wait.
@@ -187,6 +188,11 @@ class Handoffs:
         if _needs_ballot(wait.activation):
             timeout_ns = max(self._time_left_ns(wait), _BALLOT_NS_MIN)
             self._take_ballot(wait.activation, now_ns=self._kernel.now_ns, timeout_ns=timeout_ns)
+
+
+def _is_eager(activation: Activation) -> bool:
+    """Whether an actor is activated at its registration, before its node knows of its tasks and other hosts."""
+    return activation.definition.is_eager and not activation.definition.address.parent
 
 
 def _needs_ballot(activation: Activation) -> bool:
