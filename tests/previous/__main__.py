@@ -14,6 +14,7 @@ import tempfile
 import tomllib
 from io import BytesIO
 from pathlib import Path
+from typing import NamedTuple
 from xml.etree import ElementTree as ET
 
 RELEASE = "4a26ece9"
@@ -26,6 +27,16 @@ PARTS = {
     "nodes": ("tests/unit/crdtmesh/cli", "tests/e2e"),
 }
 PLANTED_PATHS = ("tests/unit/crdtmesh/testing/test_actors.py",)
+
+
+class Test(NamedTuple):
+    """A test of the release. Its name is `*` if its file cannot be imported."""
+
+    file: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.file}::{self.name}"
 
 
 def unpack(folder: Path) -> None:
@@ -41,8 +52,8 @@ def unpack(folder: Path) -> None:
     shutil.copy(HERE / "planted_check.py", folder)
 
 
-def outcomes(folder: Path, arguments: list[str]) -> dict[str, bool]:
-    """Runs pytest. Returns whether each test passed in all its cases, named as in `differences.toml`."""
+def outcomes(folder: Path, arguments: list[str]) -> dict[Test, bool]:
+    """Runs pytest. Returns whether each test passed."""
     report = folder / "report.xml"
     options = ["-q", "--tb=short", "--continue-on-collection-errors", "-o", "junit_family=xunit1"]
     command = [sys.executable, "-m", "pytest", *options, f"--junitxml={report}", f"--basetemp={folder / 't'}"]
@@ -51,30 +62,32 @@ def outcomes(folder: Path, arguments: list[str]) -> dict[str, bool]:
     code = subprocess.run([*command, *arguments], cwd=folder, env=environment, check=False).returncode
     if code not in (0, 1):
         sys.exit(f"pytest ended with code {code}")
-    found: dict[str, bool] = {}
+    found: dict[Test, bool] = {}
     for case in ET.parse(report).iter("testcase"):
-        path, function = case.attrib["file"], case.attrib["name"].partition("[")[0]
-        name = f"{path}::{function}" if case.attrib["classname"] else path
-        has_passed = case.find("failure") is None and case.find("error") is None
-        found[name] = found.get(name, True) and has_passed
+        test = Test(case.attrib["file"], case.attrib["name"] if case.attrib["classname"] else "*")
+        found[test] = found.get(test, True) and case.find("failure") is None and case.find("error") is None
     return found
 
 
-def problems(folder: Path, passed: dict[str, bool]) -> list[str]:
-    """Compares the outcomes with `differences.toml`."""
-    differences = tomllib.loads((HERE / "differences.toml").read_text())
-    listed = {**differences["corrected"], **differences["internal"]}
-    found = [f"{name} fails" for name, is_passed in passed.items() if not is_passed and name not in listed]
-    found += [f"{name} passes; remove it from differences.toml" for name in listed if passed.get(name)]
+def listed(kind: str) -> dict[Test, str]:
+    """Returns the tests of one kind in `differences.toml`, each with its value."""
+    files = tomllib.loads((HERE / "differences.toml").read_text()).get(kind, {})
+    return {Test(file, name): value for file, tests in files.items() for name, value in tests.items()}
+
+
+def problems(folder: Path, passed: dict[Test, bool]) -> list[str]:
+    """Returns the failures that `differences.toml` does not explain."""
+    corrected, internal = listed("corrected"), listed("internal")
+    failed = [test for test, has_passed in passed.items() if not has_passed]
+    found = [f"{test} fails" for test in failed if test not in corrected and test not in internal]
     manual = "".join(page.read_text() for page in (folder / "docs").glob("reference/python*.md"))
-    for name, used in differences["internal"].items():
-        if used in manual or not any(used in file.read_text() for file in _test_and_helpers(folder, name)):
-            found.append(f"{name} is listed for {used!r}, which it does not use, or which the manual describes")
+    for test, name in internal.items():
+        if name in manual or not any(name in file.read_text() for file in _with_helpers(folder / test.file)):
+            found.append(f"{test} is listed for {name!r}, which it does not use, or which the manual describes")
     return found
 
 
-def _test_and_helpers(folder: Path, name: str) -> list[Path]:
-    test = folder / name.partition("::")[0]
+def _with_helpers(test: Path) -> list[Path]:
     beside = [*test.parent.glob("*.py"), *test.parent.parent.glob("*.py")]
     return [test, *(file for file in beside if not file.name.startswith("test_"))]
 

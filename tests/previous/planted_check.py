@@ -1,15 +1,14 @@
-"""A pytest plugin that makes the SDK stricter, as a well-meant change might: actors must have a state."""
+"""A pytest plugin that makes the SDK stricter, as a well-meant change might: a delay must be a `timedelta`."""
 
-from crdtmesh.sdk import System
+from crdtmesh.sdk import Context
 
-_actor = System.actor
-
-
-def actor(self, *arguments, **options):
-    if options.get("state") is None:
-        raise ValueError("an actor needs a state")
-    return _actor(self, *arguments, **options)
+_effect = Context.effect
 
 
-def pytest_collection_finish():
-    System.actor = actor
+def effect(self, *arguments, **options):
+    if isinstance(options.get("delay"), int | float):
+        raise TypeError("delay: expected a timedelta")
+    return _effect(self, *arguments, **options)
+
+
+Context.effect = effect
