@@ -32,10 +32,12 @@ def test_run_without_any_fault_has_nothing_to_report(seed: int) -> None:
     assert [] == execute(plan).failures
 
 
+@pytest.mark.slow
 def test_large_mesh_keeps_its_promises() -> None:
     assert [] == simulate(1, RunOptions(seconds=10, nodes=12)).failures
 
 
+@pytest.mark.slow
 def test_guarantees_hold_with_offloaded_work() -> None:
     """The size threshold is lowered, so that all work that can be offloaded is, including actor turns."""
     plan = plan_of(12, RunOptions(seconds=SECONDS))
@@ -53,6 +55,7 @@ def run_command(arguments: Sequence[str], *, hash_seed: str) -> subprocess.Compl
     )
 
 
+@pytest.mark.slow
 def test_same_seeds_are_the_same_runs_under_other_hash_seeds_and_process_counts() -> None:
     arguments = ["--seeds", "5:6", "--seconds", "10", "--json"]
     one = run_command([*arguments, "--jobs", "1"], hash_seed="1")
@@ -61,11 +64,13 @@ def test_same_seeds_are_the_same_runs_under_other_hash_seeds_and_process_counts(
     assert json.loads(one.stdout) == json.loads(two.stdout)
 
 
+@pytest.mark.slow
 def test_other_seeds_are_other_runs() -> None:
     options = RunOptions(seconds=5)
     assert simulate(1, options).trace_hash != simulate(2, options).trace_hash
 
 
+@pytest.mark.slow
 def test_observer_sees_what_happens_and_changes_nothing() -> None:
     notes: list[Note] = []
     result = simulate(5, RunOptions(seconds=10), observer=notes.append)

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from scripts.compiled_check import miscompiled
 
 SOURCE = """
@@ -23,6 +25,7 @@ def with_a_variable(pair: tuple[Entry, str] | None, key: object) -> str | None:
 """
 
 
+@pytest.mark.slow
 def test_only_the_function_that_releases_an_unassigned_temporary_is_reported(tmp_path):
     (tmp_path / "sample.py").write_text(SOURCE)
     translate = "from mypyc.build import mypycify; mypycify(['sample.py'])"

@@ -54,6 +54,7 @@ def test_invalid_share_is_refused(part: str, tmp_path: Path, capsys: pytest.Capt
     assert "a share such as 2/3" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_chunk_runs_every_law_and_the_histories_of_its_type_alone(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:

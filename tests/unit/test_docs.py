@@ -26,6 +26,7 @@ DERIVED = {"name", "data_dir", "socket", "http_socket", "advertise", "api_bind",
 DERIVED |= {"authority", "certificate", "certificate_key", "gossip_keys", "gossip_label"}
 
 
+@pytest.mark.slow
 def test_the_reference_is_what_the_code_says(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(ROOT / "scripts"))
     monkeypatch.setattr(sys, "path", [*sys.path])
@@ -65,6 +66,7 @@ def test_every_error_code_has_its_class_in_the_sdk() -> None:
     assert {code.name.lower() for code in ErrorCode} <= classes
 
 
+@pytest.mark.slow
 def test_the_code_of_the_page_on_data_types_runs() -> None:
     blocks = re.findall(
         r"^```python\n(.*?)^```$", (DOCS / "guides/crdt-library.md").read_text(), re.MULTILINE | re.DOTALL

@@ -35,6 +35,7 @@ def test_corpus_inputs_raise_only_declared_errors(target: Target) -> None:
         target.run(data)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FRAMED)
 def test_items_of_another_type_raise_only_declared_errors(name: str) -> None:
     [target] = [target for target in TARGETS if name == target.name]
@@ -71,6 +72,7 @@ def test_modules_that_guide_the_fuzzer_exist() -> None:
     assert set() == {prefix for prefix in prefixes if not any(name.startswith(prefix) for name in sys.modules)}
 
 
+@pytest.mark.slow
 def test_the_fuzzer_finds_a_planted_fault() -> None:
     def fragile(data: bytes) -> None:
         if data[:1] == b"\x80":

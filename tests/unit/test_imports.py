@@ -1,8 +1,10 @@
 """There are no import cycles, not even for type annotations."""
 
 import grimp
+import pytest
 
 
+@pytest.mark.slow
 def test_no_module_imports_itself_through_others() -> None:
     graph = grimp.build_graph("crdtmesh", "gossip", "simulations", "benchmarks", cache_dir=None)
     # `sdk.host` imports itself when it runs as a program, so that its classes are the same ones that users import.

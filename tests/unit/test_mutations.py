@@ -23,6 +23,7 @@ def test_fault_fits_the_code_once_and_changes_it(fault: Fault) -> None:
     assert fault.right != fault.wrong
 
 
+@pytest.mark.slow
 def test_a_fault_is_caught_and_one_that_fits_nowhere_is_not_counted() -> None:
     assert "caught" == verdict(next(fault for fault in CRDTS if fault.name == "remove drops context"))
     assert "misfit" == verdict(Fault("unknown", "crdtmesh.crdts.sets.set_aw", "right", "wrong"))

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import get_args
 
+import pytest
+
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability.meanings import meanings
 from crdtmesh.replication.outputs import AlarmKind
@@ -36,6 +38,7 @@ def logged(source: str) -> Iterator[str]:
             yield from (found[1] for text in texts if (found := EVENT.match(text)))
 
 
+@pytest.mark.slow
 def test_each_warning_has_a_meaning() -> None:
     modules = [path for room in ("crdtmesh", "gossip") for path in (ROOT / room).rglob("*.py")]
     events = {event for path in modules if "examples" not in path.parts for event in logged(path.read_text())}

@@ -22,6 +22,7 @@ def test_unknown_case_names_the_nearest(capsys: pytest.CaptureFixture[str]) -> N
     assert "no case 'aply' in crdt_apply; did you mean 'apply'?" in refusal(["crdt_apply", "--case", "aply"], capsys)
 
 
+@pytest.mark.slow
 def test_case_of_another_benchmark_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
     assert "no case 'apply' in spawn_http" in refusal(["spawn_http", "--case", "apply"], capsys)
 

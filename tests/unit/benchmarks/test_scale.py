@@ -25,6 +25,7 @@ async def test_what_was_written_is_loaded_and_used_by_both_sides(filled: Path, c
         assert (await client(Job(address=str(filled), case=side))).rate > 0
 
 
+@pytest.mark.slow
 def test_every_update_reaches_every_node_once() -> None:
     spread = Spread(200)
     spread.run()

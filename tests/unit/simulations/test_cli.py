@@ -19,6 +19,7 @@ def invoke(*arguments: str) -> tuple[int, str, str]:
     return result.exit_code, result.stdout, result.stderr
 
 
+@pytest.mark.slow
 def test_result_is_one_json_object_that_names_every_kind_of_fault() -> None:
     code, out, _ = invoke("--seeds", "2:2", "--seconds", "2", "--jobs", "1", "--json")
     report = json.loads(out)

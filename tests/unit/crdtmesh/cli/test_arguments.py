@@ -232,6 +232,7 @@ async def test_invalid_time_gets_an_example() -> None:
         await _send(client, ("shops", "till", ""), "close", None, at="tomorrow", delay=None, call_id="", existing=False)
 
 
+@pytest.mark.slow
 def test_a_command_without_a_node_says_how_to_get_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("crdtmesh.cli.support.client.TOLD_AFTER_S", 0.0)
     ran = CliRunner().invoke(cli, ["members", "--endpoint", f"unix:{tmp_path}/none", "--timeout", "2"])
@@ -242,6 +243,7 @@ def test_a_command_without_a_node_says_how_to_get_one(tmp_path: Path, monkeypatc
     assert "start a node with crdtmesh up" in failed
 
 
+@pytest.mark.slow
 def test_a_last_attempt_that_a_busy_machine_holds_up_keeps_the_advice(monkeypatch: pytest.MonkeyPatch) -> None:
     attempts = []
 
@@ -257,6 +259,7 @@ def test_a_last_attempt_that_a_busy_machine_holds_up_keeps_the_advice(monkeypatc
     assert "error: attempt 1; start a node with crdtmesh up" in ran.output
 
 
+@pytest.mark.slow
 def test_stalled_node_is_awaited_once_and_no_second_start_is_suggested(monkeypatch: pytest.MonkeyPatch) -> None:
     waits_s = []
 

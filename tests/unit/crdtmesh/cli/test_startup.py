@@ -4,6 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from crdtmesh.identity.authority import Authority
 
 HEAVY = (
@@ -37,6 +39,7 @@ def test_the_package_imports_nothing_but_its_version() -> None:
     assert ["__future__", "crdtmesh", "crdtmesh.version"] == ran.stdout.split()
 
 
+@pytest.mark.slow
 def test_a_node_does_not_read_what_clients_trust_while_it_is_loaded(tmp_path: Path) -> None:
     trusted = tmp_path / "trusted.pem"
     trusted.write_bytes(Authority.new("somebody", now=dt.datetime.now(dt.UTC)).certificate)

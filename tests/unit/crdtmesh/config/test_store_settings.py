@@ -67,6 +67,7 @@ def test_wrong_url_is_refused_without_quoting_it(text, message):
     assert "hunter2" not in str(refused.value)
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.sampled_from([*"@:/?&=%#[], é\0", "db", "5", "%40", "%2F", "::1", "password", "sslmode", "require"]))
 )

@@ -29,6 +29,7 @@ def pod_of(resource: dict) -> dict:
     return objects_of(resource)["StatefulSet"]["spec"]["template"]["spec"]
 
 
+@pytest.mark.slow
 def test_objects_and_the_controllers_manifest_follow_the_schemas_of_kubernetes(tmp_path: Path) -> None:
     rendered = render([full_host(), host({"embedded": True})], node_image="crdtmesh", secrets=tmp_path).objects
     installed = [

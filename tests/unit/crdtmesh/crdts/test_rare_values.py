@@ -25,6 +25,7 @@ def test_clock_shared_by_several_states_causes_no_divergence() -> None:
     assert a.value == b.value
 
 
+@pytest.mark.slow
 def test_a_document_of_many_empty_lists_is_refused_before_it_locks_its_map() -> None:
     shelf = state("UWMap", 1)
     with pytest.raises(InvalidOperation, match="split it"):

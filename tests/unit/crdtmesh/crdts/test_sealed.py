@@ -134,6 +134,7 @@ def test_update_of_an_unknown_type_is_refused_before_a_dot_is_taken(data_type: D
     assert not relay.context
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(data=st.data())
 def test_histories_by_way_of_a_node_without_the_type_read_as_without_it(data: st.DataObject) -> None:

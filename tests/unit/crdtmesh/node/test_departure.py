@@ -32,6 +32,7 @@ async def departed(name: str, engine: Engine, peers: Collection[str]) -> bool:
     return await depart(own, peers)
 
 
+@pytest.mark.slow
 async def test_nodes_that_stop_one_after_the_other_leave_the_last_one_on_the_list() -> None:
     nodes = await mesh("a", "b", "c")
     left = []
@@ -53,6 +54,7 @@ async def test_node_that_voted_alone_until_others_found_it_leaves_their_list() -
     assert ["a"] == voters_at("a", nodes["a"]).of(MESH_SYSTEM)
 
 
+@pytest.mark.slow
 async def test_nodes_that_stop_at_once_all_stay_on_the_list() -> None:
     nodes = engines("a", "b")
     enlist(nodes["a"], *nodes)

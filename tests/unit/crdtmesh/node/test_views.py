@@ -14,6 +14,7 @@ from tests.unit.crdtmesh.replication.mesh import Mesh, increment
 from tests.unit.crdtmesh.replication.quorum.test_writes import voting
 
 
+@pytest.mark.slow
 async def test_computing_many_digests_does_not_block_the_loop() -> None:
     mesh = Mesh("a")
     for number in range(3_000):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from crdtmesh.node.work import ROWS_MAX, summarize, work_warnings
@@ -43,6 +44,7 @@ def test_counts_of_instances_and_of_several_sources_add_up():
     assert [WorkRow("job", "media", "render", "cut", 3, 0, 1, 4, 120.0)] == found.rows
 
 
+@pytest.mark.slow
 def test_many_actors_make_a_bounded_number_of_series_with_the_right_total():
     counts = [WorkCount("call", ActorAddress("s", f"user-{n}"), "mail", waiting=2) for n in range(5_000)]
     found = work(*counts, WorkCount("job", RENDER, "cut", dead=1))

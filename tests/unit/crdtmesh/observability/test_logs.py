@@ -4,6 +4,7 @@ import logging
 import subprocess
 import sys
 
+import pytest
 from grpc._cython import cygrpc
 
 from crdtmesh.observability import logs
@@ -84,6 +85,7 @@ stop()
     assert done.stderr.endswith("INFO    counted\n")
 
 
+@pytest.mark.slow
 def test_a_process_whose_log_nobody_reads_ends_all_the_same() -> None:
     program = """
 import logging

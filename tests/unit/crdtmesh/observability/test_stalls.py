@@ -1,9 +1,12 @@
 import asyncio
 import time
 
+import pytest
+
 from crdtmesh.observability.stalls import PROBE_INTERVAL_S, STALL_LOGGED_S, StallWatch
 
 
+@pytest.mark.slow
 async def test_a_blocked_loop_is_noticed() -> None:
     watch = StallWatch()
     watch.start()

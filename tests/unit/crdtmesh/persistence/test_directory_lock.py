@@ -9,6 +9,7 @@ from crdtmesh.persistence.directory_lock import LOCK_NAME, PATIENCE_S, lock
 from crdtmesh.persistence.errors import StoreInUse
 
 
+@pytest.mark.slow
 def test_a_directory_stays_taken_when_its_lock_file_was_removed(tmp_path: Path) -> None:
     held = lock(tmp_path)
     (tmp_path / LOCK_NAME).unlink()

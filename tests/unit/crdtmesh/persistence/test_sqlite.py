@@ -172,6 +172,7 @@ def test_only_their_owner_reads_the_files_also_those_of_an_earlier_release(tmp_p
     assert dict.fromkeys(names, 0o600) == modes()
 
 
+@pytest.mark.slow
 def test_lock_is_held_against_another_process_and_freed_by_its_death(tmp_path: Path) -> None:
     with writer(tmp_path) as child:
         assert child.stdout is not None
@@ -302,6 +303,7 @@ def writer(directory: Path) -> subprocess.Popen[str]:
     )
 
 
+@pytest.mark.slow
 def test_every_completed_group_survives_a_kill(tmp_path: Path) -> None:
     with writer(tmp_path) as child:
         assert child.stdout is not None
@@ -403,6 +405,7 @@ def test_commit_without_memory_is_reported_as_failed(tmp_path: Path) -> None:
     assert ["(1, 'MemoryError: ')", "(2, 'MemoryError: ')"] == ran.stdout.splitlines(), ran.stderr
 
 
+@pytest.mark.slow
 def test_log_shrinks_again_after_a_long_reader(tmp_path: Path) -> None:
     written = threading.Semaphore(0)
     store = SqliteStore(options(tmp_path), lambda *_: written.release())

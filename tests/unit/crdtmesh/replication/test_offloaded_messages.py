@@ -55,6 +55,7 @@ def read(mesh: Mesh, *messages: OffloadedMessage) -> None:
         given += come(mesh)
 
 
+@pytest.mark.slow
 def test_other_messages_of_a_peer_are_handled_while_a_large_message_is_decoded() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
@@ -86,6 +87,7 @@ def test_compressed_push_is_handled_on_the_loop() -> None:
     assert 3 == mesh.value("b", STOCK)
 
 
+@pytest.mark.slow
 def test_large_messages_for_one_entry_are_applied_in_order() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
@@ -136,6 +138,7 @@ def test_events_that_are_being_decoded_are_not_sent_again() -> None:
     assert mesh.agree()
 
 
+@pytest.mark.slow
 def test_copies_of_a_read_repair_are_dropped_once_the_first_is_applied() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
@@ -163,6 +166,7 @@ def test_copies_of_a_read_repair_are_dropped_once_the_first_is_applied() -> None
     assert mesh.agree()
 
 
+@pytest.mark.slow
 def test_shard_is_repaired_although_large_messages_arrive_continuously() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()
@@ -189,6 +193,7 @@ def test_shard_is_repaired_although_large_messages_arrive_continuously() -> None
     assert ("milk",) == mesh.value("b", LIST)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_repaired", [False, True])
 def test_large_message_is_joined_with_a_large_entry_in_a_thread(
     monkeypatch: pytest.MonkeyPatch, *, is_repaired: bool
@@ -341,6 +346,7 @@ def test_large_message_is_joined_with_the_current_state_of_its_entry() -> None:
     mesh.settle()
 
 
+@pytest.mark.slow
 def test_undecodable_large_message_is_rejected_and_leaves_no_replica_id() -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()

@@ -47,6 +47,7 @@ KEYSTROKES = typed(99)
 ELEMENTS = tuple(add(f"element {number}") for number in range(300))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "update",
     [
@@ -169,6 +170,7 @@ def test_large_entry_is_measured_by_a_row_encoded_in_a_thread() -> None:
     assert len(row.data) + size_of(ELEMENTS) == found.size_bytes
 
 
+@pytest.mark.slow
 def test_offloaded_update_is_recomputed_if_its_entry_changed() -> None:
     mesh = Mesh("a")
     update = begun(mesh, Update(DOCUMENT, (*LONG, Operation("set", (["by"], "long")))))
@@ -196,6 +198,7 @@ def test_abandoned_large_updates_do_not_use_up_the_system_limit() -> None:
     assert replica.apply(Update(LIST, ELEMENTS[:1]), wall_ms=1).event is not None
 
 
+@pytest.mark.slow
 def test_clock_advances_after_a_large_update_although_the_time_was_set_back() -> None:
     mesh = Mesh("a")
     mesh.update("a", LIST, add("milk"))

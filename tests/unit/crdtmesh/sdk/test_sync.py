@@ -55,6 +55,7 @@ def test_client_opens_at_its_first_call_and_cannot_be_reopened() -> None:
     client.close()
 
 
+@pytest.mark.slow
 async def test_sequential_clients_print_nothing(node: Node) -> None:
     script = """
 import sys
@@ -71,6 +72,7 @@ Client(sys.argv[1]).spawn("shops", "joe", parent="cart")
     assert ["mary"] * 3 + ["joe"] == [request.actors[0].name for request in node.unary]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fork", ["os.fork()", "ctypes.PyDLL(None).fork()"], ids=["in Python", "in C, as uWSGI"])
 async def test_process_forked_too_late_gets_an_error_at_once(node: Node, fork: str) -> None:
     script = f"""
@@ -169,6 +171,7 @@ globals()[sys.argv[2]]()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "expected"),
     [

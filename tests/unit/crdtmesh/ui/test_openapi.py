@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from openapi_spec_validator import validate
 
 from crdtmesh.sdk.actors.json_schema import action_schemas
@@ -19,6 +20,7 @@ SCHEMAS = tuple(
 TILL = ActorInfo(system="my shop", name="till/1", state_type="", actions=(), nodes=("a",), schemas=SCHEMAS)
 
 
+@pytest.mark.slow
 def test_document_is_valid_and_has_a_path_for_each_action() -> None:
     document = openapi.document([TILL])
 

@@ -92,6 +92,7 @@ def test_a_handle_that_was_not_bound_is_malformed() -> None:
         bound(BoundNames(ActorAddress).actors, [7], "actor")
 
 
+@pytest.mark.slow
 def test_handles_never_pass_the_bound_however_many_names_there_are() -> None:
     binder = NameBinder()
     names = BoundNames(ActorAddress)

@@ -32,11 +32,13 @@ def typed(value: Any) -> Any:
     return type(value), value
 
 
+@pytest.mark.slow
 @given(JSON_VALUES)
 def test_json_values_come_back_with_their_types(value: Any) -> None:
     assert typed(value) == typed(payloads.decode(*payloads.encode(value)))
 
 
+@pytest.mark.slow
 @given(JSON_VALUES)
 def test_text_is_that_of_the_json_module(value: Any) -> None:
     @dataclass

@@ -38,6 +38,7 @@ def nested(depth: int, *, kind: type) -> PlainValue:
     return value
 
 
+@pytest.mark.slow
 @given(PLAIN)
 def test_values_come_back_with_their_types(value: PlainValue) -> None:
     data = values_pb2.Data.FromString(values.data_from_plain(value).SerializeToString())
@@ -45,12 +46,14 @@ def test_values_come_back_with_their_types(value: PlainValue) -> None:
     assert canonical(value) == canonical(values.plain_from_data(data))
 
 
+@pytest.mark.slow
 @given(TEXT, PLAIN)
 def test_readable_states_come_back(type_name: str, value: PlainValue) -> None:
     name, back = values.plain_from_value(values.value_from_plain(type_name, value))
     assert (type_name, canonical(value)) == (name, canonical(back))
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(st.lists(OPERATIONS, max_size=4))
 def test_mutations_come_back(operations: list[Operation]) -> None:

@@ -75,6 +75,7 @@ def test_two_nodes_learn_the_time_between_them() -> None:
     assert a.own.error < 0.2
 
 
+@pytest.mark.slow
 def test_coordinates_fit_a_network_of_sites() -> None:
     rng = Random(3)
     sites = [(rng.uniform(0, 80), rng.uniform(0, 80)) for _ in range(12)]

@@ -116,6 +116,7 @@ def test_a_failed_member_that_is_said_to_have_left_is_not_tried_again() -> None:
     assert [] == list(a._swim._synchronizer._lost)
 
 
+@pytest.mark.slow
 def test_members_that_are_gone_are_shown_for_a_day() -> None:
     world = SerfWorld()
     a, b, c = world.make(3)

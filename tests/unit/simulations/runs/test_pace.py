@@ -2,11 +2,13 @@
 
 import json
 
+import pytest
 from click.testing import CliRunner
 
 from simulations.runs.pace import _area, pace_command
 
 
+@pytest.mark.slow
 def test_pace_report_names_what_takes_the_time() -> None:
     outcome = CliRunner().invoke(pace_command, ["--seconds", "1", "--runs", "1", "--json"])
     told = json.loads(outcome.stdout.splitlines()[-1])

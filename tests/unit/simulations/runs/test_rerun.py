@@ -21,6 +21,7 @@ def test_replay_command_names_what_differs_from_the_default() -> None:
     assert command == replay_command(9, RunOptions(seconds=5, nodes=4))
 
 
+@pytest.mark.slow
 def test_trace_holds_what_happened_and_that_nobody_was_disturbed(tmp_path: Path) -> None:
     result = execute(PLAN)
     path = write_trace(tmp_path, PLAN, result, replay="replay it")
@@ -51,6 +52,7 @@ def test_run_that_raises_leaves_its_trace_up_to_there(tmp_path: Path, monkeypatc
         write_trace(tmp_path, PLAN, RunResult(seed=4), replay="")
 
 
+@pytest.mark.slow
 def test_hash_is_the_same_in_a_process_whose_strings_hash_differently() -> None:
     result = attempt(20, RunOptions(seconds=0.5, nodes=2), WorkerOptions(repeat_every=10))
     assert result.is_repeated

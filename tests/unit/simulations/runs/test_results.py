@@ -80,6 +80,7 @@ def test_files_of_different_code_are_not_merged(tmp_path: Path) -> None:
         merge([])
 
 
+@pytest.mark.slow
 def test_origin_of_this_code_is_the_same_twice() -> None:
     assert origin(RunOptions()) == origin(RunOptions())
     assert 32 == len(origin(RunOptions()).sources)

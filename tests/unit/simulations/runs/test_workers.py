@@ -16,6 +16,7 @@ from simulations.runs.workers import run_seeds
 SHORT = RunOptions(seconds=0.2, nodes=2)
 
 
+@pytest.mark.slow
 def test_runs_in_progress_at_an_interrupt_end_and_count(monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupted(running: Collection[futures.Future[Any]], **_: Any) -> Any:
         assert 2 == len(running)
@@ -28,12 +29,14 @@ def test_runs_in_progress_at_an_interrupt_end_and_count(monkeypatch: pytest.Monk
         next(runs)
 
 
+@pytest.mark.slow
 def test_no_run_starts_after_a_refusal() -> None:
     answers = iter([True, True, False])
     runs = run_seeds(range(1, 100), SHORT, jobs=1, may_begin=lambda: next(answers))
     assert [1, 2] == [result.seed for result in runs]
 
 
+@pytest.mark.slow
 def test_workers_exit_if_their_parent_is_killed() -> None:
     program = (
         "import os, signal\n"

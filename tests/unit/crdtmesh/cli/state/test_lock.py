@@ -16,6 +16,7 @@ RUN = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("script", "told", "code"),
     [

@@ -197,6 +197,7 @@ def test_clear_takes_away_what_it_has_seen() -> None:
     assert a.value == b.value == typed(8, "new")
 
 
+@pytest.mark.slow
 def test_writers_merge_their_own_updates_and_lose_nothing() -> None:
     rng = random.Random(5)
     states = replicas(3)

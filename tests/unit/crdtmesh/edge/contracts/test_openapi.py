@@ -62,6 +62,7 @@ def printed(folder: Path) -> Any:
     return json.loads(done.output)
 
 
+@pytest.mark.slow
 def test_document_is_valid_openapi(document: Any) -> None:
     validate(document)
 

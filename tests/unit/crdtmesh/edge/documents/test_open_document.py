@@ -7,6 +7,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, cast
 
+import pytest
 from pycrdt import Doc, Text
 
 from crdtmesh.crdts.core.values import PlainValue
@@ -234,6 +235,7 @@ async def test_read_only_editor_learns_whether_the_document_has_its_change() -> 
     document.close()
 
 
+@pytest.mark.slow
 async def test_large_change_is_written_in_parts_and_broadcast_once() -> None:
     mesh = Mesh()
     document = await opened(mesh)

@@ -20,6 +20,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(parts, "PART_BYTES_MAX", SIZE)
 
 
+@pytest.mark.slow
 async def test_large_text_and_list_are_split_and_reassembled() -> None:
     text, numbers = "Zoë 👩‍🚀 " * 500, list(range(5_000))
     doc: Doc[Any] = Doc({"body": Text(text), "numbers": Array(numbers)})

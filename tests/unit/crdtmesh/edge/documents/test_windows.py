@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import deque
 from random import Random
 
+import pytest
+
 from crdtmesh.edge.documents.awareness import GONE, ClientState
 from crdtmesh.edge.documents.documents import SWEEP_INTERVAL_S
 from crdtmesh.edge.documents.presence import Presence
@@ -109,6 +111,7 @@ class Browser:
                 window.from_node.append(others)
 
 
+@pytest.mark.slow
 def test_windows_settle_on_the_latest_state_of_their_users() -> None:
     for seed in range(200):
         random = Random(seed)

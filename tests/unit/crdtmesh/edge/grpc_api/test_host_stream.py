@@ -56,6 +56,7 @@ async def test_repeated_notice_is_sent_to_a_host_once() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_states_reach_their_actors_if_the_numbering_restarts_between_two_batches() -> None:
     anything: Any = SimpleNamespace(write=None)
     stream = HostStream(anything, anything)

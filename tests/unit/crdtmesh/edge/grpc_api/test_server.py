@@ -62,6 +62,7 @@ class Slow(state_pb2_grpc.StateServicer):
         return state_pb2.GetStateResponse(found=True)
 
 
+@pytest.mark.slow
 async def test_shutdown_waits_for_calls_and_not_for_streams(tmp_path: Path) -> None:
     slow, dismissed = Slow(), asyncio.Event()
     service = Service("crdtmesh.v1.State", partial(state_pb2_grpc.add_StateServicer_to_server, slow), dismissed.set)

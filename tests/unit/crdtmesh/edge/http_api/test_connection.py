@@ -250,6 +250,7 @@ async def test_internal_error_in_a_stream_ends_its_connection(caplog: pytest.Log
     assert "http.failed" in caplog.text
 
 
+@pytest.mark.slow
 async def test_stream_that_is_never_read_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connections, "GONE_AFTER_S", 2)
     has_ended = asyncio.Event()

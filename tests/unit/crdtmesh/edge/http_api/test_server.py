@@ -105,6 +105,7 @@ async def test_idle_connections_are_closed(server: Server) -> None:
     assert [False, True, False] == [each.is_closed for each in (new, old, busy)]
 
 
+@pytest.mark.slow
 async def test_partial_request_goes_to_the_general_server(server: Server) -> None:
     _, transport = server.open(idle_s=SWEEP_INTERVAL_S + 1, data=post(b"abc")[:-1])
     server.connections.sweep()

@@ -83,6 +83,7 @@ async def test_agents_of_serf_are_not_counted_as_nodes(tmp_path: Path, monkeypat
     await node.aclose()
 
 
+@pytest.mark.slow
 async def test_members_say_when_they_were_last_heard(tmp_path: Path) -> None:
     nodes: list[Membership] = []
     met = asyncio.Event()

@@ -231,6 +231,7 @@ async def test_copy_that_runs_the_previous_release_loses_against_an_earlier_clai
     assert not await claim_as_the_previous_release(engine)
 
 
+@pytest.mark.slow
 async def test_transfer_that_reaches_an_earlier_run_after_the_recovery_is_reclaimed() -> None:
     both = engines("a", "b")
     enlist(both["a"], "a", "b")

@@ -27,6 +27,7 @@ def grown_apart(names: str) -> Mesh:
     return mesh
 
 
+@pytest.mark.slow
 def test_entry_that_outgrew_its_limit_during_a_partition_converges() -> None:
     mesh = grown_apart("abc")
     mesh.update("a", EntryKey("shop", "small", "ORSet"), add("milk"))
@@ -38,6 +39,7 @@ def test_entry_that_outgrew_its_limit_during_a_partition_converges() -> None:
     assert [] == [kind for name in "abc" for kind in mesh.alarms(name) if kind != "entry_large"]
 
 
+@pytest.mark.slow
 def test_node_restarts_with_an_oversized_entry() -> None:
     mesh = grown_apart("abc")
     mesh.connect_all()

@@ -80,6 +80,7 @@ def test_duplicate_event_changes_nothing_and_is_not_logged() -> None:
     assert [] == mesh.alarms("b")
 
 
+@pytest.mark.slow
 def test_many_events_share_frames_below_the_limit() -> None:
     mesh = connected("ab")
     for number in range(9000):

@@ -72,6 +72,7 @@ def test_repair_works_in_both_directions_when_both_sides_have_new_events() -> No
     assert 2_000 == len(list(mesh.value("b", LIST)))
 
 
+@pytest.mark.slow
 def test_change_deep_in_nested_maps_costs_what_changed() -> None:
     mesh = apart(*(nested_add(f"k{number}", number) for number in range(500)), key=NESTED)
     mesh.update("a", NESTED, nested_add("k7", "new"))

@@ -39,6 +39,7 @@ def test_system_whose_unwritten_entries_were_dropped_after_a_checkpoint_can_be_w
     assert ("milk",) == mesh.value("a", NOTES)
 
 
+@pytest.mark.slow
 def test_node_with_the_most_systems_and_an_emptied_system_restarts() -> None:
     mesh = Mesh("a", options=ReplicationOptions(shards=1, checkpoint_log_rows=2))
     emptied = LIST._replace(system="an emptied system with the longest name")

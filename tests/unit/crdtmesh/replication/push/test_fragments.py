@@ -13,6 +13,7 @@ def test_small_message_is_one_payload() -> None:
     assert b"message" == Assembler().receive(payload)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("length", [PAYLOAD_BYTES_MAX - 1, PAYLOAD_BYTES_MAX, MESSAGE_BYTES_MAX])
 def test_fragments_respect_the_payload_limit_and_reassemble_to_the_message(length: int) -> None:
     payloads = split(bytes(length), 1)

@@ -163,6 +163,7 @@ def test_duplicate_updates_are_compared_in_a_single_pass(monkeypatch: pytest.Mon
     assert reads <= 10
 
 
+@pytest.mark.slow
 def test_new_update_is_not_mistaken_for_a_duplicate_after_many_replica_ids() -> None:
     mesh = quiet("ab", TREE)
     for _ in range(1100):

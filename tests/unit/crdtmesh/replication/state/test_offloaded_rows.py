@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import itertools
 
+import pytest
+
 from crdtmesh.persistence.base import StateRecord
 from crdtmesh.replication.log.checkpoint import ENTRY_KIND
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
@@ -131,6 +133,7 @@ def test_constantly_changing_entry_is_hashed_on_the_loop_after_all_others() -> N
     assert 0 == hashed
 
 
+@pytest.mark.slow
 def test_checkpoint_does_not_monopolize_the_worker_thread() -> None:
     mesh = Mesh("a", options=APART)
     keys = [LONG._replace(key=f"long {number}") for number in range(5)]

@@ -178,6 +178,7 @@ def test_retry_on_a_removed_entry_returns_an_empty_value_and_creates_no_entry() 
         mesh.forget_all("a")
 
 
+@pytest.mark.slow
 def test_ids_of_a_key_are_bounded() -> None:
     mesh = Mesh("a")
     count = OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
@@ -227,6 +228,7 @@ def test_id_that_is_too_long_is_refused(operation_id: str) -> None:
     assert mesh.value("a", STOCK) is None
 
 
+@pytest.mark.slow
 def test_ids_merged_from_many_nodes_block_no_update_and_are_pruned() -> None:
     mesh = Mesh("a")
     until_ms = mesh.wall_ms + OPERATION_ID_MS

@@ -122,6 +122,7 @@ def test_empty_systems_do_not_count_toward_the_system_limit() -> None:
     assert [[], []] == [mesh.rejections(name) for name in "ab"]
 
 
+@pytest.mark.slow
 def test_system_that_does_not_fit_in_a_digest_is_still_repaired() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()

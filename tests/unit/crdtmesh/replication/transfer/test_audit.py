@@ -157,6 +157,7 @@ def test_event_with_two_contents_converges_to_one_of_them() -> None:
     assert mesh.value("a", LIST) in (("milk",), ("eggs",))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_lost_entry_is_restored_while_other_entries_are_written(seed: int) -> None:
     """Updates and removals arrive late, and none of them may be undone."""

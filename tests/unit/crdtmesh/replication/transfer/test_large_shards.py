@@ -28,6 +28,7 @@ def transferred(keys):
     return mesh
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("owner", "step"), [(Transfer, "_take_over"), (OutgoingTransfer, "want")])
 def test_step_that_covers_the_whole_shard_calls_no_function_for_each_entry(owner, step, monkeypatch):
     original = getattr(owner, step)
@@ -45,6 +46,7 @@ def test_step_that_covers_the_whole_shard_calls_no_function_for_each_entry(owner
     assert calls[-1] - calls[0] < half  # each further bucket costs one call
 
 
+@pytest.mark.slow
 def test_each_entry_of_a_large_shard_is_announced_once_and_in_steps():
     mesh = transferred(KEYS)
     (delayed,) = mesh["b"].of(ChangesDelayed)

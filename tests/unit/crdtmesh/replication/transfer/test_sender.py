@@ -319,6 +319,7 @@ def test_single_entries_are_not_sent_to_a_peer_behind_the_trim_point() -> None:
 # --- when the index is trimmed
 
 
+@pytest.mark.slow
 def test_index_trims_events_that_all_members_have_reported_as_applied() -> None:
     mesh = Mesh("abc", options=ReplicationOptions(shards=1, trim_runs_min=1))
     mesh.connect_all()

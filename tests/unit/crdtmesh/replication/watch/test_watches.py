@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
@@ -90,6 +92,7 @@ def test_prefix_and_type_select_changes_too() -> None:
     assert {LIST: ("milk",)} == reader.shown
 
 
+@pytest.mark.slow
 def test_a_big_snapshot_comes_in_batches_of_bounded_size_and_changes_wait_behind_it() -> None:
     desk, reader = Desk(), Reader()
     keys = [EntryKey("shop", f"key{number:04}", "PNCounter") for number in range(2 * BATCH_EVENTS_MAX + 1)]

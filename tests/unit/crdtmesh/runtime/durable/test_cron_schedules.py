@@ -161,6 +161,7 @@ def scheduled(node: Node, *schedules: CronSchedule) -> None:
     after(node, 1)
 
 
+@pytest.mark.slow
 def test_schedules_that_are_due_together_share_writes() -> None:
     node = agreeing()
     host = node.connect(reporting("", kind=Kind.UNNAMED))

@@ -238,6 +238,7 @@ def test_delayed_call_without_a_caller_runs_without_a_caller() -> None:
     assert not any(extra.caller for _, extra in columns.extras)
 
 
+@pytest.mark.slow
 def test_any_number_of_delayed_calls_may_be_due_at_once() -> None:
     node = Node(mailbox_max=IN_FLIGHT_PER_ACTOR_MAX)
     host = node.connect()

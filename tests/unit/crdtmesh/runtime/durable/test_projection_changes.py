@@ -145,6 +145,7 @@ def test_handlers_are_matched_by_name_and_events(stored, declared, expected):
     assert (expected, {}) == ({action: each.follow.track for action, each in matched.items()}, ambiguous)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("from_start", [True, False])
 @pytest.mark.parametrize("handler", ["count", "on_put", Handler("on_put", ("Put",), ("count",))], ids=str)
 def test_offsets_of_the_previous_release_are_adopted(handler, from_start):
@@ -176,6 +177,7 @@ def test_offsets_of_sources_with_one_generation_are_adopted_or_reported(is_caugh
     assert [] == reasons(shop)
 
 
+@pytest.mark.slow
 def test_deleted_projection_gets_the_events_of_idle_sources_again():
     shop = shop_with("count")
     names = [f"{number:03}" for number in range(2 * INSIDE_MAX)]
@@ -236,6 +238,7 @@ def test_events_that_expire_before_they_are_applied_are_a_gap():
     assert [f"missed 2 events between 2 and 3 of {ANN}: the source's history expired"] == gaps(shop)
 
 
+@pytest.mark.slow
 def test_gaps_beyond_the_limit_are_added_up():
     shop = shop_with("count")
     stop(shop)

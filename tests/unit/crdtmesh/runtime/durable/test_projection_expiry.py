@@ -1,10 +1,13 @@
 """Projections whose own state expires while they are active."""
 
+import pytest
+
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX
 from tests.unit.crdtmesh.edge.views.test_feed import Copy, projection, write
 from tests.unit.crdtmesh.runtime.durable.test_projections import SALES, SALES_KEY, Shop, agreeing, carts, sales
 
 
+@pytest.mark.slow
 def test_projection_whose_state_expires_applies_each_event_once_to_its_new_state():
     node = agreeing()
     shop = Shop(node, carts(), sales())

@@ -246,6 +246,7 @@ def test_projection_with_routes_gets_the_states_of_selected_actions() -> None:
     assert [("ann", "1"), ("ann", "2"), ("bob", "1")] == shop.told
 
 
+@pytest.mark.slow
 def test_projection_with_routes_gets_an_event_after_a_burst_of_unwanted_events_that_are_not_archived():
     node = agreeing()
     follow = Follow("", "cart", from_start=True, routes=(("add", "echo"),))
@@ -263,6 +264,7 @@ def test_projection_with_routes_gets_an_event_after_a_burst_of_unwanted_events_t
     assert ["1", "2"] == shop.of("ann")
 
 
+@pytest.mark.slow
 def test_offsets_of_many_sources_move_to_companion_entries() -> None:
     node = agreeing()
     shop = Shop(node, carts(), sales())

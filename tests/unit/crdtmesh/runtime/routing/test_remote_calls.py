@@ -299,6 +299,7 @@ def refused() -> GatewayNode:
     return node
 
 
+@pytest.mark.slow
 def test_refused_backlog_is_only_probed_even_after_a_reconnect(refused: GatewayNode) -> None:
     refused.report("no node answers")
     refused.report("")
@@ -311,6 +312,7 @@ def test_refused_backlog_is_only_probed_even_after_a_reconnect(refused: GatewayN
     assert 0 < count <= 50
 
 
+@pytest.mark.slow
 def test_refused_backlog_drains_as_soon_as_a_probe_succeeds(refused: GatewayNode) -> None:
     wait(refused, 5)
 
@@ -321,6 +323,7 @@ def test_refused_backlog_drains_as_soon_as_a_probe_succeeds(refused: GatewayNode
     assert 0 == pending(refused)
 
 
+@pytest.mark.slow
 def test_refused_backlog_does_not_delay_the_retry_of_another_actor(refused: GatewayNode) -> None:
     desk = ActorAddress(OFFICE, "desk")
     send_durable(refused, desk)

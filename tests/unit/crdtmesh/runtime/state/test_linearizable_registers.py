@@ -180,6 +180,7 @@ def test_versions_grow_across_removal_and_expiry_of_the_entry() -> None:
     assert sorted(set(versions)) == versions
 
 
+@pytest.mark.slow
 def test_versions_grow_across_a_removal_while_one_clock_is_ahead() -> None:
     mesh = Seats()
     mesh.nodes["c"].wall_ms += 3_600_000
@@ -193,6 +194,7 @@ def test_versions_grow_across_a_removal_while_one_clock_is_ahead() -> None:
     assert sorted(set(versions)) == versions
 
 
+@pytest.mark.slow
 def test_versions_grow_past_the_last_number_of_a_ballot() -> None:
     mesh = Seats()
     node = mesh.nodes["a"]
@@ -416,6 +418,7 @@ def test_update_of_two_registers_does_not_evict_the_activation_that_it_needs():
     node.reply(call)
 
 
+@pytest.mark.slow
 def test_idle_registers_do_not_make_each_passivation_scan_all_activations(monkeypatch):
     node = Node()
     node.enlist("a")

@@ -2,6 +2,8 @@
 
 import random
 
+import pytest
+
 from crdtmesh.common.call_metadata import INEXACT_BASE
 from crdtmesh.common.levels import WRITE_LEVEL_METADATA
 from crdtmesh.runtime.definition import FOLD_ACTION
@@ -42,6 +44,7 @@ def stored(node):
     return found
 
 
+@pytest.mark.slow
 def test_largest_events_fill_a_block_and_are_truncated_without_leftovers():
     node, host = keeping()
     payloads = pictures(BLOCK + PART + 2)
@@ -63,6 +66,7 @@ def test_small_events_keep_the_format_of_the_previous_release():
     assert 5 == node.format
 
 
+@pytest.mark.slow
 def test_actor_that_the_previous_layout_blocked_works_after_the_upgrade(monkeypatch):
     node, host = keeping(history_ms=DAY_MS)
     monkeypatch.setattr("crdtmesh.runtime.state.history.blocks.SHARED_BYTES_MAX", 1 << 40)  # 0.1.0 split no block

@@ -241,6 +241,7 @@ def test_typescript_has_the_types():
         assert line in text
 
 
+@pytest.mark.slow
 def test_sdk_does_not_import_pydantic():
     code = "import sys, crdtmesh.sdk.host.host; sys.exit('pydantic' in sys.modules)"
     assert 0 == subprocess.run([sys.executable, "-c", code], check=False).returncode

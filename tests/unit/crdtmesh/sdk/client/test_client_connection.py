@@ -184,6 +184,7 @@ async def test_rejected_client_fails_every_call(monkeypatch: pytest.MonkeyPatch)
                 await client.invoke("s", "a", "x", timeout=1.0)
 
 
+@pytest.mark.slow
 async def test_silent_node_times_a_call_out_as_unknown_and_is_left(node: Node, second_node: Node) -> None:
     async with Client(node.address, second_node.address) as client:
         started = asyncio.get_running_loop().time()
@@ -197,6 +198,7 @@ async def test_silent_node_times_a_call_out_as_unknown_and_is_left(node: Node, s
         await second_node.stream()
 
 
+@pytest.mark.slow
 async def test_responsive_node_is_kept_and_notified_of_the_timeout(node: Node) -> None:
     async with Client(node.address) as client:
         late = asyncio.create_task(client.invoke("s", "a", "x", timeout=0.5))
@@ -211,6 +213,7 @@ async def test_responsive_node_is_kept_and_notified_of_the_timeout(node: Node) -
         assert [1] == list((await stream.next()).cancelled)
 
 
+@pytest.mark.slow
 async def test_node_that_answers_unary_calls_is_kept_while_the_stream_has_nothing_to_say(node: Node) -> None:
     async with Client(node.address) as client:
         for number in (1, 2):  # the second call would be lost if the stream were abandoned after the first
@@ -224,6 +227,7 @@ async def test_node_that_answers_unary_calls_is_kept_while_the_stream_has_nothin
             assert [number] == list((await stream.next()).cancelled)
 
 
+@pytest.mark.slow
 async def test_briefly_silent_node_is_kept_for_calls_with_time_left(node: Node) -> None:
     async with Client(node.address) as client:
         patient = asyncio.create_task(client.invoke("s", "a", "x"))
@@ -266,6 +270,7 @@ def test_invalid_time_is_refused(timeout: float) -> None:
         Client("127.0.0.1:9980", timeout=timeout)
 
 
+@pytest.mark.slow
 async def test_a_program_with_one_event_loop_after_another_prints_nothing_of_its_own(node: Node) -> None:
     script = """
 import asyncio, sys

@@ -105,6 +105,7 @@ async def test_reader_that_is_a_little_behind_sees_each_change(busy_s: float) ->
     assert [None, None, 1, 2, 3, 4, 5] == counts
 
 
+@pytest.mark.slow
 async def test_slow_reader_sees_the_current_state(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(read_coalescing, "BUSY_SHARE", 100.0)  # the machine may be slow too
     changes = [[stock(n, n + 1), items(frozenset(range(n)), frozenset(range(n + 1)))] for n in range(TAKEN_MAX)]
@@ -135,6 +136,7 @@ def test_changes_before_and_after_a_snapshot_are_not_coalesced() -> None:
     assert [("changed", 1), ("snapshot", None), ("complete", None), ("changed", 5)] == events
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(SETS, MAPS), min_size=2, max_size=5))
 def test_joined_changes_say_what_all_of_them_say(steps: list[tuple[frozenset[Any], dict[str, int]]]) -> None:
     assume(steps[0][0] != steps[-1][0] and steps[0][1] != steps[-1][1])

@@ -131,6 +131,7 @@ def test_a_waiter_that_times_out_is_told_the_holder(run: Callable[[Any], Any]) -
     run(story())
 
 
+@pytest.mark.slow
 def test_lock_is_free_at_once_when_its_taker_was_cancelled(run: Callable[[Any], Any]) -> None:
     class SlowRegister(Register):
         async def __call__(self, *arguments: Any, **options: Any) -> Any:

@@ -158,6 +158,7 @@ async def test_failed_job_reports_the_traceback_of_its_handler(host):
     assert "job_turns.py" not in failure.traceback
 
 
+@pytest.mark.slow
 async def test_invalid_argument_is_final_only_for_an_action_with_a_retry_policy(host):
     await host.start()
     finals = []
@@ -174,6 +175,7 @@ async def test_terminating_a_fork_ends_the_fork_and_not_the_host(host):
     assert False is await host.ping()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 async def test_children_end_with_their_host(host, number):
     await host.start()
@@ -192,6 +194,7 @@ async def test_children_end_with_their_host(host, number):
                     await asyncio.sleep(0.02)
 
 
+@pytest.mark.slow
 async def test_job_may_hold_the_gil_but_a_handler_may_not_block_the_loop_beside_a_job(host):
     await host.start("--blocked-timeout", "2")
     await host.send(1, "hold_gil")
@@ -201,6 +204,7 @@ async def test_job_may_hold_the_gil_but_a_handler_may_not_block_the_loop_beside_
     assert 1 == await host.process.wait()
 
 
+@pytest.mark.slow
 async def test_signalled_host_serves_calls_until_its_job_is_answered_and_leaves_after_that(host):
     await host.start("--drain-timeout", "60")
     await host.send(1, "work")
@@ -213,6 +217,7 @@ async def test_signalled_host_serves_calls_until_its_job_is_answered_and_leaves_
     assert (await host.stream.next()).leaving
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("drain", "signals"), [("0.2", 1), ("60", 2)])
 async def test_job_that_ignores_the_shutdown_is_returned_after_the_timeout_or_a_second_signal(host, drain, signals):
     await host.start("--drain-timeout", drain)
@@ -227,6 +232,7 @@ async def test_job_that_ignores_the_shutdown_is_returned_after_the_timeout_or_a_
     assert 0 == await host.process.wait()
 
 
+@pytest.mark.slow
 async def test_handlers_see_the_shutdown_of_their_node(host):
     await host.start()
     await host.stream.send(pb.TurnBatch(shutting_down=True))

@@ -56,6 +56,7 @@ async def start(folder: Path, *arguments: str) -> asyncio.subprocess.Process:
     )
 
 
+@pytest.mark.slow
 async def test_a_host_finds_the_node_as_the_commands_do(
     node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -68,6 +69,7 @@ async def test_a_host_finds_the_node_as_the_commands_do(
     assert 0 == await process.wait()
 
 
+@pytest.mark.slow
 async def test_actors_are_told_where_their_node_is(node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("CRDTMESH_ENDPOINT", raising=False)
     process = await start(tmp_path, "--endpoint", node.address)
@@ -83,6 +85,7 @@ async def test_actors_are_told_where_their_node_is(node: Node, tmp_path: Path, m
     await process.communicate()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 async def test_signal_lets_running_turns_finish_and_ends_with_0(
     node: Node, tmp_path: Path, number: signal.Signals
@@ -113,6 +116,7 @@ async def test_signal_lets_running_turns_finish_and_ends_with_0(
     assert (0, b"") == (process.returncode, errors)
 
 
+@pytest.mark.slow
 async def test_host_ends_when_its_parent_is_another_process(node: Node, tmp_path: Path) -> None:
     process = await start(tmp_path, "--endpoint", node.address, "--parent-pid", str(os.getppid()))
     _, errors = await process.communicate()
@@ -120,6 +124,7 @@ async def test_host_ends_when_its_parent_is_another_process(node: Node, tmp_path
     assert b"host.parent_gone" in errors
 
 
+@pytest.mark.slow
 async def test_refused_actors_end_the_host_with_2(node: Node, tmp_path: Path) -> None:
     node.refusal = "no such type"
     process = await start(tmp_path, "--endpoint", node.address)
@@ -149,6 +154,7 @@ def test_wrong_arguments_end_the_host_with_2(
     assert message in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_help_names_every_option() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "crdtmesh.sdk.host", "--help"], check=True, capture_output=True, text=True
@@ -157,6 +163,7 @@ def test_help_names_every_option() -> None:
         assert option in done.stdout
 
 
+@pytest.mark.slow
 async def test_handler_that_blocks_for_too_long_is_shown_and_ends_the_process(node: Node, tmp_path: Path) -> None:
     process = await start(tmp_path, "--endpoint", node.address, "--blocked-timeout", "3")
     stream, _ = await node.accept_host()

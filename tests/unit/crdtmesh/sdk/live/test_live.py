@@ -104,6 +104,7 @@ def reading(state: Any) -> Any:
     return keys(state) if isinstance(state, ORSet) else canonical(state.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(LIVE_TYPES))
 @few
 @given(data=st.data())

@@ -139,6 +139,7 @@ def test_deletion_shows_for_what_is_there_and_later_for_the_rest() -> None:
         assert expected == str(sequence)
 
 
+@pytest.mark.slow
 @given(data=st.data())
 def test_update_that_was_tampered_with_is_refused_or_does_no_harm(data: st.DataObject) -> None:
     """Any accepted update can be read, edited further, and merged by other replicas."""

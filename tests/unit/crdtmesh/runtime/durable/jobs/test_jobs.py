@@ -382,6 +382,7 @@ def test_submissions_are_refused_when_stored_results_reach_their_limit(monkeypat
     assert "stored job results take 1000 bytes" in node.failure(submit(node, "j2")).message
 
 
+@pytest.mark.slow
 def test_job_without_a_delay_does_not_wait_for_a_clock_that_was_ahead() -> None:
     node, host = node_with_host(limits=(("echo", 1),))
     node.wall_ms += 3_600_000

@@ -366,6 +366,7 @@ def test_repeated_submission_supplies_a_call_that_has_not_reached_the_owner():
     assert 1 == len(cluster.hosts["b"][0].take())
 
 
+@pytest.mark.slow
 def test_job_that_an_isolated_voter_has_accepted_is_not_taken_over():
     cluster = accepted_without_a_majority_at_a()
     cluster.run(2 * GRACE_MS)

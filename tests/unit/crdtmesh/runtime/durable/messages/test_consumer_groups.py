@@ -230,6 +230,7 @@ def test_exclusive_readers_keep_one_consumer():
     assert [0, 10] == sorted(map(len, consume(hosts, lambda: node.advance(25), 1)))
 
 
+@pytest.mark.slow
 def test_messages_that_wait_for_a_retry_do_not_block_later_messages():
     node = keeping()
     host = node.connect(listening())

@@ -124,6 +124,7 @@ def test_a_refused_turn_leaves_no_event() -> None:
     assert [] == names(node)
 
 
+@pytest.mark.slow
 def test_expired_events_are_truncated() -> None:
     node, host = keeping()
     for number in range(BLOCK + PART + 3):
