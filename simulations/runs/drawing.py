@@ -201,6 +201,8 @@ def _replication(rng: random.Random, nodes: int) -> ReplicationOptions:
         push_interval_ns=rng.choice((0, 0, 0, 0, 0, 0, 200, 1000)) * MILLISECOND_NS,
         push_tree=rng.random() < 0.7,
     )
+    if options.checkpoint_log_rows == 50:  # a quarter of the runs divides background work into many steps
+        options = replace(options, step_entries=2)
     # Half of the runs pack nearly every entry as soon as it is idle.
     return replace(options, decoded_entries_max=4) if options.repair_chunks_in_flight == 1 else options
 
