@@ -1,7 +1,8 @@
 """Tills that sell scarce stock from one `BoundedCounter`, in an actor's turns and by direct updates.
 
 Nothing may be oversold, and the count must match the replies. Without faults, only a sale beyond the count is refused.
-Once the mesh is quiet, each node that has sold holds a share.
+Once the mesh is quiet, each node that has sold holds a share. Whole meshes stop at night (`nights`), and a run ends
+with a `stocktaking`.
 """
 
 import asyncio
@@ -27,7 +28,11 @@ from crdtmesh.wire import payloads
 from simulations.clients.workload import SYSTEM
 from simulations.messages.clients import NodeClient
 from simulations.messages.conditions import Conditions
+from simulations.messages.nights import Nights
+from simulations.messages.rights import NodeRights
+from simulations.messages.stocktaking import Stocktaking
 from simulations.world.clocks import MachineClock
+from simulations.world.cluster import Cluster
 from simulations.world.node import SimulatedNode
 from simulations.world.workloads import Workload
 
@@ -56,6 +61,19 @@ class StockWork(Workload):
         self._refusals: list[str] = []
         self._violations: list[str] = []
         conditions.sample(self._check_debts)
+        assert isinstance(conditions.mesh, Cluster)
+        self._cluster = conditions.mesh
+        self._rights: dict[str, NodeRights] = {}
+        # The runs of each disk, by its node and the number of disks that this node has lost before.
+        self._runs: dict[tuple[str, int], list[bytes]] = {}
+        self._nights = Nights(self._cluster, self._rights, conditions.streams.stream("messages", "nights"))
+
+    def opened(self, node: SimulatedNode) -> None:
+        """Starts the recovery of the node's earlier rights."""
+        lost_disks = sum(name == node.name for name, _ in self._conditions.history.wipes)
+        runs = self._runs.setdefault((node.name, lost_disks), [])
+        self._rights[node.name] = NodeRights(node, [*runs], never_copied=self._conditions.plan.never_copied)
+        runs.append(node.replica.replica_id)
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
         """Adds the actor to a host."""
@@ -103,14 +121,17 @@ class StockWork(Workload):
         """Starts the clients."""
         for client in self._clients:
             client.start()
+        self._nights.schedule(self._conditions.plan.nights, until_ns=self._conditions.run.faulty_ns)
 
     def stop(self) -> None:
         """Stops the clients."""
         for client in self._clients:
             client.stop()
+        self._nights.heal()
 
     def lost(self, node: SimulatedNode) -> None:
         """Ends the calls at a node that has crashed."""
+        self._rights.pop(node.name, None)
         for client in self._clients:
             client.lost(node)
 
@@ -126,6 +147,15 @@ class StockWork(Workload):
         """Returns the broken guarantees."""
         found = [*self._violations, *self._miscounts(), *(self._refusals if was_fault_free else ())]
         return [f"stock: {text}" for text in found[:5]]
+
+    def epilogue(self) -> list[str]:
+        """Checks that the stock can be sold after a night and a replacement."""
+        if not self._conditions.plan.has_stocktaking:
+            return []
+        rng = self._conditions.streams.stream("messages", "stocktaking")
+        stocktaking = Stocktaking(self._cluster, KEY, self._rights, self._nights, rng)
+        found = stocktaking.violations(never_copied=self._conditions.plan.never_copied)
+        return [f"stock: {text}" for text in [*found, *self._violations][:5]]
 
     def _miscounts(self) -> Iterator[str]:
         if self._conditions.history.wipes:  # a lost disk takes acknowledged local writes with it

@@ -1,8 +1,12 @@
-"""Planted bugs in how nodes fetch and share the rights of bounded counters."""
+"""Planted bugs in how nodes fetch, share and recover the rights of bounded counters."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.engine.engine import Engine
+from crdtmesh.node.rights import counter_rights, own_rights, stranded_rights
+from crdtmesh.node.rights.run_owners import Disk, RunOwners
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.messaging.rights_exchange import RightsExchange, RightsRequest
 from crdtmesh.runtime.messaging.rights_fetcher import RightsFetcher
@@ -12,7 +16,7 @@ from crdtmesh.runtime.turns.rights_waits import RightsWaits
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import FaultPlan, MessagePlan, RunPlan, WorkloadPlan
-from simulations.world.scheduler import MILLISECOND_NS
+from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def refuse_sales_without_fetching(patch: Patch) -> None:
@@ -46,6 +50,42 @@ def hide_transfers_from_running_turns(patch: Patch) -> None:
     patch.setattr(rights_waits, "refresh_view", lambda _activation: None)
 
 
+def hand_over_rights_at_every_stop(patch: Patch) -> None:
+    """Violates: a connected majority can sell after any kind of stop."""
+
+    async def never(engine: Engine, peers: Collection[str]) -> bool:
+        del engine, peers
+        return False
+
+    patch.setattr(counter_rights, "_is_majority_off", never)
+
+
+def await_a_majority_despite_the_promise(patch: Patch) -> None:
+    """Violates: with `disk_never_copied`, a node sells its share offline after a power cut."""
+    patch.setattr(own_rights, "_reaches_majority", lambda _engine, _node: True)
+
+
+def free_the_stock_of_absent_members(patch: Patch) -> None:
+    """Violates: `state reclaim` never frees the rights of a member that is merely off."""
+
+    def of_running(disks: Collection[Disk], enrolled: Collection[str], starts: Mapping[str, str]) -> RunOwners:
+        del enrolled
+        return RunOwners(disks, (), starts)
+
+    patch.setattr(stranded_rights, "RunOwners", of_running)
+
+
+def leave_stock_with_replaced_disks(patch: Patch) -> None:
+    """Violates: `state reclaim` frees the rights of a member's earlier disk."""
+    patch.setattr(stranded_rights, "listing", lambda own, disks: [] if own in disks else [own.writing()])
+
+
+def stocktaking(plan: RunPlan) -> RunPlan:
+    """Biases a run to its stocktaking, after a short day without faults."""
+    stock = MessagePlan(parts=("stock",), never_copied=True, has_stocktaking=True)
+    return replace(busy_tills(plan), faulty_ns=3 * SECOND_NS, messages=stock)
+
+
 def busy_tills(plan: RunPlan) -> RunPlan:
     """Biases a run to tills that compete for stock, without faults."""
     stock = MessagePlan(think_ns_mean=300 * MILLISECOND_NS, stickiness=0.0, parts=("stock",))
@@ -59,4 +99,8 @@ PLANTED: Sequence[Planted] = (
     Planted(refuse_sales_without_fetching, busy_tills),
     Planted(fetch_rights_only_for_sales, busy_tills),
     Planted(hide_transfers_from_running_turns, busy_tills),
+    Planted(hand_over_rights_at_every_stop, stocktaking),
+    Planted(await_a_majority_despite_the_promise, stocktaking),
+    Planted(free_the_stock_of_absent_members, stocktaking),
+    Planted(leave_stock_with_replaced_disks, stocktaking),
 )

@@ -37,6 +37,7 @@ FAULTS: Final = {
     "machine_vanished": "a machine loses power: its connections stay open and silent until it is back",
     "name_moved": "a node comes back at another address",
     "name_reused": "a name comes back on another machine",
+    "night": "all nodes of a mesh with stock are stopped, in order or at the wall, and some start late",
     "node_joined": "a node joins; with `--promises` also during long partitions",
     "node_left": "a node leaves, gracefully or not; with `--promises` operators remove it from the voter list",
     "orderly_stop": "a node declines calls and requests for some seconds and then ends, while two others have no link",

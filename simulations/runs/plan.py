@@ -328,6 +328,9 @@ class MessagePlan:
         parts: which workloads run: "listeners", "outbox", "subscriptions", "schedules", "stock".
         backlog_max: the limit of each backlog, in runs with subscriptions.
         has_stuck_reader: one reader of the shared group never acknowledges.
+        nights: how often all nodes are stopped, in runs with stock.
+        never_copied: the nodes' setting `disk_never_copied`.
+        has_stocktaking: whether a run with stock ends with `messages.stocktaking`.
     """
 
     clients: int = 1
@@ -337,6 +340,9 @@ class MessagePlan:
     parts: tuple[str, ...] = ("listeners",)
     backlog_max: int = 200_000
     has_stuck_reader: bool = False
+    nights: int = 0
+    never_copied: bool = False
+    has_stocktaking: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

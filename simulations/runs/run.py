@@ -386,6 +386,13 @@ class Run:
             if unknown:
                 yield f"{name} does not know which actors {sorted(unknown)} offer"
 
+    def epilogue(self) -> list[str]:
+        """Runs the workloads' last steps, unless forged messages may have left a false state."""
+        if self.plan.hostile is not None and self.plan.hostile.mutate > 0:
+            return []
+        failures = [text for work in self.workloads for text in work.epilogue()]
+        return failures + [f"raised: {text}" for text in self.cluster.breakages]
+
     def close(self) -> None:
         """Kills all processes, so that none of their code runs later, not even during garbage collection."""
         for reader in self.readers:
@@ -503,6 +510,8 @@ def execute(plan: RunPlan, *, observer: Observer | None = None) -> RunResult:
             run.run_faulty_phase()
             run.heal()
             result = run.verdict(run.settle(), was_fault_free=run.plan.is_fault_free)
+            if not result.failures:
+                result.failures = run.epilogue()
         finally:
             run.close()
     result.reached = reached

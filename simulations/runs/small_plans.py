@@ -64,7 +64,9 @@ def reduce_to(workload: str, plan: RunPlan, rng: random.Random) -> RunPlan:
         case "messages":
             return replace(small, messages=replace(draw_messages(rng), think_ns_mean=THINK_NS))
         case "stock":
-            return replace(small, messages=replace(draw_messages(rng), think_ns_mean=THINK_NS, parts=("stock",)))
+            stock = replace(draw_messages(rng), think_ns_mean=THINK_NS, parts=("stock",), has_stocktaking=True)
+            nights = 0 if plan.is_fault_free else rng.choice((0, 1, 1, 2))
+            return replace(small, messages=replace(stock, nights=nights, never_copied=rng.random() < 0.5))
         case "jobs":
             jobs = draw_jobs(rng)
             job_ns_max = min(jobs.job_ns_max, JOB_NS_MAX)

@@ -50,6 +50,10 @@ class Workload:
         del was_fault_free
         return []
 
+    def epilogue(self) -> list[str]:
+        """Runs further steps on the recovered mesh after all checkers have passed. Returns the violated guarantees."""
+        return []
+
     def counted(self) -> Mapping[str, int]:
         """Returns event counts for the report."""
         return {}
