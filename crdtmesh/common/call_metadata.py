@@ -24,6 +24,12 @@ SKIP_METADATA: Final = f"{EVENT_METADATA}.skip"
 OMITTED_METADATA: Final = f"{EVENT_METADATA}.omitted"
 """Marks the event of a sourceable actor whose state or metadata was too large to be stored."""
 
+NO_ARGUMENT_METADATA: Final = f"{EVENT_METADATA}.argument_omitted"
+"""Marks the event of a call whose argument was too large to be stored."""
+
+VALUE_NEEDED: Final = "event_value_needed"
+"""The reason with which a projection's host refuses an event that has no value. The node then skips the event."""
+
 JOB_METADATA: Final = "crdtmesh.job"
 """The key of a job's id. The call is durable, and its result is stored (`crdtmesh.runtime.durable.jobs`)."""
 

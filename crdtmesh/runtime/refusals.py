@@ -91,6 +91,11 @@ def for_caller(failure: CallFailure) -> CallFailure:
     return failure._replace(code=code, message=message, refusal=refusal)
 
 
+def refusal_reason(failure: CallFailure) -> str:
+    """Returns the reason with which an action has refused a call, or an empty string for any other failure."""
+    return _reason(failure.refusal or for_caller(failure).refusal)
+
+
 def _reason(refusal: str) -> str:
     """Returns the `reason` field of an error's machine-readable JSON; empty if that JSON is not valid."""
     try:

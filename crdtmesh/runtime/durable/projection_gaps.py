@@ -36,6 +36,8 @@ DELETED: Final = "the source was deleted"
 TRUNCATED: Final = "the source's history expired"
 SKIPPED: Final = "an operator skipped it"
 TOO_LARGE: Final = "the source's state or metadata was too large for an event"
+NO_ARGUMENT: Final = "the call's argument was too large for an event"
+NOT_ACCEPTED: Final = "the event has no value, and the handler needs one"
 UNKNOWN_CLASS: Final = "no host knows the event class {name!r:.64}; if it was renamed, declare @evolves(was=...)"
 
 
@@ -50,7 +52,7 @@ class Gap(NamedTuple):
         life: the generation of the source's history, which changes when the source is deleted and recreated.
         first, last: the range of sequence numbers that contains the missed events.
         missed: how many events there were.
-        cause: DELETED, TRUNCATED, SKIPPED, TOO_LARGE or UNKNOWN_CLASS.
+        cause: one of the constants above.
         at_ms: when the latest missed event was recorded.
     """
 

@@ -6,7 +6,7 @@ else needs to be stored:
 
 - An event that is delivered twice, for example by two nodes that both consider themselves the owner, is ignored.
 - An event whose predecessor failed is refused. Both are retried until they succeed or an operator skips the failing
-  event.
+  event. An event without a value is skipped if the handler reports that it needs one.
 
 An event takes effect when a majority has confirmed the value that contains it. Recent events are still embedded in
 their source's state (the *tail*) and may be unconfirmed, so the owner asks a majority before it delivers them.
@@ -17,7 +17,14 @@ from functools import partial
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import EVENT_METADATA, OMITTED_METADATA, REBUILD_ACTION, SKIP_METADATA
+from crdtmesh.common.call_metadata import (
+    EVENT_METADATA,
+    NO_ARGUMENT_METADATA,
+    OMITTED_METADATA,
+    REBUILD_ACTION,
+    SKIP_METADATA,
+    VALUE_NEEDED,
+)
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.retry_policy import ATTEMPTS_MAX, RetryPolicy
 from crdtmesh.replication.levels import MAJORITY
@@ -28,7 +35,16 @@ from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.durable.dispatcher import IN_FLIGHT_PER_ACTOR_MAX
 from crdtmesh.runtime.durable.projection_adoption import UNKNOWN
-from crdtmesh.runtime.durable.projection_gaps import GAPS_MARK, SKIPPED, TOO_LARGE, UNKNOWN_CLASS, Gaps, unknown_classes
+from crdtmesh.runtime.durable.projection_gaps import (
+    GAPS_MARK,
+    NO_ARGUMENT,
+    NOT_ACCEPTED,
+    SKIPPED,
+    TOO_LARGE,
+    UNKNOWN_CLASS,
+    Gaps,
+    unknown_classes,
+)
 from crdtmesh.runtime.durable.projection_lag import LagMeter, start_of
 from crdtmesh.runtime.durable.projection_sources import ASK_TIMEOUT_NS, ProjectionSources
 from crdtmesh.runtime.durable.projection_tracks import ProjectionSource, owner_of
@@ -38,6 +54,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.refusals import refusal_reason
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Activation
@@ -101,14 +118,14 @@ class _Problem(NamedTuple):
         event: the history generation and sequence number of the event that fails; None if the event is not the cause.
         attempts: how often it has failed.
         retry_ns: the monotonic time of the next attempt.
-        is_skipped: an operator wants the event skipped.
+        skip_cause: why the event is to be skipped; empty if it is not.
     """
 
     reason: str
     event: tuple[int, int] | None = None
     attempts: int = 0
     retry_ns: int = 0
-    is_skipped: bool = False
+    skip_cause: str = ""
 
 
 class _Batch:
@@ -120,15 +137,17 @@ class _Batch:
         has_progressed: at least one event was applied.
         failure: the failure that stopped the remaining events.
         failed: the history generation and sequence number of the failed event; None if the failure was transient.
+        needs_value: the failed event has no value, and the handler cannot do without one.
         applied: the sequence numbers of the applied events, by event class.
     """
 
-    __slots__ = ("applied", "failed", "failure", "has_progressed", "unanswered")
+    __slots__ = ("applied", "failed", "failure", "has_progressed", "needs_value", "unanswered")
 
     def __init__(self) -> None:
         self.unanswered = 0
         self.applied: dict[str, list[int]] = {}
         self.has_progressed = False
+        self.needs_value = False
         self.failure: CallFailure | None = None
         self.failed: tuple[int, int] | None = None
 
@@ -312,7 +331,7 @@ class Projections:
         """
         for task, problem in list(self._problems.items()):
             if id_of(task) == name and self.sources.owns(task.following) and not (skips and problem.event is None):
-                self._problems[task] = problem._replace(retry_ns=0, is_skipped=skips or problem.is_skipped)
+                self._problems[task] = problem._replace(retry_ns=0, skip_cause=SKIPPED if skips else problem.skip_cause)
                 self._schedules.schedule_at(0, task.source)
                 self._arm()
                 return True
@@ -397,21 +416,23 @@ class Projections:
 
     def _deliver(self, task: Task, page: _Page, asked_under: int) -> None:
         (actor, follow), source = task
-        lane, problem = self._lanes[actor], self._problems.get(task)
+        lane, problem = self._lanes[actor], self._problems.get(task, _Problem(""))
         events = page.events[: max(1, self._in_flight_max - lane.count)]
         batch = lane.batches[task]
         batch.unanswered = len(events)
         lane.count += len(events)
         address, before = address_of(*source[:2]), page.before
         name = task.following.name_of(address)
-        skipped = problem.event if problem is not None and problem.is_skipped else None
         for place, event in events:
             delivery = EventDelivery(name, page.life, before, place, asked_under)
             before = place
             metadata = {**about(place, event), OPERATION_METADATA: delivery.operation_id}
-            cause = SKIPPED if skipped == (page.life, place) else TOO_LARGE if OMITTED_METADATA in metadata else ""
+            cause = problem.skip_cause if problem.event == (page.life, place) else ""
+            cause = cause or (TOO_LARGE if OMITTED_METADATA in metadata else "")
             if cause or event.action == REBUILD_ACTION:  # the record of a rebuild is no event of the application
                 metadata[SKIP_METADATA] = "1"
+            if NO_ARGUMENT_METADATA in metadata:  # a gap even if the handler runs without the argument
+                cause = NO_ARGUMENT
             self._workflows.call(
                 actor,
                 follow.action_for(event.action),
@@ -419,12 +440,12 @@ class Projections:
                 event.payload,
                 CallExtra(metadata, address),
                 now_ns=self._kernel.now_ns,
-                done=partial(self._answered, task, delivery, event.name, cause),
+                done=partial(self._answered, task, delivery, event, cause),
                 timeout_ms=ONE_WAY_TIMEOUT_MS,
             )
 
     def _answered(
-        self, task: Task, delivery: EventDelivery, name: str, skip_cause: str, answer: CallFailure | str
+        self, task: Task, delivery: EventDelivery, event: Event, gap_cause: str, answer: CallFailure | str
     ) -> None:
         """Handles the outcome of delivering one event to a projection."""
         lane, life, place = self._lanes[task.following.actor], delivery.life, delivery.place
@@ -434,14 +455,15 @@ class Projections:
         if not isinstance(answer, CallFailure):
             batch.has_progressed = True
             self.gaps.applied(task.following, task.source, life, place, place)
-            if skip_cause:
-                self.gaps.add(task.following, task.source, life, (place, place, 1), skip_cause)
+            if gap_cause:
+                self.gaps.add(task.following, task.source, life, (place, place, 1), gap_cause)
             else:
-                batch.applied.setdefault(name, []).append(place)
+                batch.applied.setdefault(event.name, []).append(place)
         # When an event fails, the events after it are refused with `UNDONE`. Record the original failure instead.
         elif batch.failure is None or answer.code is not ErrorCode.UNDONE:
             batch.failure = answer
             batch.failed = None if is_transient(answer) else (life, place)
+            batch.needs_value = _needs_value(task, event, answer)
         if not batch.unanswered:
             self._record_unknown(task, life, batch.applied)
             self._ended(task, batch.failure or "")
@@ -464,6 +486,9 @@ class Projections:
         if not isinstance(answer, CallFailure):
             self._problems.pop(task, None)
             lane.waiting[task] = None
+        elif batch.needs_value and not self._is_skipped(task, batch.failed):
+            self._problems[task] = _Problem(NOT_ACCEPTED, batch.failed, skip_cause=NOT_ACCEPTED)
+            lane.waiting[task] = None
         elif answer.code in _RETRIED_AT_ONCE and (batch.has_progressed or task not in self._problems):
             self._problems[task] = _Problem(answer.message)
             lane.waiting[task] = None
@@ -476,6 +501,10 @@ class Projections:
         if not (lane.batches or lane.waiting):
             self._lanes.pop(actor, None)
 
+    def _is_skipped(self, task: Task, event: tuple[int, int] | None) -> bool:
+        problem = self._problems.get(task)
+        return problem is not None and problem.event == event and bool(problem.skip_cause)
+
     def _retry_later(self, task: Task, failure: CallFailure, failed: tuple[int, int] | None) -> None:
         (actor, follow), source = task
         before, owned = self._problems.get(task, _Problem("")), self.sources.owned.get(actor)
@@ -486,14 +515,24 @@ class Projections:
         declared = None if owned is None else owned.definition.retry_policy(follow.action)
         retry = decide(EVENT_DEFAULTS, declared, failure, attempts=attempts, age_ms=0, name=id_of(task))
         delay_ns = (declared or EVENT_DEFAULTS.policy).max_backoff_ms * MS_NS if retry is None else retry.delay_ns
-        is_skipped = is_same and before.is_skipped
-        if is_skipped and not before.retry_ns:  # the skip was requested during this attempt
+        skip_cause = before.skip_cause if is_same else ""
+        if skip_cause and not before.retry_ns:  # the skip was requested during this attempt
             delay_ns = 0
-        event = before.event if is_skipped else failed
+        event = before.event if skip_cause else failed
         retry_ns = self._kernel.now_ns + delay_ns
-        self._problems[task] = _Problem(failure.message, event, attempts + 1, retry_ns, is_skipped)
+        self._problems[task] = _Problem(failure.message, event, attempts + 1, retry_ns, skip_cause)
         self._schedules.schedule_after(source, now_ns=self._kernel.now_ns, after_ns=delay_ns)
         self._arm()
+
+
+def _needs_value(task: Task, event: Event, failure: CallFailure) -> bool:
+    """Returns whether a handler has failed because an event has no value.
+
+    Spawn's SDKs cannot say so, but each of their handlers is declared for the state of its source.
+    """
+    if event.type_url not in ("", NOOP_URL) or failure.code is not ErrorCode.HANDLER_ERROR:
+        return False
+    return bool(task.following.follow.routes) or refusal_reason(failure) == VALUE_NEEDED
 
 
 def about(place: int, event: Event) -> dict[str, str]:

@@ -8,7 +8,7 @@ import json
 from collections.abc import Sequence
 from typing import Final
 
-from crdtmesh.common.call_metadata import INEXACT_BASE, OMITTED_METADATA
+from crdtmesh.common.call_metadata import INEXACT_BASE, NO_ARGUMENT_METADATA, OMITTED_METADATA
 from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.runtime.definition import FOLD_ACTION
 from crdtmesh.runtime.messages import TurnEffects
@@ -114,7 +114,10 @@ def record_turn(
     if tail.last and (archive is None or archive.is_large):
         lineage = _archive_large_tail(kernel, activation, lineage, before)
     caller = kernel.name_of(turn)
-    if definition.records_states and (metadata := _metadata_json(turn, after)):
+    metadata = _metadata_json(turn, after) if definition.records_states else ""
+    if not emitted and len(turn.call[4]) > EVENT_BYTES_MAX and kernel.gate.is_open:
+        metadata = json.dumps({NO_ARGUMENT_METADATA: "1"})
+    if metadata:
         caller += METADATA_SEPARATOR + metadata
         kernel.replica.require_format(6)
     ballot, now_ms = activation.claim.ballot, history_time_ms(kernel)

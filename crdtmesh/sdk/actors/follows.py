@@ -5,28 +5,34 @@
 
 The handler gets events of these classes and of their subclasses. Other events advance the offset without calling it.
 An annotation that is not an event class, such as `Any` or `dict`, takes all events as they are stored.
+
+An event may have no value: a direct update of the source, or a call whose argument is missing or too large. The handler
+then gets its parameter's default, or None if its annotation permits that. Otherwise it is not called.
 """
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import functools
+import inspect
 import types
 import typing
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from crdtmesh.common.call_metadata import CHECK_EVENTS_ACTION, EVENT_METADATA
-from crdtmesh.sdk.actors.binding import Signature, binding_error, may_ignore_unknown, warn_of_ignored
+from crdtmesh.common.call_metadata import CHECK_EVENTS_ACTION, EVENT_METADATA, VALUE_NEEDED
+from crdtmesh.sdk.actors.binding import MISSING, Signature, binding_error, may_ignore_unknown, warn_of_ignored
 from crdtmesh.sdk.actors.checks import Mismatch, is_record
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.evolution import EventReader, UpcastFailed
 from crdtmesh.sdk.actors.method_hints import hints_of
-from crdtmesh.sdk.errors import DefinitionError
+from crdtmesh.sdk.errors import DefinitionError, Refused
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import apply_notes
 
 _NAME: Final = f"{EVENT_METADATA}.name"
+_PLACE: Final = f"{EVENT_METADATA}.place"
 
 # Limit on the cached names of events that a handler does not accept. The cache saves searching the subclasses again for
 # each such event.
@@ -66,7 +72,14 @@ class _EventClasses:
         return any(EventReader(kind).has_upcaster for kind in kinds)
 
 
-class _StoredEvent(Signature):
+class _EventSignature(Signature):
+    """Passes `MISSING` for an event without a value, so that `_accepting_no_value` decides about it."""
+
+    def bind(self, value: Any = MISSING) -> tuple[Any, ...]:
+        return (MISSING,) if value is MISSING else super().bind(value)
+
+
+class _StoredEvent(_EventSignature):
     """Passes an event on as it was stored, with its notes. Its class depends on its name, which is in the context."""
 
     def read(
@@ -100,7 +113,11 @@ def taking_events(
     (parameter,) = signature.parameters
     classes = _classes_of(method, parameter.name)
     if classes is None:
-        return signature, method, ()
+        return (
+            _EventSignature(signature.action, signature.parameters),
+            _accepting_no_value(method, method, signature),
+            (),
+        )
 
     def read(reader: EventReader, name: str, stored: Any, other_fields: Sequence[str] | None) -> Any:
         try:
@@ -128,9 +145,47 @@ def taking_events(
         apply_notes(notes, event, allows_base=True)
         return method(user, ctx, event)
 
-    # The default is for events without a value, such as the record of a rebuild.
     whole = dataclasses.replace(parameter, check=lambda value: value, default=None, takes_objects=True, annotation=Any)
-    return _StoredEvent(signature.action, (whole,)), call, classes.names
+    return _StoredEvent(signature.action, (whole,)), _accepting_no_value(call, method, signature), classes.names
+
+
+def _accepting_no_value(
+    with_value: Callable[..., Any], method: Callable[..., Any], signature: Signature
+) -> Callable[..., Any]:
+    """Returns a handler that passes events with a value to `with_value`, and others to `method` if it accepts them."""
+    (parameter,) = signature.parameters
+
+    @functools.wraps(method)
+    def call(user: Any, ctx: Context[Any], event: Any, *rest: Any) -> Any:
+        if event is not MISSING:
+            return with_value(user, ctx, event, *rest)
+        if parameter.default is not MISSING or _PLACE not in ctx.metadata:  # a direct call is checked as usual
+            return method(user, ctx, *signature.bind())
+        try:
+            parameter.check(None)
+        except Mismatch:
+            return None
+        if parameter.annotation not in (Any, object):
+            return method(user, ctx, None)
+        with _refusing_none():
+            result = method(user, ctx, None)
+        return _awaited(result) if inspect.iscoroutine(result) else result
+
+    return call
+
+
+@contextlib.contextmanager
+def _refusing_none() -> Iterator[None]:
+    """Makes the node skip an event if a handler that declares no type cannot use None. The turn is rolled back."""
+    try:
+        yield
+    except (AttributeError, TypeError) as error:
+        raise Refused(VALUE_NEEDED, f"the event has no value: {error}") from error
+
+
+async def _awaited(result: Awaitable[Any]) -> Any:
+    with _refusing_none():
+        return await result
 
 
 def checking_methods(handlers: Mapping[str, tuple[Signature, Callable[..., Any]]]) -> dict[str, Callable[..., Any]]:

@@ -9,7 +9,8 @@ from crdtmesh.crdts.errors import CodecError
 METADATA_SEPARATOR: Final = "\0"
 """In `Event.caller`, separates the caller's name from the call's metadata (JSON).
 
-The metadata is stored only for actors whose events record the state after each turn ("sourceable" in Spawn).
+The metadata is stored only for actors whose events record the state after each turn ("sourceable" in Spawn), and to
+mark an omitted argument.
 """
 
 

@@ -4,15 +4,18 @@ from typing import Any
 
 import pytest
 
+from crdtmesh.common.call_metadata import VALUE_NEEDED
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Follow, Kind, check_definitions
+from crdtmesh.runtime.durable.projection_gaps import NO_ARGUMENT, NOT_ACCEPTED
 from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, TurnEffects
+from crdtmesh.runtime.refusals import with_refusal
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX
-from crdtmesh.runtime.state.history.recording import Emitted
+from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.cluster import TILL, Cluster, answer
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked, listed
@@ -290,3 +293,53 @@ def test_actor_that_could_apply_an_event_twice_cannot_be_a_projection(changes: d
     fields = {"is_stateful": True, "follows": (Follow("echo", "cart"),), **changes}
     with pytest.raises(RegistrationRefused):
         check_definitions([definition(SALES, **fields)])
+
+
+class AuditedShop(Shop):
+    """A shop whose carts emit nothing, so that each call is an event. The projection fails on an empty payload."""
+
+    failure = ""
+
+    def _answer(self, host: Host, turn: Any) -> None:
+        if turn.actor != SALES:
+            host.answer([(turn.number, TYPE_URL, b"", TurnEffects(state=OpaqueState("t", b"%d" % turn.number)))], [])
+        elif turn.payload or not self.failure:
+            self.failing = b"nothing"
+            super()._answer(host, turn)
+        else:
+            host.answer([], [(turn.number, self.failure, 11)])
+
+
+NEEDS_A_VALUE = with_refusal("no value", f'{{"reason": "{VALUE_NEEDED}", "values": {{}}}}')
+
+
+@pytest.mark.parametrize(
+    ("follow", "failure", "told", "causes"),
+    [
+        (Follow("echo", "cart", True), "", ["", "ann"], [NO_ARGUMENT]),
+        (Follow("echo", "cart", True), NEEDS_A_VALUE, ["ann"], [NO_ARGUMENT]),
+        (Follow("", "cart", True, routes=(("add", "echo"),)), "null pointer", ["ann"], [NO_ARGUMENT]),
+        (Follow("echo", "cart", True), "the database is down", [], []),
+    ],
+    ids=["accepted", "refused", "Spawn's SDK", "another error"],
+)
+def test_event_without_its_oversized_argument_is_a_gap_and_waits_only_for_other_errors(
+    follow: Follow, failure: str, told: list[str], causes: list[str]
+) -> None:
+    node = agreeing()
+    shop = AuditedShop(node, carts(), definition(SALES, is_stateful=True, follows=(follow,)))
+    shop.failure = failure
+    shop.put("ann" + "x" * EVENT_BYTES_MAX, "ann2")
+    assert told == [who for who, _ in shop.told]
+    assert causes == [gap.cause for gap in node.runtime.projections.gaps.by_actor.get(SALES, {}).values()]
+
+
+def test_direct_update_that_the_handler_refuses_is_skipped_as_a_gap() -> None:
+    node = agreeing()
+    shop = AuditedShop(node, carts(), sales())
+    shop.failure = NEEDS_A_VALUE
+    shop.put("ann1")
+    node.update(EntryKey(SYSTEM, "cart\x1fann", "LWWRegister"), "set", ["t", b"by hand", {}])
+    shop.put("ann2")
+    assert ["1", "2"] == shop.of("ann")
+    assert [NOT_ACCEPTED] == [gap.cause for gap in node.runtime.projections.gaps.by_actor[SALES].values()]

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import inspect
 from dataclasses import dataclass
 from typing import Any
 
 import pytest
 
-from crdtmesh.common.call_metadata import EVENT_METADATA
+from crdtmesh.common.call_metadata import EVENT_METADATA, VALUE_NEEDED
 from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.runtime.definition import Follow, StateKind, check_definitions
 from crdtmesh.runtime.errors import RegistrationRefused
-from crdtmesh.sdk import ActorRef, Context, ORSet, System, action, follows
+from crdtmesh.sdk import ActorRef, Context, ORSet, Refused, System, action, follows
 from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.host.host_session import registration
@@ -127,3 +128,69 @@ def test_unreadable_tag_is_refused(text: str) -> None:
     request.actor_system.registry.actors["plain"].metadata.tags[FOLLOWS_TAG] = text
     with pytest.raises(RegistrationRefused, match=FOLLOWS_TAG):
         definitions_from(request)
+
+
+class WithoutValues:
+    @follows("cart")
+    def of_a_class(self, ctx: Context, event: Paid) -> str:
+        return "called"
+
+    @follows("cart")
+    def of_a_number(self, ctx: Context, event: int) -> str:
+        return "called"
+
+    @follows("cart")
+    def optional(self, ctx: Context, event: int | None) -> str:
+        return f"got {event}"
+
+    @follows("cart")
+    def with_a_default(self, ctx: Context, event: int = 7) -> str:
+        return f"got {event}"
+
+    @follows("cart")
+    async def anything(self, ctx: Context, event: Any) -> str:
+        return f"got {event}"
+
+    @follows("cart")
+    def indexing(self, ctx: Context, event: Any) -> Any:
+        return event["cents"]
+
+    @follows("cart")
+    async def indexing_later(self, ctx: Context, event: Any) -> Any:
+        return event["cents"]
+
+
+async def result_without_a_value(handler: str, *, is_event: bool = True) -> Any:
+    system = System("s")
+    system.actor("sales")(WithoutValues)
+    context: Context[Any] = Context({}, ref=ActorRef("s", "sales"), action=handler)
+    context.metadata = {f"{EVENT_METADATA}.place": "1"} if is_event else {}
+    spec = system.actors["sales"].actions[handler]
+    result = spec.call(WithoutValues(), context, *spec.signature.read("", b""))
+    return await result if inspect.isawaitable(result) else result
+
+
+@pytest.mark.parametrize(
+    ("handler", "expected"),
+    [
+        ("of_a_class", None),
+        ("of_a_number", None),
+        ("optional", "got None"),
+        ("with_a_default", "got 7"),
+        ("anything", "got None"),
+    ],
+)
+async def test_event_without_a_value_reaches_only_the_handlers_that_accept_it(handler: str, expected: Any) -> None:
+    assert expected == await result_without_a_value(handler)
+
+
+@pytest.mark.parametrize("handler", ["indexing", "indexing_later"])
+async def test_untyped_handler_that_cannot_use_none_refuses_the_event(handler: str) -> None:
+    with pytest.raises(Refused) as refused:
+        await result_without_a_value(handler)
+    assert VALUE_NEEDED == refused.value.reason
+
+
+async def test_direct_call_of_a_handler_still_needs_its_argument() -> None:
+    with pytest.raises(BindingError, match="missing argument"):
+        await result_without_a_value("of_a_number", is_event=False)
