@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+from collections import deque
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
@@ -25,6 +26,12 @@ CALLS_AT_ONCE: Final = 32
 
 The node can then work on one half while the client prepares the other. Otherwise they would take turns being idle.
 """
+
+# gRPC costs the node far more for a message than for refusing a call. With this many calls in flight, the client merges
+# its messages and pauses between them, so that an overloaded node can keep up with reading.
+_MANY_CALLS: Final = 256
+_MESSAGE_PAUSE_S: Final = 0.005
+_LONG_POLL_METHOD: Final = "/crdtmesh.v1.Actors/Job"  # waits for a job, so it says nothing about the load
 
 _STATUS: Final = {code.value[0]: code for code in grpc.StatusCode}
 
@@ -104,7 +111,8 @@ class UnaryStream:
         self._stream = stream
         # Messages wait here if the stream is ordinary gRPC, which allows only one write at a time. On a Unix socket
         # (`ShortCall`) they are sent directly.
-        self._unsent: asyncio.Queue[pb.UnaryCalls] = asyncio.Queue()
+        self._unsent: deque[tuple[pb.UnaryCalls, float]] = deque()  # with the time at which each was queued
+        self._has_unsent = asyncio.Event()
         self._writer = None if isinstance(stream, ShortCall) else asyncio.create_task(self._write())
         self._takes_columns = takes_columns
         self._loop = asyncio.get_running_loop()
@@ -113,6 +121,7 @@ class UnaryStream:
         self._waiting: dict[int, _Waiting] = {}
         # The chunks of large responses that have arrived so far.
         self._pieces: dict[int, list[bytes]] = {}
+        self._long_poll_count = 0
         self._next = _Next()
         self._is_flush_due = False
         self._timer: asyncio.TimerHandle | None = None
@@ -184,9 +193,12 @@ class UnaryStream:
             self._flush_soon()
         if self._timer is None or self._timer.when() > deadline:
             self._expire_at(deadline)
+        is_long_poll = method == _LONG_POLL_METHOD
+        self._long_poll_count += is_long_poll
         try:
             return await future
         finally:
+            self._long_poll_count -= is_long_poll
             if self._waiting.pop(number, None) is not None:
                 self._pieces.pop(number, None)
                 self._next.others.cancelled.append(number)
@@ -220,12 +232,35 @@ class UnaryStream:
         if self._writer is None:
             self._stream.send(message)
         else:
-            self._unsent.put_nowait(message)
+            self._unsent.append((message, self._loop.time()))
+            self._has_unsent.set()
 
     async def _write(self) -> None:
         with contextlib.suppress(grpc.RpcError, asyncio.InvalidStateError):  # the reader reports the error
             while True:
-                await self._stream.write(await self._unsent.get())
+                await self._has_unsent.wait()
+                has_many = len(self._waiting) - self._long_poll_count > _MANY_CALLS
+                await self._stream.write(self._take_unsent(merges=has_many))
+                if has_many and not self._unsent:
+                    await asyncio.sleep(_MESSAGE_PAUSE_S)
+
+    def _take_unsent(self, *, merges: bool) -> pb.UnaryCalls:
+        """Removes the next queued message, or merges several. Timeouts are reduced by the time in the queue."""
+        merged, size, now = pb.UnaryCalls(), 0, self._loop.time()
+        while self._unsent and size < BATCH_SIZE_BYTES_MAX:
+            message, queued_at = self._unsent[0]
+            if size and (message.heads or not merges):  # heads may rebind a handle that the earlier calls use
+                break
+            self._unsent.popleft()
+            if waited_ms := int((now - queued_at) * 1e3):
+                message.timeout_ms[:] = [max(1, each - waited_ms) for each in message.timeout_ms]
+                for call in message.calls:
+                    call.timeout_ms = max(1, call.timeout_ms - waited_ms)
+            merged.MergeFrom(message)
+            size += message.ByteSize()
+        if not self._unsent:
+            self._has_unsent.clear()
+        return merged
 
     async def _read(self) -> None:
         error = _error(grpc.StatusCode.UNAVAILABLE, "the connection broke with the call in flight")

@@ -325,3 +325,19 @@ async def test_client_that_disconnects_before_the_first_message_leaves_no_caller
     with pytest.raises(asyncio.CancelledError):
         await _UnaryStream(Mock(), context, lambda _: states, Mock()).run(Mock())
     states.close.assert_called_once_with()
+
+
+async def test_messages_that_wait_for_grpc_are_merged_and_their_timeouts_reduced() -> None:
+    stream = UnaryStream(Mock(read=asyncio.Event().wait), takes_columns=True)
+    now = asyncio.get_running_loop().time()
+    stream._unsent += [
+        (shortcuts_pb2.UnaryCalls(id=[1], timeout_ms=[500]), now - 100),
+        (shortcuts_pb2.UnaryCalls(id=[2], timeout_ms=[900_000]), now - 100),
+        (shortcuts_pb2.UnaryCalls(id=[3], timeout_ms=[500], heads=[shortcuts_pb2.Head(handle=1)]), now),
+    ]
+    merged = stream._take_unsent(merges=True)
+    stream.close()
+
+    assert [1, 2] == merged.id
+    assert 1 == merged.timeout_ms[0]
+    assert 700_000 < merged.timeout_ms[1] <= 800_000
