@@ -17,7 +17,7 @@ from crdtmesh.node.members.membership import Membership
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.voters import Voters
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.table import SHOWN_FOR_A_MINUTE, Condition
 from crdtmesh.observability.descriptors import descriptors
 from crdtmesh.observability.memory import MemoryWatch
 from crdtmesh.observability.metrics import VoterGauges
@@ -27,6 +27,7 @@ from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import IdSource
 from crdtmesh.runtime.durable.messages.limits import COUNT_MAX
+from crdtmesh.runtime.registry.queue_times import QueueStats
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import MajorityStatus, PeerStatus, SystemStatus
 
 EXPLAIN_TIMEOUT_NS: Final = 5_000_000_000
@@ -153,6 +154,7 @@ def warnings_of(
     used, most = descriptors()
     if used >= DESCRIPTORS_SHARE_MAX * most:
         yield Condition.DESCRIPTORS_USED.says(used=used, most=most)
+    yield from overload_warnings(engine.runtime.queue_stats, now_ns=time.monotonic_ns())
     yield from engine.replica.audit_warnings()
     yield from ageing_warnings(engine.replica, wall_ms=wall_clock_ms())
     for actor, _, messages, since_ms, _ in engine.runtime.backlogs():
@@ -182,6 +184,16 @@ def warnings_of(
         yield Condition.STATE_AWAITED.says()
     if bootstrapper.values_yielded:
         yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_yielded)
+
+
+def overload_warnings(stats: QueueStats, *, now_ns: int) -> Iterator[str]:
+    """Yields a warning for a minute after a call was refused for its deadline."""
+    seconds = (now_ns - stats.refused_ns) // 1_000_000_000
+    if stats.refused_count and seconds < SHOWN_FOR_A_MINUTE:
+        delay_ms = stats.delay_ns(now_ns) // 1_000_000
+        yield Condition.OVERLOADED.says(
+            count=stats.refused_count, seconds=seconds, delay_ms=delay_ms, refusal=stats.refusal
+        )
 
 
 def ageing_warnings(replica: Replica, *, wall_ms: int) -> Iterator[str]:

@@ -34,7 +34,8 @@ _GAUGES: Final = Gauges(
 
 def metrics() -> str:
     """Returns the page of all metrics with their labels, and the corresponding names in `status`."""
-    totals = dict.fromkeys((*TOTALS, *(f"{name}x" for name in LABELLED), "replication.expiry.waiting"), 0)
+    gauges = ("queue.delay_ms", "replication.expiry.waiting")
+    totals = dict.fromkeys((*TOTALS, *(f"{name}x" for name in LABELLED), *gauges), 0)
     node = Metrics(node="", version="", gauges=lambda: _GAUGES, counts=lambda: Counts(0, totals))
     node.observe_request("GET", "", 200, 0.0)
     node.observe_callback("ok", 0.0)

@@ -221,8 +221,6 @@ class HostStream:
     def _take(self, host: HostId, batch: actors_pb2.HostBatch) -> Awaitable[None] | None:
         if batch.bindings:
             self._names.bind(batch.bindings)
-        if batch.started:
-            self._engine.woken().host_started(host, batch.started, batch.busy_us * 1_000)
         if batch.steps:
             steps = [(step.turn, step.fraction, step.text) for step in batch.steps]
             self._engine.woken().jobs.report_progress(host, steps)
@@ -249,10 +247,12 @@ class HostStream:
             is_much = max(map(len, batch.mutations)) > OFFLOAD_BYTES_MIN
             found = answers if is_much else [*answers]
             if is_much or any(self._engine.runtime.large_update(answer) is not None for answer in found):
+                self._engine.woken().host_started(host, batch.started, batch.busy_us * 1_000)
                 return self._take_long(host, found, failures, is_leaving=batch.leaving)
             self._engine.host_answered(host, found, failures)
         else:
             self._engine.host_answered(host, answers, failures)
+        self._engine.runtime.host_started(host, batch.started, batch.busy_us * 1_000)  # the results woke the engine
         return self._let_go(host) if batch.leaving else None
 
     async def _take_long(

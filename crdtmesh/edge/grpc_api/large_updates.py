@@ -60,8 +60,9 @@ class LargeUpdates:
         now_ns, timeout_ns = _now_ns(), timeout_ms * _MS_NS
         wait_ns, left_ns = position * self._pace.item_ns, arrived_ns + timeout_ns - now_ns
         if timeout_ns and self._shedder.is_too_late(wait_ns, left_ns=left_ns, timeout_ns=timeout_ns, now_ns=now_ns):
-            self._shedder.record_refusals(1, now_ns)
-            raise Failed(ErrorCode.MAILBOX_FULL, refusal_message("the thread for large updates", wait_ns, left_ns))
+            message = refusal_message("the thread for large updates", wait_ns, left_ns)
+            self._shedder.record_refusals(1, message, now_ns)
+            raise Failed(ErrorCode.MAILBOX_FULL, message)
 
 
 def _now_ns() -> int:

@@ -110,7 +110,7 @@ class _UnaryStream:
             await self._context.write(pb.UnaryAnswers(takes_columns=True))
             async with companion(self._pump.run()) as writer, companion(self._queue.run()):
                 await each(requests, self._take)
-                await self._until(lambda: not (self.in_flight or self._long_polls or self._queue))
+                await self._until(lambda: not (self._count or self._long_polls or self._queue))
                 self._flush()
                 self._pump.end()
                 await writer
@@ -123,7 +123,7 @@ class _UnaryStream:
                 self._states.close()
 
     @property
-    def in_flight(self) -> int:
+    def _count(self) -> int:
         """The number of calls in flight, without long polls."""
         return len(self._tasks) - len(self._long_polls) + (0 if self._states is None else len(self._states))
 
@@ -131,7 +131,7 @@ class _UnaryStream:
         for head in message.heads:
             self._bind(head)
         queue, count = self._queue, len(message.id) + len(message.calls)
-        if queue.is_idle and count <= queue.part_size and self.in_flight < IN_FLIGHT_MAX:
+        if queue.is_idle and count <= queue.part_size and self._count < IN_FLIGHT_MAX:
             self._serve_at_once(message, count)
         elif count:
             queue.add(self._requests(message))
@@ -150,7 +150,7 @@ class _UnaryStream:
             self._check_new(call.id)
             self._begin(call)
         self._taken += count
-        is_half = self._taken >= APART_CALLS_MIN and 2 * self._taken >= self.in_flight
+        is_half = self._taken >= APART_CALLS_MIN and 2 * self._taken >= self._count
         if is_half or self._taken >= self._queue.part_size:
             self._queue.pause(self._taken)
             self._taken = 0
@@ -215,10 +215,14 @@ class _UnaryStream:
 
     def wait_for_room(self) -> Awaitable[None] | None:
         """Returns None if more calls can be in flight, and otherwise an awaitable that ends when they can."""
-        return None if self.in_flight < IN_FLIGHT_MAX else self._until(lambda: self.in_flight < IN_FLIGHT_MAX)
+        return None if self._count < IN_FLIGHT_MAX else self._until(lambda: self._count < IN_FLIGHT_MAX)
+
+    def is_serving(self, number: int) -> bool:
+        """Whether a call has started and not ended."""
+        return number in self._tasks or (self._states is not None and number in self._states)
 
     def _check_new(self, number: int, queued: Container[int] = ()) -> None:
-        if number in self._tasks or number in queued or (self._states is not None and number in self._states):
+        if self.is_serving(number) or number in queued:
             raise MalformedBatch(f"call {number} is already in flight")
 
     def _begin(self, call: pb.UnaryCall) -> None:
@@ -272,7 +276,7 @@ class _UnaryStream:
     def _tell(self, answer: pb.UnaryAnswer) -> None:
         """Sends a response together with the others of this loop iteration, or at once if no other call is open."""
         self._answers.append(answer)
-        if self.in_flight + len(self._long_polls) <= 1:
+        if self._count + len(self._long_polls) <= 1:
             self._flush()
         elif len(self._answers) == 1:
             asyncio.get_running_loop().call_soon(self._flush)

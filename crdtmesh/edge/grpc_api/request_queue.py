@@ -8,7 +8,7 @@ parts between which the event loop runs, and refuses what cannot end in time (`q
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Awaitable, Iterable
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -23,6 +23,8 @@ _REQUEST_OVERHEAD_BYTES: Final = 300
 _PART_MIN: Final = 4
 _PART_INITIAL: Final = 64
 _PART_MAX: Final = 1_024
+
+_TIMED_MAX: Final = 16
 
 _MS_NS: Final = 1_000_000
 
@@ -39,9 +41,8 @@ class Request(NamedTuple):
 class Server(Protocol):
     """The stream whose requests wait."""
 
-    @property
-    def in_flight(self) -> int:
-        """The number of requests that are being served."""
+    def is_serving(self, number: int) -> bool:
+        """Whether a request has started and not ended."""
 
     def wait_for_room(self) -> Awaitable[None] | None:
         """Returns None if more requests can be served, and otherwise an awaitable that ends when they can."""
@@ -78,7 +79,9 @@ class RequestQueue:
         self._has_room = asyncio.Event()
         self._shedder = Shedder(stats)
         self._pace = Pace()
-        self._stalls = Pace()  # how long the server stays full, for example for a slow disk
+        # How long a request takes once it has started, as for a slow disk. The first request of each part is timed.
+        self._latency = Pace()
+        self._timed: deque[tuple[int, int]] = deque(maxlen=_TIMED_MAX)
         self._active_ns = self._caught_up_ns = 0
         self._read_count = self._served_count = 0  # since the last catch-up
         self.is_idle = True
@@ -100,7 +103,7 @@ class RequestQueue:
         """Queues requests, or refuses them if the backlog is too long for their timeouts."""
         now_ns = self._now_ns()
         if now_ns > self._active_ns + CALM_NS and not self._waiting:
-            self._pace, self._stalls = Pace(), Pace()
+            self._pace, self._latency = Pace(), Pace()
         # After reading has paused, a request may have waited in the socket for as long.
         arrived_ns = self._full_since_ns or now_ns
         service_ns, item_ns = self._service_ns(), self._pace.item_ns
@@ -138,6 +141,7 @@ class RequestQueue:
             await self._catch_up()
             while self._waiting:
                 await self._serve_part()
+            self._timed.clear()  # they would be timed until the next backlog
             self._has_work.clear()
             self.is_idle = True
 
@@ -145,9 +149,15 @@ class RequestQueue:
         began_ns = self._now_ns()
         if (stall := self._server.wait_for_room()) is not None:
             await stall
-            self._stalls.record(1, self._now_ns() - began_ns)
         served_ns = self._now_ns()
+        for number, started_ns in list(self._timed):
+            if not self._server.is_serving(number):
+                self._timed.remove((number, started_ns))
+                self._latency.record(1, served_ns - started_ns)
         part = self._take_part(served_ns)
+        if part:
+            first, _ = part[0]
+            self._timed.append((first.number, served_ns))
         self._server.serve(part)
         self._served_count += len(part)
         await asyncio.sleep(0)  # requests that run in tasks take their time here
@@ -179,8 +189,8 @@ class RequestQueue:
         return part
 
     def _service_ns(self) -> int:
-        """Returns how long a request takes once it is served. It may have to wait for one commit, and then its own."""
-        return max(1, self._server.in_flight * self._pace.item_ns, 2 * self._stalls.item_ns)
+        """Returns how long a request takes once it has started. It is never 0, so that an expired one is refused."""
+        return max(1, self._latency.item_ns)
 
     def _refuses(self, request: Request, arrived_ns: int, wait_ns: int, now_ns: int, refusal: _Refusal) -> bool:
         timeout_ns = request.timeout_ms * _MS_NS
@@ -195,7 +205,7 @@ class RequestQueue:
 
     def _send(self, refusal: _Refusal, now_ns: int) -> None:
         if refusal.numbers:
-            self._shedder.record_refusals(len(refusal.numbers), now_ns)
+            self._shedder.record_refusals(len(refusal.numbers), refusal.message, now_ns)
             self._server.refuse(refusal.numbers, refusal.message)
 
     async def _catch_up(self) -> None:

@@ -74,6 +74,10 @@ class Condition(Enum):
         "{used} of {most} file descriptors are used up: at the limit, clients can't connect and files can't be "
         "opened; raise LimitNOFILE of the service, or ulimit -Hn",
     )
+    OVERLOADED = _Row(
+        "the queue delay is {delay_ms} ms, and {count} requests have been refused for overload since the start. The "
+        "last, {seconds} s ago, got: {refusal:.300}",
+    )
     LISTENER_AWAY = _Row(
         "{messages} durable messages wait for {actor!r:.128}, which has no host on any node, the oldest for {hours} h. "
         "The oldest are dropped above 200,000 or 64 MiB, and after 30 days. If the subscriber is gone permanently: "

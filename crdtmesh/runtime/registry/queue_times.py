@@ -57,12 +57,13 @@ class QueueStats:
 
     Attributes:
         refused_count: the calls that were refused since the node started.
-        refused_ns: when the last of them was refused.
+        refused_ns, refusal: when the last of them was refused, and its error message.
     """
 
     def __init__(self) -> None:
         self.refused_count = 0
         self.refused_ns = 0
+        self.refusal = ""
         self._delay_ns = 0
         self._delay_ends_ns = 0
 
@@ -94,11 +95,11 @@ class Shedder:
             return 2 * wait_ns > 3 * left_ns
         return wait_ns > 0 and wait_ns + timeout_ns // 10 + CHECK_NS > left_ns
 
-    def record_refusals(self, count: int, now_ns: int) -> None:
-        """Records that calls were refused."""
+    def record_refusals(self, count: int, message: str, now_ns: int) -> None:
+        """Records that calls were refused with this message."""
         self._overloaded_until_ns = now_ns + CALM_NS
         self._stats.refused_count += count
-        self._stats.refused_ns = now_ns
+        self._stats.refused_ns, self._stats.refusal = now_ns, message
 
 
 def refusal_message(what: str, wait_ns: int, left_ns: int) -> str:

@@ -83,7 +83,6 @@ class StartWindow:
     def started(self, count: int, busy_ns: int, *, is_awaited: bool, now_ns: int) -> None:
         """Handles a host's report that it has started `count` turns in `busy_ns`. `is_awaited`: calls wait for it."""
         unstarted, paces = self.unstarted, self.paces
-        self.is_asked = False
         used = len(unstarted)
         if used > self._used_max:  # noqa: PLR1730 - `max` is slower, and this runs for every batch
             self._used_max = used
@@ -91,12 +90,16 @@ class StartWindow:
             count = used
         if not count:
             return
-        is_measured = is_awaited and paces.since_ns > 0
-        for number in range(1, count + 1):
-            call = unstarted.popleft()
-            if is_measured:
+        self.is_asked = False
+        if is_awaited and paces.since_ns:
+            for number in range(1, count + 1):
                 # A host reports as soon as it has blocked for a while, so a slow turn is the last of its report.
-                paces.record(call, 1, now_ns - paces.since_ns if number == count else 0)
+                paces.record(unstarted.popleft(), 1, now_ns - paces.since_ns if number == count else 0)
+        elif count == used:
+            unstarted.clear()
+        else:
+            for _ in range(count):
+                unstarted.popleft()
         paces.since_ns = now_ns if is_awaited else 0
         if is_awaited:
             self.size += _GROWTH * count

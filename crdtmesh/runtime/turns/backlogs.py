@@ -32,6 +32,11 @@ _PIPELINE_DIVISOR: Final = 4
 # How much of a full mailbox is searched for a call to push out. In a fair order, the busiest caller's calls are last.
 _SEARCHED_MAX: Final = 32
 
+# A client that keeps a thousand quick calls in flight has a backlog, but no problem. While the host keeps up, the
+# checks therefore wait for this fraction of a call's timeout, up to a limit.
+_PATIENCE_DIVISOR: Final = 40
+_PATIENCE_NS_MAX: Final = 200_000_000
+
 _REQUESTS: Final = (TurnKind.HANDLER, TurnKind.READ, TurnKind.UPDATE)
 
 
@@ -112,7 +117,7 @@ class Backlogs:
                 del backlog.activations[activation]
                 activation.paces = None
                 activation.window_max = host.window_max
-            elif activation.paces is not None and now_ns - calls[0].queued_ns >= CHECK_NS:
+            elif activation.paces is not None and now_ns - calls[0].queued_ns >= _patience_ns(calls[0], host):
                 delay_ns = max(delay_ns, _delay_ns(activation, now_ns))
                 activation.paces.since_ns = activation.paces.since_ns or now_ns
                 _limit_pipeline(activation, activation.paces)
@@ -158,8 +163,15 @@ class Backlogs:
 
     def _refuse(self, backlog: _Backlog, turn: Turn, message: str) -> None:
         backlog.order.forget(turn)
-        backlog.shedder.record_refusals(1, self._kernel.now_ns)
+        backlog.shedder.record_refusals(1, message, self._kernel.now_ns)
         self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
+
+
+def _patience_ns(turn: Turn, host: Host) -> int:
+    """Returns how long an actor's oldest call may take before the actor's backlog is measured and checked."""
+    if host.blocked:
+        return CHECK_NS
+    return min((turn.deadline_ns - turn.queued_ns) // _PATIENCE_DIVISOR, _PATIENCE_NS_MAX)
 
 
 def _running(activation: Activation) -> list[Turn]:

@@ -58,6 +58,7 @@ def test_totals_get_a_label_where_they_have_a_reason() -> None:
                 "gossip.packets_received": 8,
                 "link.bytes_in": 7,
                 "loop.stall_worst_ms": 250,
+                "queue.delay_ms": 1_500,
                 "replication.expiry.waiting": 3,
             },
             calls_ok=5,
@@ -73,6 +74,7 @@ def test_totals_get_a_label_where_they_have_a_reason() -> None:
         found["crdtmesh_gossip_packets_total", "received"],
     )
     assert 3 == found["crdtmesh_replication_expiry_waiting",]
+    assert 1.5 == found["crdtmesh_queue_delay_seconds",]
     assert 7 == found["crdtmesh_link_bytes_in_total",]
     assert not any("worst_ms" in name[0] for name in found)
 

@@ -21,8 +21,6 @@ from crdtmesh.runtime.registry.queue_times import QueueStats
 class SlowStream:
     """A stream whose requests take 10 ms each."""
 
-    in_flight = 0
-
     def __init__(self) -> None:
         self.now_s = 1_000.0
         self.stats = QueueStats()
@@ -30,6 +28,9 @@ class SlowStream:
         self.left_ms: dict[int, int] = {}
         self.refused: list[int] = []
         self.sent = 0
+
+    def is_serving(self, number: int) -> bool:
+        return False
 
     def wait_for_room(self) -> None:
         return None
