@@ -237,6 +237,22 @@ ROWS: Final = (
         ),
     ),
     Row(
+        "When may an actor forget another mesh's durable call?",
+        "When that mesh confirms it, after its own majority has stored the call's removal.",
+        "crdtmesh/runtime/durable/site_calls.py",
+        (
+            "tests/unit/crdtmesh/runtime/durable/test_site_calls.py::test_site_without_a_majority_waits_at_the_bound_and_delays_no_other_site"
+        ),
+    ),
+    Row(
+        "What stops a stale copy of a confirmed remote call?",
+        "The site's mark: another process must catch up with its majority after it has learned of the mark.",
+        "crdtmesh/runtime/state/receipts.py",
+        (
+            "tests/unit/crdtmesh/runtime/durable/test_site_calls.py::test_partitioned_node_does_not_repeat_a_call_that_the_majority_has_confirmed"
+        ),
+    ),
+    Row(
         "Which connection stays if two nodes dial each other?",
         "The one that the node with the lower name opened.",
         "crdtmesh/links/peering.py",
