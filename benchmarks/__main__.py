@@ -24,6 +24,7 @@ from crdtmesh.config.settings import nearest
 BENCHMARKS: Final = (
     "local_call",
     "remote_call",
+    "remote_backlog",
     "views",
     "live_copy",
     "states",

@@ -19,6 +19,7 @@ from crdtmesh.identity.invitations import Token
 from crdtmesh.identity.keys import encode_keys, parse_keys
 from crdtmesh.identity.names import parse as parse_name
 from crdtmesh.persistence.sql.spawn_table import UnreadableSnapshot, decrypt, parse_tags
+from crdtmesh.runtime.state import receipts
 from tests.fuzz.engine import Target
 
 
@@ -32,6 +33,29 @@ def _token_seeds() -> list[bytes]:
         address="10.0.0.1:7948", fingerprint="ab" * 32, cluster="c", id="00" * 8, secret="11" * 16, expires_s=9
     )
     return [token.encode().encode()]
+
+
+_SITE: Final = f"{'a' * 16}-{'b' * 16}"
+
+
+def _receipt_seeds() -> list[bytes]:
+    receipt, mark = "c" * 18, f"{'d' * 16}.7"
+    texts = f"{receipt} {mark} - {receipt}", f"{mark} {receipt}", f"\n{_SITE} 0 {mark} {receipt}"
+    return [text.encode() for text in texts]
+
+
+def _receipts(data: bytes) -> None:
+    """Reads the input as an attempt, as a listing and as a stored tag."""
+    text = data.decode("latin-1")
+    receipts.parse_listing(text)
+    attempt = receipts.parse_attempt(text) or receipts.Attempt("e" * 18, f"{'d' * 16}.8")
+    stored = receipts.without_forgotten(text, {"f" * 16: 1})
+    if (record := receipts.record_in(stored, _SITE)) is not None:
+        record.is_outdated(attempt)
+        assert receipts.parse_listing(record.listing(attempt)) is not None
+        after = record.after(attempt)
+        assert after.has_applied(attempt)
+        receipts.with_record(stored, _SITE, after, 0)
 
 
 def _keys(data: bytes) -> None:
@@ -109,6 +133,7 @@ TARGETS: Final = (
         _cron,
     ),
     Target("nested_call", ("crdtmesh.common.nested_calls",), lambda: [b"a,b,2,1"], _nested_call),
+    Target("receipts", ("crdtmesh.runtime.state.receipts",), _receipt_seeds, _receipts),
     Target("retry_policies", ("crdtmesh.common.retry_policy",), lambda: [b'{"a":[5,1000,9000]}'], _retry_policies),
     Target("kubernetes_resources", ("crdtmesh.controller.",), lambda: [_RESOURCES], _resources),
     Target("invitation", ("crdtmesh.identity.invitations",), _token_seeds, _token),

@@ -48,11 +48,11 @@ class Machine:
     def __init__(self, lan: Lan, name: str) -> None:
         self.name = name
         self.command: list[str] = []
-        self._home = lan.folder / name
-        self._home.mkdir()
+        self.home = lan.folder / name
+        self.home.mkdir()
         self._variables = {
             "PATH": os.environ["PATH"],
-            "HOME": str(self._home),
+            "HOME": str(self.home),
             "CRDTMESH_NAME": name,
             **lan.clock_variables,
         }
@@ -98,7 +98,7 @@ class Machine:
 
     async def _spawn(self, *words: str, **variables: str) -> asyncio.subprocess.Process:
         command = "ip", "netns", "exec", self.name, sys.executable, "-m", "crdtmesh", *words, "--format", "json"
-        with (self._home / "log").open("ab") as log:
+        with (self.home / "log").open("ab") as log:
             return await asyncio.create_subprocess_exec(
-                *command, cwd=self._home, env=self._variables | variables, stdout=subprocess.PIPE, stderr=log
+                *command, cwd=self.home, env=self._variables | variables, stdout=subprocess.PIPE, stderr=log
             )
