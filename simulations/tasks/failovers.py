@@ -195,7 +195,7 @@ def _check_stall(seed: int, *, work_ms: tuple[int, int], stall_s: tuple[float, f
 
     with open_story(seed, VAULT) as story:
         story.advance(MOVING_NS / SECOND_NS)  # so that the hosts are no longer new
-        count = max(3, 12_000 // work_ms[0])
+        count = max(2, 12_000 // work_ms[0])  # a longer backlog would count as a lack of progress
         tasks = [story.submit(story.others[0], work_ms=rng.randint(*work_ms)) for _ in range(count)]
         story.advance(rng.uniform(0.5, 2))
         pause_s = rng.uniform(*stall_s)
