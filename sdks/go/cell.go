@@ -131,6 +131,9 @@ func (c *cell) run(next *task) {
 		handle = c.definition.handlers[next.action]
 	}
 	if handle == nil {
+		handle = builtIn(c.state, next.action)
+	}
+	if handle == nil {
 		c.turns.answers.fail(&wire.TurnFailure{Turn: next.turn, UnknownAction: true, Message: fmt.Sprintf("%s has no action %q", c.id.GetName(), next.action)})
 	} else if err := c.do(next, handle); err != nil {
 		failure := failureOfTurn(err)

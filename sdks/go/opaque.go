@@ -26,6 +26,7 @@ type Opaque[T any] struct {
 	before     *record // the structs in Value before the turn; nil unless text has unknown fields
 	tags       map[string]string
 	nextText   []byte // the changed state, until it is committed
+	rewritten  []byte // what the turn stores even if it changes nothing: a migration, or a generated value
 	isUnloaded bool
 }
 
@@ -73,13 +74,27 @@ func (o *Opaque[T]) begin() error {
 	if o.known, err = json.Marshal(&o.Value); err != nil {
 		return err
 	}
-	o.before, o.isUnloaded = nil, false
+	o.before, o.rewritten, o.isUnloaded = nil, nil, false
 	if stored != nil && !bytes.Equal(stored, o.known) {
 		if records := recordsIn(o.Value, o.known, parseJSON(stored, 0)); records.firstUnknown() != "" {
 			o.before = records
 		}
 	}
-	return nil
+	if stored != nil && !bytes.Equal(o.text, o.known) && o.hasGenerated() {
+		o.rewritten, err = o.whole()
+	}
+	return err
+}
+
+// hasGenerated reports whether an upcaster or an UnmarshalJSON method has made a value, such as an id, that another
+// read would make differently. It must be stored before a caller sees it.
+func (o *Opaque[T]) hasGenerated() bool {
+	again := Opaque[T]{upcasters: o.upcasters, typeURL: o.typeURL, text: o.text}
+	if _, err := again.decode(); err != nil {
+		return false
+	}
+	text, err := json.Marshal(&again.Value)
+	return err == nil && !bytes.Equal(text, o.known)
 }
 
 // decode migrates the stored state and reads it into Value. It returns the migrated JSON, or nil if nothing is stored.
@@ -110,7 +125,7 @@ func (o *Opaque[T]) left() (*wire.ActorState, error) {
 		return nil, fmt.Errorf("the state that the handler left has no JSON form: %w", err)
 	}
 	isSame := bytes.Equal(text, o.known)
-	if isSame && maps.Equal(o.Tags, o.tags) {
+	if isSame && o.rewritten == nil && maps.Equal(o.Tags, o.tags) {
 		return nil, nil
 	}
 	for name, tag := range o.Tags {
@@ -119,10 +134,12 @@ func (o *Opaque[T]) left() (*wire.ActorState, error) {
 		}
 	}
 	state := &wire.ActorState{Tags: maps.Clone(o.Tags)} // the next turn may change Tags before this answer is sent
-	if isSame {
+	if isSame && o.rewritten == nil {
 		return state, nil
 	}
-	if o.before != nil {
+	if isSame {
+		text = o.rewritten
+	} else if o.before != nil {
 		if text, err = withUnknown(o.before, o.Value, text); err != nil {
 			return nil, err
 		}
@@ -136,7 +153,7 @@ func (o *Opaque[T]) commit() {
 	o.tags = maps.Clone(o.Tags)
 	if o.nextText != nil {
 		o.typeURL, o.text, o.known = stateTypeURL(len(o.upcasters)), o.nextText, o.nextText
-		o.nextText = nil
+		o.nextText, o.rewritten = nil, nil
 		o.isUnloaded = o.before != nil // the next turn finds the unknown fields in their new places
 	}
 }
@@ -149,4 +166,7 @@ type opaqueState interface {
 	addUpcasters(upcasters []Upcaster)
 	begin() error
 	left() (*wire.ActorState, error)
+	format() string
+	whole() (json.RawMessage, error)
+	migrate(request migration) (migrationResult, error)
 }

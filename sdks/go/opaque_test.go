@@ -193,3 +193,35 @@ func FuzzJSONTreeSpansValidText(f *testing.F) {
 		}
 	})
 }
+
+func TestMigrationDropsOnlyTheNamedUnknownFields(t *testing.T) {
+	const stored = `{"lines":[{"item":"tea","count":1,"note":"x","gift":true}],"note":"y"}`
+	for _, isDryRun := range []bool{true, false} {
+		state := Own[oldCart]()
+		state.loadOpaque(&wire.ActorState{State: &anypb.Any{TypeUrl: jsonType, Value: wrap([]byte(stored))}})
+		if err := state.begin(); err != nil {
+			t.Fatal(err)
+		}
+		result, err := state.migrate(migration{Drop: []string{"lines[0].note", "count"}, DryRun: isDryRun})
+		if err != nil || !result.Changed || !slices.Equal(result.Dropped, []string{"lines.note"}) {
+			t.Fatalf("got %+v, %v", result, err)
+		}
+		left, _ := state.left()
+		text, _ := unwrap(left.GetState().GetValue())
+		expected := `{"lines":[{"item":"tea","count":1,"gift":true}],"note":"y"}`
+		if isDryRun {
+			expected = ""
+		}
+		if string(text) != expected {
+			t.Errorf("dry run %v: stored %s", isDryRun, text)
+		}
+	}
+}
+
+func TestValueThatAnUpcasterGeneratesIsStoredByATurnThatOnlyReads(t *testing.T) {
+	next := 0
+	generate := func(stored map[string]any) error { next++; stored["count"] = next; return nil }
+	if text, err := runTurn(jsonType, `{"item":"tea"}`, func(*cartLine) {}, generate); text != `{"item":"tea","count":1}` {
+		t.Errorf("stored %q, %v", text, err)
+	}
+}

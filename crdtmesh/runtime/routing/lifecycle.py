@@ -185,6 +185,7 @@ class Lifecycle:
         if activation.key is not None:
             self.by_key[activation.key] = activation
         self._activation_count += 1
+        self._drop_ended()
         heappush(self._idle, (activation.idle_deadline_ns, self._activation_count, activation))
         self._kernel.timers.arm_by(TimedTask.PASSIVATE, activation.idle_deadline_ns)
 
@@ -485,6 +486,11 @@ class Lifecycle:
             # It is busy or was used recently. Check again after at least half of its timeout.
             later_ns = max(activation.idle_deadline_ns, now_ns + activation.definition.idle_timeout_ns // 2)
             heappush(idle, (later_ns, order, activation))
+        self._drop_ended()
+
+    def _drop_ended(self) -> None:
+        """Frees the activations that have ended before their idle deadline, once they are the majority."""
+        idle = self._idle
         if len(idle) > 2 * (len(self.activations) + len(self.by_key)) + 1_024:  # registers are only in `by_key`
             idle[:] = [item for item in idle if item[2].phase is not Phase.COLD]
             heapify(idle)

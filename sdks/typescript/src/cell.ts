@@ -6,10 +6,10 @@ import { BLOCKED_MS, catchUp } from './blocked.js'
 import { codeNamesOf } from './code-names.js'
 import { Refused } from './errors.js'
 import type { ActorName } from './handles.js'
-import { Opaque } from './opaque.js'
+import { builtIn, Opaque } from './opaque.js'
 import { decodePayload, encodePayload } from './payloads.js'
 import type { Progress } from './progress.js'
-import { Unreadable } from './releases.js'
+import { own, Unreadable } from './releases.js'
 import { isExcluded } from './retry.js'
 import { refuseUnknown, Shape } from './shapes.js'
 import { Replicated } from './states.js'
@@ -107,7 +107,8 @@ export class Cell {
 
   /** Runs a turn. An error in the handler fails only this turn. */
   #run(task: Task): Promise<void> | undefined {
-    const handler = this.hosted && Object.hasOwn(this.hosted.handlers, task.action) && this.hosted.handlers[task.action]
+    const declared = this.hosted && own(this.hosted.handlers, task.action)
+    const handler = declared ?? (this.#state instanceof Opaque ? builtIn(task.action) : undefined)
     if (!handler) {
       this.answers.fail(task.turn, `${this.actor.name} has no action ${JSON.stringify(task.action)}`, true)
       task.onEnd()

@@ -5,6 +5,7 @@ import { type Hosted, stateType, wasTag } from './actors.js'
 import { Backoff } from './backoff.js'
 import type { Connection } from './connection.js'
 import { type MeshError, notApplied } from './errors.js'
+import { stateFormats } from './opaque.js'
 import { retryTag } from './retry.js'
 import { schemasOf } from './schemas.js'
 import { openStream } from './stream.js'
@@ -160,7 +161,8 @@ export class Host {
     const closing = setInterval(() => this.mesh.refusal && stream.cancel(), 1_000)
     const schemas = schemasOf(this.actors)
     const register = this.#registration() as never
-    await stream.send(create(HostBatchSchema, { register, schemas, returnsTurns: true, reportsStarts: true }))
+    const declared = { register, schemas, stateFormats: stateFormats(this.actors) }
+    await stream.send(create(HostBatchSchema, { ...declared, returnsTurns: true, reportsStarts: true }))
     if (this.#isLeaving) turns.leave(0)
     const end = await stream.ended
     clearInterval(closing)

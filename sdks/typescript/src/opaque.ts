@@ -4,6 +4,7 @@ import { create } from '@bufbuild/protobuf'
 import { type Any, AnySchema } from '@bufbuild/protobuf/wkt'
 import { keysIn, NO_CODE, NO_NAMES } from './code-names.js'
 import { checkFaithful } from './faithful.js'
+import { dropFields, formatOf, type Migration } from './migrate.js'
 import {
   decodeDeclared,
   decodeNamed,
@@ -48,12 +49,39 @@ export abstract class Opaque<T> {
   #foreignProperties = NO_NAMES // those of them that other releases use as properties
   #unknown: UnknownFields | undefined
   #rounded: string | undefined // a stored integer that a `number` cannot hold
+  #ours: Fields = {}
+  #all: Fields = {}
+  #isRewritten = false // the turn stores the state even if it changes nothing: a migration, or a generated value
+  #isDryRun = false
 
   protected readonly upcasters: readonly Upcaster[] = []
   protected readonly schema: object | undefined = undefined
   protected readonly schemaNames = NO_NAMES
 
   protected abstract initial(): T
+  /** The JSON of the first initial state of this process. */
+  protected abstract firstInitial(): string | undefined
+
+  /** For the host: the format of this state. */
+  format(): string {
+    const url = versionedUrl(encodePayload({})[0], this.upcasters.length)
+    return formatOf(url, fieldsOf(JSON.parse(this.firstInitial() ?? 'null')), this.schema)
+  }
+
+  /** For the host: makes the running turn store the state in this release's format, unless it has that already. */
+  migrate({ drop, dry_run }: Migration): { changed: boolean; dropped: string[] } {
+    const { value, schema } = this
+    const part = { value, shape: Shape.of(value, schema), ours: this.#ours, all: this.#all, path: [] }
+    const dropped = [...new Set(dropFields(part, drop, (key) => this.#isProperty(key)))]
+    this.#declared = encodeDeclared(this.#all)
+    const { typeUrl = '', value: stored = new Uint8Array() } = this.#kept?.state ?? {}
+    const next = this.#encode()
+    const isSame = isDeepStrictEqual(decodePayload(next.typeUrl, next.value), decodePayload(typeUrl, stored))
+    const changed = !isSame || stateVersion(typeUrl) !== this.upcasters.length
+    this.#isRewritten = changed
+    this.#isDryRun = dry_run
+    return { changed, dropped }
+  }
 
   load(state: ActorState): void {
     this.#kept = state
@@ -78,17 +106,36 @@ export abstract class Opaque<T> {
   #decode(): void {
     const held = this.#kept?.state
     const initial = this.initial()
+    const hasNewInitial = JSON.stringify(initial) !== this.firstInitial()
     const ours = fieldsOf(initial)
     this.value = initial
     this.#rounded = undefined
     this.#foreign = NO_NAMES
     this.#foreignProperties = NO_NAMES
     const all = held?.typeUrl ? fieldsOf(ours, this.#read(held, initial)) : ours
+    this.#ours = ours
+    this.#all = all
     this.#declared = encodeDeclared(all)
     const isNamed = (key: string) => this.#isNamed(key)
     this.#unknown = UnknownFields.of(this.value, { schema: this.schema, ours, all, isNamed, foreign: this.#foreign })
     this.tags = { ...this.#kept?.tags }
     this.commit()
+    this.#isRewritten = held?.typeUrl ? this.#hasGenerated(held, hasNewInitial) : hasNewInitial
+  }
+
+  /** Whether reading a stored state has made a value, such as an id or a time, that another read would make differently. */
+  #hasGenerated({ typeUrl, value }: Any, hasNewInitial: boolean): boolean {
+    const version = stateVersion(typeUrl)
+    if (!hasNewInitial && version === this.upcasters.length) return false
+    const again = migrated(decodePayload(typeUrl, value), version, this.upcasters)
+    const recorded = decodeDeclared(value)
+    addDefaults(
+      again,
+      JSON.parse(this.firstInitial() ?? 'null'),
+      recorded === undefined ? undefined : fieldsOf(recorded),
+    )
+    addSchemaDefaults(again, Shape.of(again, this.schema))
+    return JSON.stringify(again) !== this.#text
   }
 
   /** Reads a stored state into `value`. Returns the fields that its writers declare, if they are known. */
@@ -109,9 +156,11 @@ export abstract class Opaque<T> {
   /** Returns the state and tags to send to the node, or `undefined` if the turn changed neither. */
   left(): ActorState | undefined {
     this.#unknown?.endTurn()
-    const isSame = JSON.stringify(this.value) === this.#text
+    if (this.#isDryRun) return void this.rollBack()
+    let isSame = JSON.stringify(this.value) === this.#text
     try {
       if (!(this.value instanceof Uint8Array)) checkFaithful(this.value, 'state')
+      if (this.#isRewritten) isSame = false
     } catch (reason) {
       // An initial state is not stored, so it may have a placeholder such as `Infinity` until its first change.
       if (!isSame || this.#kept?.state?.typeUrl || !this.#equalsInitial()) throw reason
@@ -152,6 +201,7 @@ export abstract class Opaque<T> {
 
   commit(): void {
     this.#isLoaded = !(this.#next && this.#unknown) // `value` may lack fields that were put back
+    this.#isRewritten = false
     this.#kept = this.#next ?? this.#kept
     this.#next = undefined
     this.#text = JSON.stringify(this.value)
@@ -159,6 +209,7 @@ export abstract class Opaque<T> {
   }
 
   rollBack(): void {
+    this.#isDryRun = false
     this.#next = undefined
     this.#isLoaded = false
   }
@@ -166,6 +217,28 @@ export abstract class Opaque<T> {
   toJSON(): T {
     return this.value
   }
+}
+
+const READ_ACTIONS = ['get', 'Get', 'get_state', 'getState', 'GetState']
+
+/** Returns the handler of an action that every opaque state has: the read of an outdated state, or its migration. */
+export function builtIn(action: string): ((state: Opaque<unknown>, argument: Migration) => unknown) | undefined {
+  if (action === 'crdtmesh.migrate') return (state, request) => state.migrate(request)
+  return READ_ACTIONS.includes(action) ? (state) => state.value : undefined
+}
+
+/** Returns the format of each opaque state, by actor. */
+export function stateFormats(actors: readonly { name: string; State: new () => unknown }[]): Record<string, string> {
+  const formats: [string, string][] = []
+  for (const { name, State } of actors) {
+    const state = new State()
+    try {
+      if (state instanceof Opaque) formats.push([name, state.format()])
+    } catch {
+      // Its initial state throws or is not JSON. Each of its turns reports that.
+    }
+  }
+  return Object.fromEntries(formats)
 }
 
 export interface OpaqueOptions {
@@ -194,6 +267,7 @@ export function opaque<T>(initial: () => T, { upcast = [], schema }: OpaqueOptio
   }
   if (schema !== undefined) checkSchema(schema)
   const schemaNames = propertyNames(schema)
+  let first: string | undefined
   return class extends Opaque<T> {
     protected override readonly upcasters = upcasters
     protected override readonly schema = schema
@@ -201,6 +275,11 @@ export function opaque<T>(initial: () => T, { upcast = [], schema }: OpaqueOptio
 
     protected initial(): T {
       return initial()
+    }
+
+    protected firstInitial(): string | undefined {
+      first ??= JSON.stringify(initial())
+      return first
     }
   }
 }

@@ -266,3 +266,29 @@ test('a replacement that shares only a few values does not inherit, and a guess 
   assert.equal(warn.mock.callCount(), 1)
   assert.match(warn.mock.calls[0].arguments[0], /field refunded; give it an id/)
 })
+
+test('a migration drops only the named fields that the release does not declare', () => {
+  const address = { city: 'Ulm', floor: 3 }
+  const stored = turn(New, {}, () => ({ points: 1, address, allergies: ['nuts'] }))
+  for (const isDryRun of [true, false]) {
+    const state = new Old()
+    state.load(stored)
+    state.begin()
+    const result = state.migrate({ drop: ['floor', 'city'], dry_run: isDryRun })
+    assert.deepEqual(result, { changed: true, dropped: ['address.floor'] })
+    const expected = { points: 1, address: isDryRun ? address : { city: 'Ulm' }, allergies: ['nuts'] }
+    assert.deepEqual(read(state.left() ?? stored), expected)
+  }
+})
+
+test('a generated default is stored by a turn that only reads, and then stays', () => {
+  let next = 0
+  const WithId = opaque(() => ({ points: 0, id: ++next }))
+  const same = (card) => card
+  const old = turn(Old, {}, (card) => ({ ...card, points: 5 }))
+  for (const before of [old, {}]) {
+    const stored = turn(WithId, before, same)
+    assert.equal(typeof read(stored).id, 'number')
+    assert.equal(turn(WithId, stored, same), stored)
+  }
+})
