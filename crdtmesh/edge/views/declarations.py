@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor, ServiceDescriptor
 from google.protobuf.descriptor_pool import DescriptorPool
 
-from crdtmesh.common.sqlite_values import TOKEN, only_reads
+from crdtmesh.common.sqlite_values import TOKEN, only_reads, quoted
 from crdtmesh.edge.views import dialect
 from crdtmesh.edge.views.schema import LIMIT_PARAMETER, OFFSET_PARAMETER, Table, TableSpec, ViewSpec, snake_case
 from crdtmesh.errors import ConfigError
@@ -112,7 +112,7 @@ def _view(database: sqlite3.Connection, tables: Sequence[TableSpec], method: Met
     try:
         if (TOKEN.findall(_without_comments(sql)) or [""])[0].upper() not in ("SELECT", "WITH", "VALUES"):
             raise invalid("its query must be a SELECT")
-        sql = _compiled(database, sql, parameters)
+        sql = _compiled(database, sql, parameters, option.query, _kinds(method, tables))
     except (sqlite3.Error, sqlite3.Warning, ValueError) as error:
         hint = f"; the tables are {', '.join(table.name for table in tables)}" if "no such table" in str(error) else ""
         if "no such column" in str(error) and '"' in option.query:
@@ -133,13 +133,17 @@ def _view(database: sqlite3.Connection, tables: Sequence[TableSpec], method: Met
     )
 
 
-def _compiled(database: sqlite3.Connection, sql: str, parameters: _Parameters) -> str:
+def _compiled(
+    database: sqlite3.Connection, sql: str, parameters: _Parameters, declared: str, kinds: dict[str, dialect.Kind]
+) -> str:
     """Compiles a query, and returns it with its double-quoted text in single quotes. Raises as `execute` does."""
     while True:
         try:
             database.execute(f"EXPLAIN {sql}", parameters).close()
         except sqlite3.OperationalError as error:
-            with_text = dialect.quoted_as_text(sql, str(error).removeprefix("no such column: "))
+            name = str(error).removeprefix("no such column: ")
+            is_double_quoted = quoted(name) in declared
+            with_text = dialect.quoted_as_text(sql, name, kinds) if is_double_quoted else None
             if with_text is None:
                 raise
             sql = with_text

@@ -70,11 +70,11 @@ def adapted(sql: str, kinds: Mapping[str, Kind]) -> str:
     return TOKEN.sub(lambda _: next(replacements), sql)
 
 
-def quoted_as_text(sql: str, name: str) -> str | None:
+def quoted_as_text(sql: str, name: str, kinds: Mapping[str, Kind]) -> str | None:
     """Returns an `adapted` query in which the unknown quoted `name` is text, as SQLite reads `status = "open"`.
 
     Returns None if it is probably a misspelt column: it is a whole result column or sort key, or is compared with a
-    literal or a parameter, which would give the same result for every row.
+    number's column, a literal or a parameter, which would give the same result for every row.
     """
     tokens: list[str] = TOKEN.findall(sql)
     words = ["", *map(_word, tokens), "", ""]
@@ -84,8 +84,10 @@ def quoted_as_text(sql: str, name: str) -> str | None:
         before, after = words[at - 1], words[at + 1]
         other = words[compared[at]] if at in compared else words[at + 2] if after in ("like", "glob") else ""
         is_constant = other[:1] == "'" or other[:1].isdigit() or (other[:1] == ":" and compared.get(at, at) >= at)
-        is_alone = before in ("select", "distinct", "by", ",") and after not in ("as", "||") and _is_outer(words, at)
-        if is_constant or is_alone or after in ("is", "in", "not") or (after == ")" and words[at - 2] in _AGGREGATES):
+        is_number = kinds.get(other) == NUMBER and not name.lstrip("-")[:1].isdigit()
+        is_alone = before in ("select", "distinct", "by", ",") and after != "as" and _is_outer(words, at)
+        is_argument = after in ("is", "in", "not") or (after == ")" and words[at - 2] in _AGGREGATES)
+        if (is_constant or is_number or is_alone or is_argument) and "|" not in (before, after):
             return None
         tokens[at - 1] = "'" + name.replace("'", "''") + "'"
     replacements = iter(tokens)

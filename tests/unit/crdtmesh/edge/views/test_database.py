@@ -38,6 +38,7 @@ CONDITIONS = [
     "due BETWEEN date('2026-01-02') AND '2026-01-02 03:05' AND updated_at < CURRENT_TIMESTAMP",
     "unixepoch(due) > 5 AND tags != '[]' AND stock_list.size IN ('LARGE') AND tags ->> 0 = 'x'",
     r"stock_list.\"count\" = 7",
+    r"\"sku\" = \"full\" AND size IN (\"LARGE\", \"SMALL\") AND sku LIKE \"f%\" AND sku || \"!\" = 'full!'",
 ]
 
 
@@ -187,6 +188,10 @@ def test_renamed_field_is_reported_but_a_private_field_is_not(ask, state, count)
         ("WITH t AS (SELECT 1) INSERT INTO stock_list (sku) SELECT * FROM t", "not authorized"),
         ("", "must be a SELECT"),
         (r"SELECT * FROM stock_list WHERE \"cuont\" > 1", "no such column: cuont"),
+        (r"SELECT \"cuont\", sku FROM stock_list", "no such column: cuont"),
+        (r"SELECT * FROM stock_list WHERE \"suk\" = :sku", "no such column: suk"),
+        (r"SELECT * FROM stock_list ORDER BY \"cuont\" DESC", "no such column: cuont"),
+        (r"SELECT * FROM stock_list WHERE count > \"limti\"", "no such column: limti"),
         ("SELECT * FROM stock_list s WHERE s.due > unixepoch() - 60", "due, which is a timestamp"),
         ("SELECT * FROM stock_list WHERE sku = :skus", "skus, which is a list"),
         ("SELECT * FROM stock_list WHERE :sku IN (tags)", "tags, which is a list"),
