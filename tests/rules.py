@@ -253,6 +253,18 @@ ROWS: Final = (
         ),
     ),
     Row(
+        "When does the built-in `get` need a host?",
+        "If the state differs from the format that its host declared: in its upcasters, or by a missing field.",
+        "crdtmesh/runtime/turns/built_in_turns.py",
+        "tests/property/test_readers_agree.py::test_all_readers_agree_after_each_release_write_and_migration",
+    ),
+    Row(
+        "When is a migration refused?",
+        "While the hosts of the actor, on all live nodes, differ in their fields or upcasters. Each turn checks that.",
+        "crdtmesh/runtime/turns/built_in_turns.py",
+        "tests/unit/crdtmesh/sdk/test_releases.py::test_migration_is_refused_while_hosts_differ_in_format",
+    ),
+    Row(
         "Which connection stays if two nodes dial each other?",
         "The one that the node with the lower name opened.",
         "crdtmesh/links/peering.py",

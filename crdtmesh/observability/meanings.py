@@ -293,7 +293,7 @@ contract.left_out
   > See `reason`. You can delete copies of Google's own files.
 
 views.process_ended
-    The process that answers [views](guides/sql.md#views) has ended. The node starts it again, and views are
+    The process that answers [views](reference/views.md) has ended. The node starts it again, and views are
     unavailable until then.
   > If it repeats, check `reason` and whether the machine has run out of memory.
 

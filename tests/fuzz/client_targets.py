@@ -9,6 +9,7 @@ from typing import Final
 from google.protobuf.message import DecodeError as ProtobufError
 
 from crdtmesh.common.field_paths import declared_paths
+from crdtmesh.common.state_formats import parse_format
 from crdtmesh.crdts.errors import CodecError, CrdtError
 from crdtmesh.edge.adapters import registration
 from crdtmesh.edge.adapters.turn_messages import BadAnswer, decode_answer
@@ -123,6 +124,13 @@ def _editors() -> list[bytes]:
     return [bytes((each[0], each[1] | 0x80)) + bytes(4) + each[2:] for each in frames]
 
 
+def _state_format(data: bytes) -> None:
+    if (found := parse_format(data.decode("utf-8", "replace"))) is not None:
+        found.present(found.type_url, {"a": [{"a": []}, "x"]})
+        found.declares(["a", "b"])
+        hash(found.identity)
+
+
 TARGETS: Final = (
     Target(
         "session_token",
@@ -138,6 +146,17 @@ TARGETS: Final = (
         ("crdtmesh.common.field_paths",),
         lambda: [b'{"$ref":"#/$defs/A","$defs":{"A":{"properties":{"a":{"additionalProperties":{"items":[{}]}}}}}}'],
         lambda data: declared_paths(data.decode("utf-8", "replace")),
+    ),
+    Target(
+        "state_format",
+        ("crdtmesh.common.state_formats",),
+        lambda: [
+            (
+                b'{"url":"v1.state.crdtmesh/A:1:a/J","schema":{"$ref":"#/d","d":{"required":["b"],"allOf":[{}],"properties":'
+                b'{"a":{"items":{"anyOf":[{"$ref":"#/d"},{"format":"time"}]}},"b":{"default":1}}}}}'
+            )
+        ],
+        _state_format,
     ),
     Target("turn_answer", ("crdtmesh.wire.",), _turn_answers, _turn_answer),
     Target(

@@ -7,16 +7,16 @@ import json
 import os
 import sqlite3
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from crdtmesh.cli.state.outdated import warn_of_outdated
 from crdtmesh.cli.support.client import client_command, fail, split_prefix
 from crdtmesh.cli.support.node_types import request_types
 from crdtmesh.cli.support.tables import echo
-from crdtmesh.common.terminal_text import visible
 
 if TYPE_CHECKING:
     from crdtmesh.mirror.mirror import Mirror
@@ -52,7 +52,7 @@ async def command(
         nonlocal notified
         if len(found.outdated) != notified:
             notified = len(found.outdated)
-            warn_of_outdated(found.outdated.counts(), prefix)
+            warn_of_outdated(found.outdated.counts(), split_prefix(prefix)[0])
 
     def report() -> None:
         _tell(found, output, file)
@@ -91,15 +91,6 @@ def _tell(found: Mirror, output: str, file: Path) -> None:
         click.echo(json.dumps({"entries": found.entries, "tables": names, **outdated}))
     else:
         echo(f"{found.entries} entries in {file}: {', '.join(names)}")
-
-
-def warn_of_outdated(counts: Mapping[str, int], prefix: str) -> None:
-    """Prints how many states of each actor await migration."""
-    from crdtmesh.sdk.entries.declared_actors import migration_notice
-
-    system, _ = split_prefix(prefix)
-    for owner, count in sorted(counts.items()):
-        echo(f"warning: {visible(migration_notice(count, f'{system}/{owner}'))}", err=True)
 
 
 def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journals: Collection[str]) -> Mirror:

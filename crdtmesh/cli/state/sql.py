@@ -17,8 +17,9 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
-from crdtmesh.cli.state.mirror import mirror_of, warn_of_outdated
-from crdtmesh.cli.support.client import client_command, fail
+from crdtmesh.cli.state.mirror import mirror_of
+from crdtmesh.cli.state.outdated import warn_of_outdated
+from crdtmesh.cli.support.client import client_command, fail, split_prefix
 from crdtmesh.cli.support.tables import echo, table_lines
 from crdtmesh.common.sqlite_values import distinct, only_reads
 from crdtmesh.common.terminal_text import visible
@@ -77,7 +78,7 @@ async def command(client: Client, *, output: str, prefix: str, query: str) -> No
             head = list(map(without_annotations, head))
             counts = found.outdated.counts().items()
             outdated = {owner: count for owner, count in counts if found.tables.table_of(owner).casefold() in read}
-            warn_of_outdated(outdated, prefix)
+            warn_of_outdated(outdated, split_prefix(prefix)[0])
             if output == "json":
                 await _print_json(head, batches, sum(outdated.values()))
             else:
@@ -96,7 +97,7 @@ for _option in command.params:
         _option.type = click.Choice(["text", "json", "csv"])
 
 
-async def _print_json(head: Sequence[str], batches: AsyncIterator[list[Any]], outdated_count: int) -> None:
+async def _print_json(head: Sequence[str], batches: AsyncIterator[list[Any]], outdated_count: int = 0) -> None:
     names, separator = distinct(head), '{"rows": ['
     async for rows in batches:
         objects = (json.dumps(dict(zip(names, map(plain_json, row), strict=True))) for row in rows)
@@ -120,14 +121,16 @@ async def _print_table(head: Sequence[str], batches: AsyncIterator[list[Any]]) -
         first_line = 1
 
 
-async def _run(database: sqlite3.Connection, query: str, read: set[str]) -> tuple[list[str], AsyncIterator[list[Any]]]:
+async def _run(
+    database: sqlite3.Connection, query: str, read: set[str] | None = None
+) -> tuple[list[str], AsyncIterator[list[Any]]]:
     """Starts a query, and returns its column names and its rows in batches. Only the first batch may be empty.
 
     The tables that it reads are added to `read`, in lower case.
     """
 
     def authorize(action: int, name: str | None, *_: str | None) -> int:
-        if action == sqlite3.SQLITE_READ:
+        if read is not None and action == sqlite3.SQLITE_READ:
             read.add((name or "").casefold())
         return only_reads(action, name)
 

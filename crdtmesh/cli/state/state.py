@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from crdtmesh.cli.state import explain, reclaim, restore, swaps, watch
+from crdtmesh.cli.state.outdated import warn_of_outdated_entries
 from crdtmesh.cli.support.client import (
     JsonCommand,
     client_command,
@@ -91,6 +92,7 @@ async def get(
     if entry.expires_at is not None:
         answer["expires_at"] = entry.expires_at
     click.echo(json.dumps(answer) if output == "json" else readable(entry.type_name, entry.value))
+    await warn_of_outdated_entries(client, system, [entry])
 
 
 @command.command(name="list")
@@ -113,6 +115,7 @@ async def list_entries(client: Client, *, output: str, prefix: str, parent: str,
         if has_more:
             break
         entries.append(entry)
+    await warn_of_outdated_entries(client, system, entries)
     if output == "json":
         more = {"has_more": True} if has_more else {}
         click.echo(json.dumps({"entries": [_plain(entry) for entry in entries], **more}))

@@ -1,0 +1,44 @@
+"""Warns that a command has shown states in an earlier format than the running release's."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.terminal_text import visible
+from crdtmesh.sdk.errors import CallError
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.state import StateEntry
+
+
+def warn_of_outdated(counts: Mapping[str, int], system: str) -> None:
+    """Prints how many states of each actor await migration."""
+    from crdtmesh.sdk.entries.declared_actors import migration_notice
+
+    for owner, count in sorted(counts.items()):
+        echo(f"warning: {visible(migration_notice(count, f'{system}/{owner}'))}", err=True)
+
+
+async def warn_of_outdated_entries(client: Client, system: str, entries: Sequence[StateEntry]) -> None:
+    """Warns of the entries that are printed as stored, although a running host would read them differently."""
+    from crdtmesh.sdk.entries.declared_actors import declared_actor, owner_of, type_url_of
+    from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest
+
+    states = [entry for entry in entries if type_url_of(entry.value)]
+    if not states:
+        return
+    # The entries are the answer. A short timeout keeps the command from waiting for a host that is starting.
+    with contextlib.suppress(CallError):
+        listed = await client.unary("Actors.List", ListActorsRequest(system=system), 1.0)
+        formats = {actor.names[0]: actor.format for actor in map(declared_actor, listed.actors)}
+        counts: Counter[str] = Counter()
+        for entry in states:
+            declared = formats.get(owner_of(entry.key))
+            if declared is not None and not declared.is_current(type_url_of(entry.value), entry.value):
+                counts[owner_of(entry.key)] += 1
+        warn_of_outdated(counts, system)
