@@ -20,7 +20,7 @@ GROUPS: Final = {
         "invoke": ("actors.invoke", "Call an action of an actor, and print its result as JSON."),
         "actors": (
             "actors.actors",
-            "List, spawn, stop, delete or rebuild actors; check a release; subscribe to a topic.",
+            "List, spawn, stop, delete, rebuild or migrate actors; check a release; subscribe to a topic.",
         ),
         "submit": ("actors.submit", "Submit a job: a call whose result is stored."),
         "job": ("actors.job", "Show a job's progress or result; cancel or retry it."),
