@@ -10,6 +10,7 @@ from crdtmesh.runtime.durable.ownership import Ownership
 from crdtmesh.runtime.liveness import failure_detector
 from crdtmesh.runtime.liveness.failure_detector import EXPIRY_NS, FailureDetector
 from crdtmesh.runtime.registry.records import Activation
+from crdtmesh.runtime.routing.peer_requests import Response
 from crdtmesh.runtime.routing.peers import PeerCalls
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -75,19 +76,17 @@ def hand_off_only_for_a_first_ballot(patch: Patch) -> None:
 def preempt_a_slow_task(patch: Patch) -> None:
     """Violates: a moving actor waits for its running task, however long that takes."""
 
-    def poll(self: Handoffs, wait: Any, peer: str) -> None:
-        if self._kernel.now_ns < self._lease.since_ns + 5 * SECOND_NS:
-            original(self, wait, peer)
-        else:
-            self._cleared(wait, peer)
+    def answered(self: Handoffs, wait: Any, peer: str, response: Response) -> None:
+        is_overdue = self._kernel.now_ns >= self._lease.since_ns + 5 * SECOND_NS
+        original(self, wait, peer, Response() if is_overdue else response)
 
-    original = Handoffs._poll
-    patch.setattr(Handoffs, "_poll", poll)
+    original = Handoffs._answered
+    patch.setattr(Handoffs, "_answered", answered)
 
 
 PLANTED: Sequence[Planted] = (
     Planted(expire_a_lease_by_the_longest_silence, history=failovers.firewall_hides_a_queue_owner),
-    Planted(hand_off_only_for_a_first_ballot, history=failovers.actor_returns_after_a_stall),
+    Planted(hand_off_only_for_a_first_ballot, history=failovers.actor_returns_after_a_stall, first=2),
     Planted(keep_waiting_for_a_lost_node, history=failovers.actor_moves_in_a_silent_partition),
     Planted(mistake_a_refusal_for_a_crash, history=failovers.firewall_briefly_hides_a_job_owner),
     Planted(mistake_a_stall_for_a_crash, history=failovers.job_owner_stalls),

@@ -89,12 +89,12 @@ def firewall_hides_a_queue_owner(seed: int) -> list[str]:
 
 def actor_returns_after_a_stall(seed: int) -> list[str]:
     """An actor's node stalls during a backlog of short calls. Only the call that it had begun may run again."""
-    return _check_stall(seed, work_ms=(700, 1_300), stall_s=(2.6, 5.5))
+    return _check_stall(seed, work_ms=(700, 1_300), stall_s=(2.6, 5.5), is_idle=False)
 
 
 def actor_returns_during_a_slow_call(seed: int) -> list[str]:
-    """A stalled node returns while a slow call runs elsewhere, and gets an ordinary call. Both wait for that call."""
-    return _check_stall(seed, work_ms=(20_000, 22_000), stall_s=(3, 14))
+    """A slow call starts elsewhere while an idle node stalls. The node returns, and gets an ordinary call at once."""
+    return _check_stall(seed, work_ms=(20_000, 22_000), stall_s=(4, 14), is_idle=True)
 
 
 def job_restarts_after_a_crash(seed: int) -> list[str]:
@@ -185,7 +185,7 @@ def _check_lease_is_awaited(seed: int, target: str) -> list[str]:
         return story.cluster.breakages
 
 
-def _check_stall(seed: int, *, work_ms: tuple[int, int], stall_s: tuple[float, float]) -> list[str]:
+def _check_stall(seed: int, *, work_ms: tuple[int, int], stall_s: tuple[float, float], is_idle: bool) -> list[str]:
     """Stalls a single-writer actor's node. No call may run again after it has begun on a healthy node."""
     rng = random.Random(seed)
 
@@ -196,10 +196,13 @@ def _check_stall(seed: int, *, work_ms: tuple[int, int], stall_s: tuple[float, f
     with open_story(seed, VAULT) as story:
         story.advance(MOVING_NS / SECOND_NS)  # so that the hosts are no longer new
         count = max(2, 12_000 // work_ms[0])  # a longer backlog would count as a lack of progress
-        tasks = [story.submit(story.others[0], work_ms=rng.randint(*work_ms)) for _ in range(count)]
-        story.advance(rng.uniform(0.5, 2))
         pause_s = rng.uniform(*stall_s)
-        story.cluster.pause(story.owner, round(pause_s * SECOND_NS))
+        if is_idle:
+            story.cluster.pause(story.owner, round(pause_s * SECOND_NS))
+        tasks = [story.submit(story.others[0], work_ms=rng.randint(*work_ms)) for _ in range(count)]
+        if not is_idle:
+            story.advance(rng.uniform(0.5, 2))
+            story.cluster.pause(story.owner, round(pause_s * SECOND_NS))
         story.advance(pause_s)
         play(story.run, read)
         story.wait_for(lambda: all(task.has_succeeded for task in tasks), 100)
