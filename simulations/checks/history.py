@@ -106,6 +106,25 @@ def counter_exact(history: History, finals: Sequence[FinalState]) -> list[str]:
     return failures
 
 
+def counted_once(history: History, finals: Sequence[FinalState]) -> list[str]:
+    """A counter is exactly the sum of the updates that its node has, also after lost disks and starts on old disks.
+
+    A total includes the earlier updates of its run, even if their own events were lost.
+    """
+    failures = []
+    for key, calls in _updates(history):
+        if not is_up_counter(key) and key.type_name != COUNTER:
+            continue
+        updates = [(event, amount_of(call)) for call in calls for event in call.events]
+        for final in finals:
+            held = sorted((event.first, event.replica_id) for event, _ in updates if holds(final.applied, event))
+            newest = {run: first for first, run in held}
+            expected = sum(amount for event, amount in updates if event.first <= newest.get(event.replica_id, 0))
+            if (value := final.values.get(key, 0)) != expected:
+                failures.append(f"{key.key} on {final.node} is {value!r}, but its updates add up to {expected}")
+    return failures
+
+
 def meaning(history: History, finals: Sequence[FinalState]) -> list[str]:
     """Every entry has the value that its type's specification gives: nothing is lost, invented or resurrected."""
     failures = []
@@ -258,6 +277,7 @@ CHECKERS: Final[tuple[Checker, ...]] = (
     all_or_nothing,
     applied_once,
     counter_exact,
+    counted_once,
     expiry,
     meaning,
     session_order,

@@ -5,12 +5,15 @@ from functools import partial
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.node.members.admitted_links import AdmittedLinks
 from crdtmesh.replication.ended_runs import admission, claims, push_order
 from crdtmesh.replication.ended_runs.ledger import FoldRecord
 from crdtmesh.replication.ended_runs.succession import Succession
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.restarts.histories import RESET, history
+from simulations.runs.ageing import with_old_disk, without_faults
+from simulations.runs.plan import RunPlan
 
 
 def confirm_a_run_without_comparing_its_events(patch: Patch) -> None:
@@ -82,6 +85,16 @@ def never_fold(patch: Patch) -> None:
     patch.setattr(Succession, "_seal", lambda self, runs: None)
 
 
+def admit_every_link(patch: Patch) -> None:
+    """Violates: a link carries state only after both nodes have checked their disks."""
+    patch.setattr(AdmittedLinks, "capabilities", lambda self: self._inner.capabilities())
+
+
+def original_returns(plan: RunPlan) -> RunPlan:
+    """Biases a run to a disk that returns after its snapshot has folded its run."""
+    return with_old_disk(without_faults(plan), "original", lag=1)
+
+
 def _only(step: str) -> Callable[[int], list[str]]:
     """Returns histories of a single step, because each of these bugs shows in one."""
     return partial(history, restarts=1, only=step)
@@ -100,5 +113,6 @@ PLANTED: Sequence[Planted] = (
     Planted(merge_unsent_events_of_a_sealed_run, history=_STAND_IN, first=5),
     Planted(fold_although_a_recorded_fold_is_missing, history=_STAND_IN, first=2),
     Planted(merge_two_copies_that_have_both_folded, history=_only("start_on_the_image"), first=3),
+    Planted(admit_every_link, original_returns, first=3),
     Planted(never_fold, history=partial(history, restarts=0)),
 )

@@ -410,6 +410,9 @@ class RunPlan:
         mailbox_max: calls that may wait for one actor.
         window_max: turns of one actor that may be in flight.
         hostile: the deliberate misbehaviour of one peer; None for none.
+        non_voters: number of nodes, the last in the list, that do not vote.
+        fold_lag: the starts after which nodes fold a run; 0 if they do not claim their earlier runs.
+        old_disk: `image`, `snapshot` or `original`, for a node that starts on an old disk (`world.old_disks`).
         stays_down: one node stays down after the heal, until all others have noticed.
         state: clients of the service `State`, and readers of watches; None for none.
         actors: actors with one activation and their clients; None for none.
@@ -433,6 +436,9 @@ class RunPlan:
     mailbox_max: int = 1024
     window_max: int = 64
     hostile: HostilePlan | None = None
+    non_voters: int = 0
+    fold_lag: int = 0
+    old_disk: str = ""
     stays_down: bool = False
     disk: DiskShape = DiskShape()
     faults: FaultPlan = FaultPlan()
@@ -453,7 +459,7 @@ class RunPlan:
             wires
             and (self.disk, self.faults) == (DiskShape(), FaultPlan())
             and self.hostile is None
-            and not (self.stays_down or self.workload.overload_clients)
+            and not (self.stays_down or self.old_disk or self.workload.overload_clients)
         )
 
     def describe(self) -> str:

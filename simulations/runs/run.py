@@ -37,6 +37,7 @@ from simulations.flows.jobs import JobWork
 from simulations.flows.workload import FlowWork
 from simulations.messages.workloads import message_workloads
 from simulations.runs import small_plans
+from simulations.runs.ageing import with_ageing
 from simulations.runs.drawing import draw_plan
 from simulations.runs.marks import watching
 from simulations.runs.plan import RunPlan, WorkloadPlan
@@ -464,7 +465,8 @@ def simulate(seed: int, options: RunOptions | None = None, *, observer: Observer
 def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
     """Returns the plan that a seed and the options determine."""
     options = options or RunOptions()
-    return _small_plan(seed, options) if small_plans.is_small(seed, options.size) else _full_plan(seed, options)
+    plan = _small_plan(seed, options) if small_plans.is_small(seed, options.size) else _full_plan(seed, options)
+    return with_ageing(plan, SeedStreams(seed).stream("plan", "ageing"))
 
 
 def _small_plan(seed: int, options: RunOptions) -> RunPlan:

@@ -28,6 +28,7 @@ from simulations.world.lost_disks import LostDisks
 from simulations.world.machines import REFUSED_DAMAGES, Machine
 from simulations.world.network import Network, Path
 from simulations.world.node import SimulatedNode
+from simulations.world.old_disks import OldDisks
 from simulations.world.partitions import around
 from simulations.world.recorder import applied_of
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
@@ -88,6 +89,8 @@ class Cluster:
         self.guests: set[str] = set()
         self.replica_ids: dict[str, list[bytes]] = {}
         self.inviters: dict[str, str] = {}
+        self.non_voters = frozenset(self.names[plan.nodes - plan.non_voters :])
+        self.fold_lag = plan.fold_lag
         self.reports: Counter[str] = Counter()
         self.breakages: list[str] = []
         self.workload = plan.workload
@@ -130,6 +133,7 @@ class Cluster:
         self._hostless = set(self.names[max(1, plan.nodes - plan.hostless) :])
         self._hosts: dict[str, HostProcess] = {}
         self._host_numbers = itertools.count()
+        self._old_disks = OldDisks(plan, self, streams.stream("old disks"))
         scheduler.after(BACKUP_NS, self._back_up)
 
     # --- shared by all nodes
@@ -158,6 +162,13 @@ class Cluster:
         """Schedules the restart of a node that became read-only after a disk failure."""
         delay_ns = self._rng.randint(0, RESTART_AFTER_FAILURE_NS_MAX)
         self.scheduler.after(delay_ns, partial(self._replace, self.nodes.get(name)))
+
+    def disk_refused(self, name: str) -> None:
+        """Replaces a refused disk with an empty disk, as the message tells an operator to."""
+        self.counts["disk_refused"] += 1
+        if name != self._old_disks.name:
+            self.failed(f"{name} was refused, although it has never run on an old copy of its disk")
+        self.scheduler.after(0, partial(self._replace, self.nodes.get(name), wipe=True))
 
     def failed(self, what: str) -> None:
         """Fails the run because production code violated one of its own invariants."""
@@ -325,6 +336,19 @@ class Cluster:
             machine.damage = kind
         return is_done
 
+    def copy_disk(self, name: str) -> SimulatedDisk | None:
+        """Returns a copy of a node's disk, or None if the disk is damaged."""
+        machine = self._machines[name]
+        return None if machine.damage else machine.snapshot()
+
+    def start_on(self, name: str, disk: SimulatedDisk | None) -> None:
+        """Kills a node, and starts it on a copy of this disk. With None it keeps its disk."""
+        self.crash(name, wipe=False)
+        if disk is not None:
+            self._lose_disk(name)
+            self._machines[name].disk.copy_of(disk)
+        self.restart(name)
+
     def move(self, name: str) -> bool:
         """Gives a node that is down another address."""
         self._machines[name].move()
@@ -480,8 +504,8 @@ class Cluster:
             machine.back_up()
         self.scheduler.after(BACKUP_NS, self._back_up)
 
-    def _replace(self, node: SimulatedNode | None) -> None:
-        if node is not None and self.nodes.get(node.name) is node and self.crash(node.name, wipe=False):
+    def _replace(self, node: SimulatedNode | None, *, wipe: bool = False) -> None:
+        if node is not None and self.nodes.get(node.name) is node and self.crash(node.name, wipe=wipe):
             self.restart(node.name)
 
     def _retire(self, name: str) -> None:

@@ -80,17 +80,25 @@ class Machine:
         self.disk = self._new_disk(self.disk.shape)
         self.damage = ""
 
-    def back_up(self) -> None:
-        """Backs up the disk as `crdtmesh backup` does, replacing the previous backup.
-
-        The backup verifies every row's checksum. If the disk is corrupt, the previous backup is kept.
-        """
+    def snapshot(self) -> SimulatedDisk | None:
+        """Returns a copy of the disk, or None if it is corrupt."""
         copy = self._new_disk(self.disk.shape)
         copy.copy_of(self.disk)
         try:
             copy.check()
         except CorruptRecord:
+            return None
+        return copy
+
+    def back_up(self) -> None:
+        """Backs up the disk as `crdtmesh backup` does, replacing the previous backup.
+
+        The backup verifies every row's checksum. If the disk is corrupt, the previous backup is kept.
+        """
+        copy = self.snapshot()
+        if copy is None:
             return
+        copy.runs = ()
         for key, rewrite in OWN_ROWS.items():
             row = rewrite(copy.image.state.pop(key, b""), self.name)
             if row:

@@ -19,7 +19,9 @@ from crdtmesh.links.manager import LinkManager
 from crdtmesh.links.options import LinkIdentity, LinkOptions, PeerAddress
 from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.node.departure import leave
+from crdtmesh.node.members.admitted_links import AdmittedLinks
 from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
+from crdtmesh.node.rights.own_rights import RUNS_MAX
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
@@ -66,6 +68,8 @@ class World(Neighbourhood, Protocol):
     link_options: LinkOptions
     hostile: Hostile | None
     inviters: dict[str, str]
+    non_voters: frozenset[str]
+    fold_lag: int
     replica_ids: dict[str, list[bytes]]
 
     def most_ms(self) -> int:
@@ -78,6 +82,10 @@ class World(Neighbourhood, Protocol):
 
     def disk_failed(self, name: str) -> None:
         """Called when a node has become read-only after a disk failure, and must be restarted."""
+        ...
+
+    def disk_refused(self, name: str) -> None:
+        """Called when a node must exit, because its disk cannot be merged."""
         ...
 
     def failed(self, what: str) -> None:
@@ -119,6 +127,8 @@ class SimulatedNode:
 
     Attributes:
         name: the node's name, which survives restarts.
+        votes: whether it is meant to be a voter.
+        earlier_runs: the replica ids of the earlier runs on its disk, in hex and oldest first.
         loop: the event loop of the node's process.
         replica: the replication core.
         engine: drives replica and runtime.
@@ -130,6 +140,7 @@ class SimulatedNode:
         self, name: str, *, world: World, disk: SimulatedDisk, clock: MachineClock, rng: random.Random
     ) -> None:
         self.name = name
+        self.votes = name not in world.non_voters
         self.start_id = rng.randbytes(16)
         self.engine: RecordedEngine
         self.links: LinkManager
@@ -157,6 +168,10 @@ class SimulatedNode:
         except StorageError:
             self._store.crash()
             raise
+        self.earlier_runs = [run.hex() for run in disk.runs]
+        if world.fold_lag:
+            self.replica.succession.begin(disk.runs, lag=world.fold_lag)
+        disk.runs = (*disk.runs, self.replica.replica_id)[-RUNS_MAX:]
         tag = MeshTag(cluster=cluster_hash(CLUSTER), start_id=self.start_id, link_port=LINK_PORT, grpc_port=GRPC_PORT)
         self.gossip = SimulatedGossip(
             name, world=world, loop=self.loop, clock=clock, rng=rng, tag=tag, changed=self._members_changed
@@ -259,7 +274,7 @@ class SimulatedNode:
         self._announcer = Announcer(
             self.name, self.start_id, self.engine, wall_ms=clock.wall_ms, refused=self._not_announced
         )
-        self._voters = Voters(self.name, self.replica, wall_ms=clock.wall_ms)
+        self._voters = Voters(self.name, self.replica, wall_ms=clock.wall_ms, votes=self.votes)
         invitation = Invitation()
         invitation.by = world.inviters.get(self.name, "")
         self._bootstrapper = Bootstrapper(
@@ -267,6 +282,7 @@ class SimulatedNode:
             self.name,
             relink=self._relink,
             invitation=invitation,
+            needs_peers=not self.votes,
         )
         self._removals = Removals(self.engine, self._voters, wall_ms=clock.wall_ms)
         hooks = self.engine.hooks
@@ -290,7 +306,13 @@ class SimulatedNode:
             on_silence=lambda peer, silence: self.engine.woken().peer_silent(peer, silence),
             clock_ns=clock.monotonic_ns,
         )
-        self.links.greeter = self._bootstrapper
+        self.links.greeter = self._admitted = AdmittedLinks(
+            self.replica.succession,
+            self._bootstrapper,
+            send=self._send,
+            admit=self.engine.peer_up,
+            refuse=lambda _: world.disk_refused(self.name),
+        )
         self.loop.create_task(self._listen())
 
     async def _listen(self) -> None:
@@ -359,18 +381,21 @@ class SimulatedNode:
 
     def _link_up(self, peer: str, start_id: bytes) -> None:
         self._world.trace.note("link_up", self.name, peer, start_id)
-        self.engine.peer_up(peer)
+        self._admitted.link_up(peer)
 
     def _link_down(self, peer: str, reason: CloseReason) -> None:
         self._world.trace.note("link_down", self.name, peer, reason)
         self._world.reported(self.name, f"link_down.{reason}", peer)
         self._bootstrapper.parted(peer)
-        self.engine.peer_down(peer)
+        if self._admitted.link_down(peer):
+            self.engine.peer_down(peer)
         if reason is CloseReason.UNEXPECTED_PEER:
             self.gossip.announce_anew()
 
     def _message(self, peer: str, channel: Channel, payload: bytes) -> None:
         """Receives a link message. In lossy runs, replication messages are lost, duplicated and reordered."""
+        if not self._admitted.passes(peer, channel, payload):
+            return
         shape = self._world.payload_loss
         if shape is None or channel not in (Channel.REPLICATION, Channel.REPAIR):
             self._take(peer, channel, payload)

@@ -31,6 +31,7 @@ class SimulatedDisk:
     Attributes:
         shape: the disk's current latency and error rate; replaced when the faults end.
         image: the synced data.
+        runs: the replica ids of the node's last runs, oldest first.
         meta: the owning node and cluster, once a store was opened on the disk.
         is_locked: a store has it open.
         is_full: every write fails.
@@ -42,6 +43,7 @@ class SimulatedDisk:
     counts: Counter[str]
     shape: DiskShape
     image: StoreImage = field(default_factory=StoreImage)
+    runs: tuple[bytes, ...] = ()
     meta: StoreMeta | None = None
     is_locked: bool = False
     is_full: bool = False
@@ -72,6 +74,7 @@ class SimulatedDisk:
     def copy_of(self, other: "SimulatedDisk") -> None:
         """Replaces the contents with a copy of another disk, including any corruption."""
         self.image = StoreImage(dict(other.image.state), list(other.image.log))
+        self.runs = other.runs
         self.meta = other.meta
         self._corrupted = other._corrupted
 
