@@ -101,7 +101,7 @@ e2e: setup  ## real nodes on 3, 5 and 9 hosts under faults, over an hour; CELLS=
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts --durable survivor upgrade faults saturated)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts.years)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts.sites)
-	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m pytest tests/e2e/rolling_release.py tests/e2e/mixed_failover.py tests/sdks/node_versions.py)
+	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m pytest tests/e2e/rolling_release.py tests/e2e/hanging_disk.py tests/e2e/mixed_failover.py tests/sdks/node_versions.py)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m pytest tests/stores/scenarios.py)
 	$(if $(CELLS)$(BUDGET),,scripts/kubernetes_programs.sh && $(BIN)/python -m tests.kubernetes lifecycle hosts faults corrections restore migration rendered manifests)
 	$(BIN)/python -m tests.hosts --json --results .e2e.jsonl $(if $(CELLS),--only '$(CELLS)') $(if $(BUDGET),--budget $(BUDGET))

@@ -71,7 +71,7 @@ async def test_first_node_steps_aside_while_its_disk_hangs_and_resumes(nodes: No
         assert ("unknown", "not_applied") == (hung.value.outcome, refused.value.outcome)
         assert (200, 503) == (await probe(a, "live"), await probe(a, "ready"))
         assert await warns(a, "overdue")
-        assert await eventually(lambda: warns(b, "can't write to their disk or database: 'a'"))
+        assert await eventually(lambda: warns(b, "can't write to their disk or their database: 'a'"))
         assert await eventually(lambda: runs_on(without=a))
         assert 2 == await mobile.counter("test", "moved").increment(1)
         assert 3 == await asyncio.to_thread(increment_blocking, a.grpc, c.grpc)

@@ -63,7 +63,7 @@ class Shop:
 
     async def run(self, node: LocalNode, *words: str) -> Ran:
         """Runs a command on a machine."""
-        settings = () if words[:2] in (("members", "remove"), ("state", "reclaim")) else node.arguments
+        settings = () if words[:2] in (("members", "remove"), ("state", "reclaim"), ("status",)) else node.arguments
         return await crdtmesh(*words, *settings, endpoint=node.grpc)
 
 

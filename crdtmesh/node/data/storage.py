@@ -212,12 +212,12 @@ class NodeStorage:
     def outage(self) -> str:
         """The warning about a store that does not work, but may recover; empty without one."""
         store = self.store
-        if store.failure is not None or not (store.is_refusing or store.silent_s >= OUTAGE_S):
-            return ""
-        if store.is_refusing:
+        if store.is_refusing and store.failure is None:
             return Condition.DISK_REFUSES.says(directory=self.config.data_path, reason=store.outage)
-        if self._url is None:
+        if self._url is None and store.silent_s >= OUTAGE_S:
             return Condition.DISK_HANGS.says(directory=self.config.data_path, seconds=round(store.silent_s))
+        if store.failure is not None or store.silent_s < OUTAGE_S:
+            return ""
         reason = store.outage or "no reply"
         return Condition.STORE_UNREACHABLE.says(url=self._url, seconds=round(store.silent_s), reason=reason)
 

@@ -304,7 +304,8 @@ class Condition(Enum):
         "restart the node",
     )
     VOTERS_WITHOUT_DATABASE = _Row(
-        "voters that can't write to their disk or database: {names}{share}; crdtmesh status on them names the cause",
+        "voters that can't write to their disk or their database: {names}{share}; crdtmesh status on them names the "
+        "cause",
     )
     VOTER_WITHOUT_DATA = _Row(
         "{name!r} started without its data, as did more than half of the voters. What they had acknowledged may be "

@@ -310,8 +310,8 @@ class NodeStatus:
     Attributes:
         name, cluster, version, start_id: the node's identity.
         uptime_s: since its start, in seconds.
-        state: "starting", "ready", "draining", "read_only" (the disk refused a write) or "store_unreachable" (calls
-            wait for the database).
+        state: "starting", "ready", "draining", "read_only" (the disk refused a write) or "store_unreachable" (the
+            disk or the database does not answer).
         listeners: its addresses.
         peers, systems: one entry for each.
         hosts: connected actor hosts.
