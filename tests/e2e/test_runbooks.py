@@ -21,6 +21,7 @@ from crdtmesh.sdk.client.client import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked
+from tests.e2e.disks import full_disk, is_ready, is_unready, needs_linux
 from tests.e2e.shop import NAMES, Shop, add, are_the_voters, has, items, warns
 from tests.e2e.watch import status
 from tests.interop.released import has_release, unpack
@@ -48,7 +49,7 @@ async def follow(shop: Shop, title: str, block: int = 0) -> None:
                     token = ran.out.split()[2]
             case _:
                 home = shop.home(node)
-                variables = {"HOME": str(home), "PATH": os.environ["PATH"]}
+                variables = {"HOME": str(home), "PATH": os.environ["PATH"], "DATA_DIR": str(node.folder / node.name)}
                 await asyncio.to_thread(subprocess.run, ["bash", "-c", line], cwd=home, env=variables, check=True)
 
 
@@ -137,6 +138,8 @@ async def test_node_that_was_off_refuses_the_stolen_machine_once_it_has_met_a_me
     await asyncio.gather(stock.start(), till.start())
 
     assert await eventually(lambda: warns(till, "is revoked"))
+    assert await is_unready(till)
+    assert await add(till, "local"), "a revoked node serves its own machine"
     assert not await has(till, "secret")
     assert last_write_s(await items(till), "stock") < met_s
     assert last_write_s(await items(stock), "till") < met_s
@@ -204,6 +207,25 @@ async def test_stock_of_a_stolen_machine_is_freed_also_after_a_restore_from_befo
         assert "crdtmesh state reclaim" in restored.err
     await asyncio.gather(office.start(), stock.start())
     assert await is_sold_after_the_runbook()
+
+
+@needs_linux
+async def test_node_resumes_after_a_full_disk_and_starts_empty_after_a_lost_one(nodes: Nodes) -> None:
+    shop = Shop(nodes)
+    await shop.start()
+    with full_disk(shop.till):
+        assert not await add(shop.till, "in doubt")
+        assert await is_unready(shop.till)
+        assert await warns(shop.till, "refuses writes")
+        await follow(shop, "A hanging, full or lost disk")
+        assert await add(shop.office, "meanwhile", "majority")
+    assert await eventually(lambda: is_ready(shop.till))
+    assert await eventually(lambda: has(shop.office, "in doubt"))
+
+    await follow(shop, "A hanging, full or lost disk", block=1)
+
+    assert await eventually(lambda: add(shop.till, "replaced", "all"))
+    assert await eventually(lambda: has(shop.till, "meanwhile"))
 
 
 async def test_sole_survivor_gets_its_majority_back(nodes: Nodes) -> None:
