@@ -21,6 +21,7 @@ from reference.evidence import evidence  # noqa: E402
 from reference.http import http  # noqa: E402
 from reference.membership import membership  # noqa: E402
 from reference.metrics import metrics  # noqa: E402
+from reference.overload import overload  # noqa: E402
 from reference.python_sdk import python_sdk, python_states  # noqa: E402
 from reference.rules import rules  # noqa: E402
 from reference.services import services  # noqa: E402
@@ -44,6 +45,7 @@ def pages() -> dict[str, str]:
         "membership.md": ("Gossip library API", membership),
         "warnings.md": ("Warnings in the log", warnings),
         "metrics.md": ("Metrics", metrics),
+        "overload.md": ("Overload", overload),
         "rules.md": ("Protocol rules", rules),
         "simulator.md": ("Simulator faults and checks", simulator),
         "evidence.md": ("Simulation record, attacks and anomalies", evidence),

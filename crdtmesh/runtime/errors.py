@@ -21,7 +21,7 @@ the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so the API ser
 | forbidden | not_applied | the caller's role or a policy doesn't allow it |
 | limit_reached | not_applied or unknown | too many watches, calls, jobs, messages or actors, or too large a result |
 | undone | not_applied | the call was rolled back because an earlier call was rejected; retry |
-| mailbox_full | not_applied | 1,024 calls wait for the actor, or too many are in flight; retry later |
+| mailbox_full | not_applied | overload: too many calls wait, or the call cannot meet its deadline; retry later |
 | draining | not_applied or unknown | the node is shutting down; use another node |
 | timeout | not_applied or unknown | the deadline passed; `not_applied` if the call had not reached a host |
 | host_lost | unknown | the host disconnected while it had the call |

@@ -131,7 +131,7 @@ class HandlerError(CallError):
 
 
 class MailboxFull(CallError):
-    """The actor's mailbox or its host's queue is full; retry later."""
+    """The actor, its host or the node is overloaded: a queue is full, or too long for the timeout. Retry later."""
 
     code = "mailbox_full"
 

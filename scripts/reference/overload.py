@@ -1,0 +1,56 @@
+# ruff: noqa: E501 - Markdown has one line for each paragraph
+"""The page with the rules of load shedding."""
+
+_TEXT = """
+A node that gets more requests than it can serve keeps serving at its capacity. It refuses the rest early, with the code `mailbox_full` and the outcome `not_applied`, so they are safe to retry after a pause. For what to do about it, see the [runbook](../operations/runbooks.md).
+
+## Deadlines
+
+A call has one timeout, from the client to the handler. Each step passes on the time that is left, so no clocks are compared. The Python, Go and TypeScript hosts skip a call that has expired or was cancelled before its turn starts.
+
+A call that times out in a mailbox fails as `not_applied`. Once its host has it, the outcome of a timeout is `unknown`, even if the host skips it.
+
+## Queues
+
+| Queue | A request waits for |
+|---|---|
+| A host | Handlers that block it. In Go, these are handlers that occupy all processors. |
+| An actor's mailbox | The actor's earlier turns |
+| A client's stream of reads and updates | The node's event loop, or one of the stream's 1,024 requests in flight |
+| Large updates: over 40 KiB or 64 operations | The node's worker thread |
+
+The node measures a queue while it has a backlog, separately for each action. That takes three turns, and at least 150 ms. It then predicts when each request will end:
+
+- The first request is refused when its wait exceeds one and a half times the time that it has left.
+- From then on, a request must fit with a tenth of its timeout to spare. This ends after a second without a refusal.
+
+Under a lasting overload, the requests that succeed therefore take most of their timeout. Shorter timeouts give shorter queues.
+
+These wait instead of being refused for their deadline: one-way calls, effects, messages, durable calls, jobs, the node's own timers and projections, pipes and forwards, and the later items of a stream. Waiting costs durable work no attempt.
+
+## Fairness
+
+The callers of a busy host take turns. A caller is one client connection, one peer, or the node itself. All HTTP and unary gRPC calls of a node count as one caller. Within a caller's share, its actors take turns, and so do the instances of a template.
+
+One caller's calls to an actor keep their order, and no call passes a one-way call. If a mailbox is full, a new call displaces the last call of a caller that has over twice as many in flight.
+
+## Limits
+
+- Waits inside a handler, such as for a lock or a connection pool, are invisible to the node, because it does not limit how many handlers wait at once. Bound such waits in the handler.
+- Hosts of SDKs before 0.4.0 and Spawn's HTTP hosts have mailboxes that are bounded only by count.
+- A refusal costs the node and the client CPU time too. A flood of the cheapest requests lowers the capacity, so use a [rate limit](../operations/security.md#endpoints) for clients that you do not control.
+
+## Monitoring
+
+| In `crdtmesh status --format json` | Metric | Meaning |
+|---|---|---|
+| `queue.delay_ms` | `crdtmesh_queue_delay_seconds` | The longest wait in a backlog during the last second |
+| `queue.refused` | `crdtmesh_queue_refused_total` | Requests that were refused for their deadline |
+
+`crdtmesh status` also warns for a minute after a refusal. `python -m benchmarks overload` measures a burst of ten times the capacity.
+"""
+
+
+def overload() -> str:
+    """Returns the page."""
+    return _TEXT
