@@ -204,7 +204,7 @@ async def test_stock_of_a_stolen_machine_is_freed_also_after_a_restore_from_befo
         await node.kill()
         shutil.rmtree(nodes.folder / node.name)
         restored = await shop.run(node, "restore", backup, "--data-dir", str(nodes.folder / node.name))
-        assert "crdtmesh state reclaim" in restored.err
+        assert "crdtmesh state reclaim" in restored.out
     await asyncio.gather(office.start(), stock.start())
     assert await is_sold_after_the_runbook()
 

@@ -94,7 +94,7 @@ def restore_command(backup: Path, output: str, replace: bool, **options: object)
     if copied.kept and output != "json":
         click.echo(_POOL_KEPT, err=True)
     if output != "json":
-        click.echo(_STOCK, err=True)
+        click.echo(f"note = {json.dumps(_STOCK)}")  # not on standard error, because cron mails whatever appears there
 
 
 def _done(work: Callable[[], T]) -> T:

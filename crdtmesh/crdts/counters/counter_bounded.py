@@ -210,7 +210,7 @@ class BoundedCounter(DotFunType[Sums]):
         advice = (
             f"{richest.hex()} holds {rights[richest]}; have it transfer some to {own_id.hex()}. Nodes do so by "
             "themselves, and take back what their own earlier runs held once a majority answers: try again. If "
-            "that node is gone permanently, remove it and run crdtmesh state reclaim, or for this counter alone: "
+            "that node was removed, run crdtmesh state reclaim. For this counter alone, if it is gone permanently: "
             f"crdtmesh state update SYSTEM/KEY reclaim '\"{richest.hex()}\"'"
         )
         raise InsufficientRights(

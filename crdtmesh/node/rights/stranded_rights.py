@@ -219,8 +219,11 @@ class StrandedRights:
         try:
             for system in [MESH_SYSTEM, *[each for each in engine.replica.systems() if each != MESH_SYSTEM]]:
                 await engine.requests.read_range_at(system, "", MAJORITY, timeout_ns=_CATCH_UP_NS)
-        except LevelUnreached as error:
-            raise MajorityMissing(f"freeing stock needs a majority of the voters ({error}); start them") from None
+        except LevelUnreached:
+            raise MajorityMissing(
+                "freeing stock needs a majority of the voters, and too few respond. Start them, or remove those that "
+                "are gone permanently with crdtmesh members remove"
+            ) from None
         # Gossip may still show a member's earlier process, whose list lacks the current run.
         peers = sorted(self._starts().keys() - {self._node})
         running = await replica_ids_of(engine, peers)

@@ -232,7 +232,7 @@ def _unreachable(
         return RightsUnreachable(f"{problem}: its peers did not transfer the rights in time; try again")
     held, holder = max(absent)
     return RightsUnreachable(
-        f"{problem}: {holder} holds {held} and cannot be reached; try again later. If that node is gone permanently, "
-        "remove it and run crdtmesh state reclaim, which also frees the stock of replaced and restored nodes. "
-        f"For this counter alone: crdtmesh state update SYSTEM/KEY reclaim '\"{holder}\"'"
+        f"{problem}: {holder} holds {held} and cannot be reached; try again later. If that node was removed, "
+        "replaced or restored, crdtmesh state reclaim frees all its stock. For this counter alone, if it is gone "
+        f"permanently: crdtmesh state update SYSTEM/KEY reclaim '\"{holder}\"'"
     )
