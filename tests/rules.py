@@ -180,6 +180,28 @@ ROWS: Final = (
         ),
     ),
     Row(
+        "Does a stopping voter keep its rights?",
+        "Only if the voters that are off, itself included, could form a majority.",
+        "crdtmesh/node/rights/counter_rights.py",
+        (
+            "tests/unit/crdtmesh/node/rights/test_counter_rights.py::test_voter_keeps_its_rights_if_the_voters_that_are_off_could_form_a_majority"
+        ),
+    ),
+    Row(
+        "Whose rights does `state reclaim` free?",
+        "Those of removed nodes and replaced disks. Those of unknown runs only while all members are running.",
+        "crdtmesh/node/rights/run_owners.py",
+        "tests/unit/crdtmesh/node/rights/test_run_owners.py::test_run_has_ended_only_if_no_member_can_own_it",
+    ),
+    Row(
+        "Does a restore bring back a revoked voter?",
+        "No. A node that starts on a restored store removes the revoked names.",
+        "crdtmesh/node/departure.py",
+        (
+            "tests/e2e/test_runbooks.py::test_stock_of_a_stolen_machine_is_freed_also_after_a_restore_from_before_the_theft"
+        ),
+    ),
+    Row(
         "Which node sells if each needs the other's rights?",
         "The one with the lower replica id.",
         "crdtmesh/runtime/messaging/rights_exchange.py",
