@@ -41,7 +41,7 @@ _NAME_CHARS_MAX: Final = 48  # with the suffix "-app", the limit for the name of
 @click.argument("folder", metavar="NAME", type=click.Path(path_type=Path))
 @format_option
 def command(folder: Path, output: str) -> None:
-    """Create a Python project with an actor, a test, and files to deploy it by systemd or Kubernetes.
+    """Create a Python project with an actor, a test and deployment files.
 
     NAME is a new or empty folder. Its last part also names the package, the actor system and the ActorHost. It must not
     be the name of an installed package. The project gets a wheel of this crdtmesh, so that it installs on any machine.
