@@ -152,6 +152,24 @@ ROWS: Final = (
         "tests/unit/crdtmesh/edge/test_policies.py::test_deny_wins_and_one_allow_is_enough",
     ),
     Row(
+        "How many turns does a host get?",
+        "About 50 ms of turns that it has not started. Turns that are running do not count.",
+        "crdtmesh/runtime/registry/start_window.py",
+        "tests/unit/crdtmesh/runtime/turns/test_backlogs.py::test_async_or_older_host_gets_all_turns_at_once",
+    ),
+    Row(
+        "What if a call cannot meet its deadline?",
+        "It is refused as `not_applied` while it is still in the mailbox. Durable work and one-way calls wait.",
+        "crdtmesh/runtime/turns/backlogs.py",
+        "tests/unit/crdtmesh/runtime/turns/test_backlogs.py::test_calls_are_refused_long_before_their_deadline",
+    ),
+    Row(
+        "Which waiting call does a host get next?",
+        "Round robin among callers, then among each caller's actors, then among instances.",
+        "crdtmesh/runtime/turns/fair_order.py",
+        "tests/unit/crdtmesh/runtime/turns/test_backlogs.py::test_bystander_passes_a_backlog",
+    ),
+    Row(
         "What if an actor is busy?",
         "The call waits in its mailbox. A full mailbox refuses it.",
         "crdtmesh/runtime/routing/router.py",

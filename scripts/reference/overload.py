@@ -2,7 +2,7 @@
 """The page with the rules of load shedding."""
 
 _TEXT = """
-A node that gets more requests than it can serve keeps serving at its capacity. It refuses the rest early, with the code `mailbox_full` and the outcome `not_applied`, so they are safe to retry after a pause. For what to do about it, see the [runbook](../operations/runbooks.md).
+A node that gets more requests than it can serve keeps serving at its capacity. It refuses the rest early, with the code `mailbox_full` and the outcome `not_applied`, so they are safe to retry after a pause. For what to do about it, see the [runbook](../operations/runbooks.md#an-overloaded-node).
 
 ## Deadlines
 

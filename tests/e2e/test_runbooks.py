@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,7 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.identity.keys import read_keys
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.sdk.errors import MailboxFull
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked
@@ -257,3 +259,21 @@ async def test_expired_nodes_serve_and_rejoin_and_an_ageing_node_renews_itself(n
 
     assert await eventually(lambda: has(shop.stock, "isolated"))
     assert await eventually(is_renewed)
+
+
+async def test_overloaded_node_refuses_updates_says_so_and_recovers(nodes: Nodes) -> None:
+    shop = Shop(nodes)
+    await shop.start()
+    operations = [Operation("add", (number,)) for number in range(60)]
+    async with Client(shop.office.grpc) as client:
+
+        async def is_refused() -> bool:
+            update = partial(client.state.update, "test", type_name="ORSet", operations=operations, timeout=0.6)
+            results = await asyncio.gather(*(update(f"cart-{each}") for each in range(1_000)), return_exceptions=True)
+            return any(isinstance(result, MailboxFull) and result.outcome == "not_applied" for result in results)
+
+        assert await eventually(is_refused)
+    await follow(shop, "An overloaded node")
+
+    assert await warns(shop.office, "refused for overload")
+    assert await eventually(lambda: add(shop.office, "milk"))
