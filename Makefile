@@ -7,7 +7,7 @@ USABLE := $(VENV)/.usable
 DEVELOPMENT := '.[dev,uvloop,text]'
 
 .PHONY: install help trial demo setup test test-all test-previous lint proto reference docs constraints wheel wheels \
-	test-random test-deep test-nightly seeds fuzz e2e figures clean
+	test-random test-deep test-nightly seeds together fuzz e2e figures clean
 
 define make_venv
 @$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name it with make PYTHON=..."; exit 1; }
@@ -108,6 +108,9 @@ e2e: setup  ## real nodes on 3, 5 and 9 hosts under faults, over an hour; CELLS=
 
 seeds: setup  ## fresh simulator seeds on compiled cores, 15 minutes; FIRST=300001
 	$(BIN)/python scripts/compiled.py -m simulations fresh $(if $(BUDGET),--budget $(BUDGET)) $(if $(FIRST),--first $(FIRST))
+
+together: setup  ## all features together on real nodes with compiled cores, 15 minutes; SEED=7
+	$(BIN)/python scripts/compiled.py -m tests.together $(if $(BUDGET),--budget $(BUDGET)) $(if $(SEED),--seed $(SEED))
 
 test-nightly: setup  ## 2,000 simulator seeds and all planted bugs, several hours; SEEDS=1:200
 	$(BIN)/python -m simulations run --seeds $(or $(SEEDS),1:2000) --require-all --resume .nightly.jsonl --json $(if $(BUDGET),--budget $(BUDGET))

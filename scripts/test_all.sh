@@ -97,6 +97,7 @@ stage "slow unit tests and seeds" pytest -n 3 --dist worksteal -m slow tests/uni
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
 stage "e2e" e2e tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
+stage "all features together" pytest tests/together
 stage "stores" e2e tests/stores
 stage "kubernetes" kubernetes
 stage "previous release" "$PYTHON" -m tests.previous --part sdk

@@ -1,0 +1,186 @@
+"""The application under test: a shop in every release that `Release` describes, and its head office."""
+
+import asyncio
+import json
+import os
+from dataclasses import dataclass, field, make_dataclass
+from decimal import Decimal
+
+from crdtmesh.sdk import Context, LWWMap, PNCounter, Retry, System, action, applies, evolves, follows, listens, timer
+from tests.together.model import EXTRA_DEFAULT, Release
+
+
+@dataclass
+class Ids:
+    ids: list[str] = field(default_factory=list)
+
+
+@dataclass
+class Sold:
+    sale: str
+    amount: Decimal
+
+
+@dataclass
+class Marked:
+    number: int
+    value: int
+
+
+@dataclass
+class Product:
+    name: str
+    cents: int = 95
+
+
+class Ledger:
+    """No handler is idempotent, so every repeat shows."""
+
+    @action
+    def record(self, ctx: Context[Ids], name: str) -> None:
+        ctx.state.ids.append(name)
+
+    @action
+    def read(self, ctx: Context[Ids]) -> Ids:
+        return ctx.state
+
+
+class Slow(Ledger):
+    @action
+    async def record(self, ctx: Context[Ids], name: str) -> None:
+        await asyncio.sleep(0.02)
+        ctx.state.ids.append(name)
+
+
+class Subscriber(Ledger):
+    @listens("news")
+    def receive_news(self, ctx: Context[Ids], name: str) -> None:
+        ctx.state.ids.append(name)
+
+
+class Clock(Ledger):
+    @timer(cron="@every 2s")
+    def strike(self, ctx: Context[Ids]) -> None:
+        ctx.state.ids = [*ctx.state.ids[-100:], ctx.metadata["crdtmesh.tick"]]
+
+
+class Till(Ledger):
+    @action
+    def order(self, ctx: Context[Ids], name: str) -> None:
+        ctx.effect("outbox", "record", name, keep=True)
+
+    @action
+    def export(self, ctx: Context[Ids], name: str) -> None:
+        ctx.effect("office", "record", name, system="office", keep=True)
+
+    @action
+    def charge(self, ctx: Context[Ids], name: str) -> None:
+        ctx.submit("worker", "work", name, answers="charged")
+
+    @action
+    def charged(self, ctx: Context[Ids], name: str | None) -> None:
+        ctx.state.ids.append(name or f"a job failed: {ctx.error}")
+
+
+class Worker:
+    @action(retry=Retry(attempts=100, backoff="200ms", max_backoff="1s"))
+    async def work(self, ctx: Context, name: str) -> str:
+        await ctx.actor("shop", "nested").record(name)
+        await asyncio.sleep(0.5)  # so that events interrupt jobs that have written
+        return name
+
+
+class Takings:
+    @action
+    def add(self, ctx: Context[PNCounter], amount: int) -> None:
+        ctx.state.increment(amount)
+
+    @action
+    def read(self, ctx: Context[PNCounter]) -> int:
+        return ctx.state.value
+
+
+class Prices:
+    @action
+    def put(self, ctx: Context[LWWMap[Product]], name: str) -> None:
+        ctx.state[name] = Product(name)
+
+    @action
+    def read(self, ctx: Context[LWWMap[Product]]) -> Ids:
+        return Ids(sorted(product.name for product in ctx.state.values()))
+
+
+def account_class(release: Release) -> type:
+    def renaming(number: int):
+        def rename(_: str, stored: dict) -> dict:
+            points = stored.pop(f"points{number}")
+            return {**stored, f"points{number + 1}": points}
+
+        return rename
+
+    fields = [("total", Decimal, Decimal("0.00")), (release.points, int, 0)]
+    fields += [(f"extra{number}", int, EXTRA_DEFAULT) for number in release.fields]
+    state = make_dataclass("Account", fields, bases=(Ids,), namespace={"__module__": __name__})
+    upcasters = [renaming(number) for number in range(release.field_name)]
+    return evolves(upcast=upcasters)(state) if upcasters else state
+
+
+def account_actor(release: Release) -> type:
+    class Customer:
+        @action
+        def mark(self, ctx: Context, number: int, value: int) -> None:
+            ctx.emit(Marked(number, value))
+
+        @action
+        def read(self, ctx: Context):
+            return ctx.state
+
+        @applies
+        def sold(self, state, event: Sold) -> None:
+            state.ids.append(event.sale)
+            state.total += event.amount
+            setattr(state, release.points, getattr(state, release.points) + 1)
+
+        @applies
+        def marked(self, state, event: Marked) -> None:
+            setattr(state, f"extra{event.number}", event.value)
+
+    def buy(self, ctx: Context, sale: str, amount: Decimal) -> None:
+        ctx.emit(Sold(sale, amount))
+
+    def optional(number: int):
+        return lambda self, ctx: number
+
+    def declare(name: str, function, **options) -> None:
+        function.__name__ = name
+        setattr(Customer, name, action(**options)(function))
+
+    declare(release.action, buy, was=[f"buy{number}" for number in range(release.action_name)])
+    for number in release.actions:
+        declare(f"optional{number}", optional(number))
+    return Customer
+
+
+def shop_of(release: Release) -> System:
+    class Audit(Ledger):
+        @follows(release.template, from_start=True)
+        def count(self, ctx: Context[Ids], event: Sold) -> None:
+            ctx.state.ids.append(event.sale)
+
+    system = System("shop")
+    optional = [f"optional{number}" for number in release.actors]
+    system.actor("direct", "outbox", "delayed", "nested", *optional, state=Ids)(Ledger)
+    for name, actor in {"slow": Slow, "topic": Subscriber, "clock": Clock, "replies": Till, "audit": Audit}.items():
+        system.actor(name, state=Ids)(actor)
+    system.actor("worker")(Worker)
+    system.actor("takings", state=PNCounter)(Takings)
+    system.actor("prices", state=LWWMap[Product])(Prices)
+    was = [f"account{number}" for number in range(release.actor_name)]
+    template = system.actor(release.template, unnamed=True, state=account_class(release), history="90d", was=was)
+    template(account_actor(release))
+    return system
+
+
+shop = shop_of(Release(**json.loads(os.environ.get("TOGETHER_RELEASE", "{}"))))
+office = System("office")
+office.actor("office", state=Ids)(Ledger)

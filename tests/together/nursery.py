@@ -1,0 +1,83 @@
+"""A nursery (see `tests.nursery`) for one version of crdtmesh. Besides commands, it forks hosts, and nodes that can be
+partitioned like those of `crdtmesh trial`."""
+
+from __future__ import annotations
+
+import ctypes
+import gc
+import importlib
+import os
+import pkgutil
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Mapping
+from typing import BinaryIO
+
+from tests.nursery.node import ROOT, Forked, _fork
+
+PR_SET_PDEATHSIG = 1
+# Packages whose modules nodes, hosts and commands would import as they need them.
+PRELOADED = ("crdtmesh.cli", "crdtmesh.identity", "crdtmesh.mirror", "crdtmesh.sdk", "gossip")
+
+
+class Nursery:
+    """`variables` select the version, and apply to every fork."""
+
+    def __init__(self, variables: Mapping[str, str]) -> None:
+        inherited = {key: value for key, value in os.environ.items() if not key.startswith("CRDTMESH_")}
+        self._environment = {**inherited, **variables}
+        self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        with theirs:
+            self._process = subprocess.Popen(
+                [sys.executable, "-m", __name__, str(theirs.fileno())],
+                stdin=subprocess.DEVNULL,
+                stdout=theirs.fileno(),  # unused, but must not be seekable, like a node's output
+                cwd=ROOT,
+                env=self._environment,
+                pass_fds=(theirs.fileno(),),
+                start_new_session=True,
+            )
+
+    async def fork(self, *arguments: str, folder: str, log: BinaryIO, **variables: str) -> Forked:
+        """Starts `crdtmesh ...`, `host ...` or `node CONTROL-SOCKET ...`."""
+        environment = {**self._environment, **variables}
+        return await _fork(self._socket, {"arguments": [*arguments], "folder": folder, "environment": environment}, log)
+
+    def close(self) -> None:
+        """Ends the nursery, and with it all its forks."""
+        self._socket.close()
+        self._process.wait()
+
+
+def main() -> None:
+    from tests.nursery import process  # noqa: I001 - first, as it explains
+    from crdtmesh.cli.node.up import command as up
+    from crdtmesh.node.members.injected_partitions import InjectedPartitions
+    from crdtmesh.sdk.host import host
+
+    process.load_node()
+    process.loop_factory()
+    for package in map(importlib.import_module, PRELOADED):
+        for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
+            if not module.name.endswith("__main__"):
+                importlib.import_module(module.name)
+    gc.collect()
+    gc.freeze()
+    arguments = process.serve(socket.socket(fileno=int(sys.argv[1])))
+    if arguments is None:
+        return
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+    program, *sys.argv[1:] = arguments
+    if program == "host":
+        sys.exit(host.main(owns_process=True))
+    if program == "node":
+        control = socket.socket(socket.AF_UNIX)
+        control.connect(sys.argv[1])
+        up.main(sys.argv[2:], obj=InjectedPartitions(control))
+    process.run_command()
+
+
+if __name__ == "__main__":
+    main()
