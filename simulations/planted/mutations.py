@@ -22,6 +22,7 @@ from simulations.planted.handovers import PLANTED as PLANTED_HANDOVERS
 from simulations.planted.histories import PLANTED as PLANTED_HISTORIES
 from simulations.planted.jobs import PLANTED as PLANTED_JOBS
 from simulations.planted.messages import PLANTED as PLANTED_MESSAGES
+from simulations.planted.outages import PLANTED as PLANTED_OUTAGES
 from simulations.planted.outbox_calls import PLANTED as PLANTED_OUTBOX_CALLS
 from simulations.planted.patching import Patch
 from simulations.planted.projections import PLANTED as PLANTED_PROJECTIONS
@@ -57,6 +58,7 @@ BUGS: Final = (
     *PLANTED_MESSAGES,
     *PLANTED_JOBS,
     *PLANTED_FAILOVERS,
+    *PLANTED_OUTAGES,
     *PLANTED_STOPS,
     *PLANTED_BLACKBOX,
     *PLANTED_AGREEMENT,

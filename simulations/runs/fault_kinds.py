@@ -23,6 +23,8 @@ FAULTS: Final = {
     "directory_copied": "a node starts on a copy of another node's data directory",
     "disk_full": "every write fails for a while",
     "disk_refused": "a node finds that its old disk cannot be merged, and gets an empty one",
+    "disk_hangs": "no commit finishes for up to 50 s, on one node or on all, and then the node resumes",
+    "disk_refuses": "like `disk_hangs`, but the disk reports an error and the store repeats the commit",
     "duplication": "a packet is duplicated",
     "firewall": "a firewall resets and refuses the connections of a live process",
     "host_crash": "the process with the actors ends, and the node does not",

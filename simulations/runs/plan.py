@@ -81,6 +81,7 @@ class FaultPlan:
         all_at_once: share of the crashes that hit all nodes.
         kills: number of crashes between two closely spaced commits, such as the commits of one turn.
         vanishings: number of machines that power off without closing their connections.
+        hanging_disks: how often a disk, or every disk, holds back all commits while its node keeps running.
         firewalls: how often a firewall rejects the connections of a live node.
         orderly_stops: how often a node stops in an orderly way while two other nodes have no link.
     """
@@ -106,6 +107,7 @@ class FaultPlan:
     stalls: int = 0
     slow_spells: int = 0
     full_disks: int = 0
+    hanging_disks: int = 0
     clock_jumps: int = 0
     clock_drifts: int = 0
     clock_freezes: int = 0

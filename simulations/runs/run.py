@@ -36,6 +36,7 @@ from simulations.clients.workload import Client
 from simulations.flows.jobs import JobWork
 from simulations.flows.workload import FlowWork
 from simulations.messages.workloads import message_workloads
+from simulations.outages.hanging_disks import HangingDisks, with_hanging_disks
 from simulations.runs import small_plans
 from simulations.runs.ageing import with_ageing
 from simulations.runs.drawing import draw_plan
@@ -174,6 +175,8 @@ class Run:
             found.append(JobWork(plan, self.cluster, **shared))
         if plan.blackbox is not None:
             found.append(BlackBoxWork(plan.blackbox, self.cluster, **shared))
+        if plan.faults.hanging_disks:
+            found.append(HangingDisks(plan, self.cluster, self._streams.stream("hanging disks")))
         return found
 
     def _client(self, number: int, workload: WorkloadPlan) -> Client:
@@ -495,7 +498,7 @@ def _full_plan(seed: int, options: RunOptions) -> RunPlan:
     # How long updates are batched before a push: the production value, or longer, so that more happens meanwhile.
     batch_ns = streams.stream("plan", "gathered").choice((PUSH_BATCH_NS, PUSH_BATCH_NS, 100_000_000))
     replication = replace(plan.replication, offload_bytes_min=bytes_min, push_batch_ns=batch_ns)
-    plan = replace(plan, replication=replication)
+    plan = with_hanging_disks(replace(plan, replication=replication), streams.stream("plan", "hanging disks"))
     if not options.actors:
         return plan
     rng = streams.stream("actors")

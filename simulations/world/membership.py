@@ -1,10 +1,13 @@
 """Drives a simulated node's membership core on the node's loop, in place of the gossip agent."""
 
+import contextlib
 import random
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final, Protocol
 
 from crdtmesh.node.mesh_tag import TAG, MeshTag, decode
+from gossip import GossipError
 from gossip.config import SwimConfig
 from gossip.identity import Endpoint
 from gossip.messages import MemberState
@@ -91,6 +94,8 @@ class SimulatedGossip:
         self._clock = clock
         self._rng = rng
         self._changed = changed
+        self._tag = tag
+        self._ignores_outages = True
         self._unread = 0
         self._wake_ns: int | None = None
         self.swim = Swim(
@@ -132,6 +137,25 @@ class SimulatedGossip:
             if member.is_present and tag is not None:
                 found[str(member.name)] = tag
         return found
+
+    def peer_tags(self) -> dict[str, MeshTag]:
+        """Returns `present` without this node."""
+        return {name: tag for name, tag in self.present().items() if name != self.name}
+
+    def set_store_outage(self, *, is_announced: bool, may_be_shared: bool) -> None:
+        """See `Membership.set_store_outage`."""
+        if may_be_shared != self._ignores_outages:
+            self._ignores_outages = may_be_shared
+            self._changed()
+        if is_announced != self._tag.has_store_outage:
+            self._tag = replace(self._tag, is_read_only=is_announced, has_store_outage=is_announced)
+            with contextlib.suppress(GossipError):  # this node has left
+                self.swim.set_meta(encode_tags({TAG: self._tag.encode()}), now_ns=self._clock.monotonic_ns())
+            self._settle()
+
+    def read_only(self) -> set[str]:
+        """See `Membership.read_only`."""
+        return set() if self._ignores_outages else {name for name, tag in self.present().items() if tag.is_read_only}
 
     def table(self) -> dict[str, MemberState]:
         """Returns the state of each member in this node's table."""

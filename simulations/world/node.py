@@ -22,6 +22,7 @@ from crdtmesh.node.departure import leave
 from crdtmesh.node.members.admitted_links import AdmittedLinks
 from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
 from crdtmesh.node.rights.own_rights import RUNS_MAX
+from crdtmesh.node.store_outages import Fitness, Health
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
@@ -134,6 +135,8 @@ class SimulatedNode:
         engine: drives replica and runtime.
         gossip: the membership.
         links: the connections to peers.
+        store: the process's handle on its disk.
+        fitness: how the node treats its callers; it changes only after `watch_store`.
     """
 
     def __init__(
@@ -149,11 +152,12 @@ class SimulatedNode:
         self._rng = rng
         self._ready: list[Callable[[], None]] = []
         self._is_ready = False
+        self.fitness = Fitness()
         self.loop = VirtualLoop(  # type: ignore[abstract]  # it has what production uses
             name, scheduler=world.scheduler, clock=clock, rng=rng, failed=world.failed, wires=world.links
         )
-        self._store = SimulatedStore(node=name, cluster=CLUSTER, completion=self._stored, disk=disk)
-        meta = self._store.open()
+        self.store = SimulatedStore(node=name, cluster=CLUSTER, completion=self._stored, disk=disk)
+        meta = self.store.open()
         self.replica = RecordedReplica(
             world.replication_options,
             node=name,
@@ -164,9 +168,9 @@ class SimulatedNode:
         )
         self.replica.recorder = self
         try:
-            self.replica.load(self._store.load())
+            self.replica.load(self.store.load())
         except StorageError:
-            self._store.crash()
+            self.store.crash()
             raise
         self.earlier_runs = [run.hex() for run in disk.runs]
         if world.fold_lag:
@@ -203,12 +207,17 @@ class SimulatedNode:
             self.gossip.crash()
             self.calls.lost()
         self._world.links.killed(self.loop)
-        self._store.crash()
+        self.store.crash()
 
     @property
     def is_ready(self) -> bool:
         """Whether the engine has started."""
         return self._is_ready
+
+    def watch_store(self) -> None:
+        """Makes the node step aside while its store does not work."""
+        health = Health(self.name, self.engine, self.store, self.gossip, partial(setattr, self, "fitness"))
+        self._health = self.loop.create_task(health.run())
 
     def wall_ms(self) -> int:
         """The wall clock of its machine."""
@@ -366,7 +375,7 @@ class SimulatedNode:
 
     def _write(self, seq: int, records: Sequence[Record]) -> None:
         self._world.trace.note("persist", self.name, seq, *_as_fields(records))
-        self._store.write(seq, records)
+        self.store.write(seq, records)
         self._world.wrote(self.name)
 
     def _stored(self, seq: int, error: str | None) -> None:
@@ -445,7 +454,8 @@ class SimulatedNode:
         present = self.gossip.present()
         self.links.set_peers({name: PeerAddress(name, tag.link_port, tag.start_id) for name, tag in present.items()})
         starts = {name: tag.start_id.hex() for name, tag in present.items()}
-        self._announcer.members_changed(starts, {name: tag.abilities for name, tag in present.items()})
+        abilities = {name: tag.abilities for name, tag in present.items()}
+        self._announcer.members_changed(starts, abilities, self.gossip.read_only())
 
     def _entry_changed(self, key: EntryKey) -> None:
         self._voters.entry_changed(key)

@@ -15,8 +15,9 @@ from typing import Final
 from crdtmesh.persistence.base import Completion, Loaded, Record, StoreImage, StoreMeta
 from crdtmesh.persistence.errors import CorruptRecord, StoreInUse
 from crdtmesh.persistence.memory import check_meta
+from crdtmesh.persistence.threaded import COMMIT_S
 from simulations.runs.plan import DiskShape
-from simulations.world.scheduler import Scheduler
+from simulations.world.scheduler import SECOND_NS, Scheduler
 
 # Probability that the transaction in flight at a crash is complete on disk.
 IN_FLIGHT_SURVIVES: Final = 0.5
@@ -116,6 +117,31 @@ class SimulatedStore:
         self._in_flight: list[tuple[int, Sequence[Record]]] = []
         self._failure: str | None = None
         self._is_open = False
+        self._began_ns = 0
+        # While commits are held back: the error with which the disk refuses them, or "" if it hangs.
+        self._held: str | None = None
+        self.is_stuck = False
+
+    def hold(self, *, error: str) -> None:
+        """Lets no transaction finish until `release`. `is_stuck` is set once one should have."""
+        self._held = error
+
+    def release(self) -> None:
+        """Lets transactions finish again."""
+        was_stuck, self.is_stuck, self._held = self.is_stuck, False, None
+        if was_stuck:
+            self._finish(self._in_flight)
+
+    @property
+    def silent_s(self) -> float:
+        """The time by which the transaction in flight is overdue."""
+        running_s = (self._disk.scheduler.now_ns - self._began_ns) / SECOND_NS
+        return max(0.0, running_s - COMMIT_S) if self._in_flight else 0.0
+
+    @property
+    def refusal(self) -> str:
+        """Why the store has failed, or the disk refuses the transaction in flight; empty otherwise."""
+        return self._failure or (self._held if self.is_stuck else None) or ""
 
     def open(self) -> StoreMeta:
         """Locks the disk and checks that it belongs to this node and cluster."""
@@ -173,11 +199,15 @@ class SimulatedStore:
 
     def _begin(self) -> None:
         self._in_flight, self._queue = self._queue, []
+        self._began_ns = self._disk.scheduler.now_ns
         self._disk.scheduler.after(self._disk.sync_ns(), partial(self._finish, self._in_flight))
 
     def _finish(self, transaction: list[tuple[int, Sequence[Record]]]) -> None:
         if self._in_flight is not transaction or not self._is_open:
             return  # the store crashed or was closed meanwhile
+        if self._held is not None:
+            self.is_stuck = True
+            return
         if self._failure is None:
             self._failure = self._disk.sync_error()
         if self._failure is None:
