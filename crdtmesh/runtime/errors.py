@@ -26,7 +26,7 @@ the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so the API ser
 | timeout | not_applied or unknown | the deadline passed; `not_applied` if the call had not reached a host |
 | host_lost | unknown | the host disconnected while it had the call |
 | peer_lost | not_applied or unknown | the actor moved to another node during the call, or its node became unreachable |
-| storage_failed | not_applied or unknown | the node is read-only, or its disk failed during the call |
+| storage_failed | not_applied or unknown | the node's store does not work, or the node is revoked; use another node |
 
 A turn may pass its call on to another actor, by a *pipe* or *forward*. If that second call fails, the outcome is
 `unknown` whatever the code, because the first turn has taken effect. The following three codes are normally
