@@ -115,5 +115,5 @@ class AdmittedLinks:
     def _own(self) -> list[str]:
         if not set(self._succession.systems.names) - {MESH_SYSTEM}:
             return []
-        self._succession.ledger.refresh()
+        self._succession.ledger.refresh(pages_max=1)
         return [_LEDGER if self._succession.ledger.pages else _NO_LEDGER]

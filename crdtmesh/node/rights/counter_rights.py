@@ -36,8 +36,8 @@ A transfer takes two round trips and a commit, unless there are tens of thousand
 
 _ASK_TIMEOUT_NS: Final = 1_000_000_000
 
-AT_ONCE: Final = 256
-"""Counters to handle before yielding to the event loop, which takes about 10 ms."""
+AT_ONCE: Final = 16
+"""Counters to handle before yielding to the event loop. That takes about 30 ms if each has a hundred unfolded rows."""
 
 
 async def transfer_rights(engine: Engine, peers: Collection[str], *, wall_ms: int, will_return: bool = False) -> int:
@@ -128,7 +128,9 @@ def held(replica: Replica, replica_ids: set[str]) -> dict[str, dict[EntryKey, in
     return held_in(replica, all_counters(replica), replica_ids)
 
 
-def reclaimable(replica: Replica, earlier: Sequence[str]) -> dict[str, dict[EntryKey, int]]:
+def reclaimable(
+    replica: Replica, counters: Iterable[EntryKey], earlier: Sequence[str]
+) -> dict[str, dict[EntryKey, int]]:
     """Returns the rights of the earlier runs (oldest first) that a starting node reclaims, by counter.
 
     A run without rights is included if a giver with many receivers could credit it instead of adding the current run.
@@ -136,7 +138,7 @@ def reclaimable(replica: Replica, earlier: Sequence[str]) -> dict[str, dict[Entr
     """
     found: dict[str, dict[EntryKey, int]] = {}
     runs = set(earlier)
-    for key in all_counters(replica):
+    for key in counters:
         for run, amounts in held_in(replica, [key], runs).items():
             found.setdefault(run, {}).update(amounts)
         view = replica.read(key)

@@ -22,7 +22,7 @@ import asyncio
 import contextlib
 import json
 import logging
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -32,7 +32,7 @@ from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.node.background import start_task
-from crdtmesh.node.rights.counter_rights import AT_ONCE, held, held_in, reclaimable
+from crdtmesh.node.rights.counter_rights import AT_ONCE, all_counters, held, held_in, reclaimable
 from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS, NodeFiles
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
@@ -79,8 +79,12 @@ _LATE_PAUSE_S: Final = 0.2
 # it was off, which only its peers can tell it.
 _OFFLINE_AFTER_S: Final = 2.5
 
+# Updates that reclaim rights and wait for their commits together.
+_IN_FLIGHT_MAX: Final = 256
+
 # The rights of each run, by counter.
 _Rights = Mapping[str, Mapping[EntryKey, int]]
+_RightsIn = Callable[[Replica, Sequence[EntryKey], Sequence[str]], _Rights]
 
 
 class NeverCopied(NamedTuple):
@@ -170,7 +174,7 @@ class OwnRights:
         self._offline_at_s = float("inf")
         self._engine = engine
         self._wanted = asyncio.Event()
-        rights = reclaimable(engine.replica, earlier)
+        rights = reclaimable(engine.replica, all_counters(engine.replica), earlier)
         engine.woken().await_rights(key for counters in rights.values() for key in counters)
         self._counters = {key: gone for gone, counters in rights.items() for key in counters}
         self._changed: set[EntryKey] = set()
@@ -203,7 +207,7 @@ class OwnRights:
         await self._wanted.wait()
         calls = PendingCalls(self._engine)
         with contextlib.suppress(CommitLost):  # a disk failure is logged elsewhere
-            await self._keep_taking_back(calls, partial(reclaimable, self._engine.replica))
+            await self._keep_taking_back(calls, self._reclaimable)
         self._nothing_awaited()
         self._tasks.append(start_task(self._take_late_transfers(calls), name="late rights"))
         with contextlib.suppress(NotAgreed, CommitLost):  # the next update of each counter folds them too
@@ -216,23 +220,35 @@ class OwnRights:
                 await asyncio.sleep(_LATE_PAUSE_S)
                 self._has_changes.clear()
                 changed, self._changed = list(self._changed), set()
-                for begin in range(0, len(changed), AT_ONCE):
-                    batch = changed[begin : begin + AT_ONCE]
-                    await self._keep_taking_back(calls, partial(held_in, self._engine.replica, batch))
-                    await asyncio.sleep(0)
+                await self._keep_taking_back(calls, partial(self._scan, held_in, changed))
 
-    async def _keep_taking_back(self, calls: PendingCalls, rights_of: Callable[[Sequence[str]], _Rights]) -> None:
+    async def _reclaimable(self) -> _Rights:
+        return await self._scan(reclaimable, list(all_counters(self._engine.replica)))
+
+    async def _scan(self, rights_in: _RightsIn, counters: Sequence[EntryKey]) -> _Rights:
+        """Returns the rights of the earlier runs in these counters, and yields to the event loop in between."""
+        found: dict[str, dict[EntryKey, int]] = {}
+        for begin in range(0, len(counters), AT_ONCE):
+            if begin:
+                await asyncio.sleep(0)
+            for run, amounts in rights_in(
+                self._engine.replica, counters[begin : begin + AT_ONCE], self._earlier
+            ).items():
+                found.setdefault(run, {}).update(amounts)
+        return found
+
+    async def _keep_taking_back(self, calls: PendingCalls, rights_of: Callable[[], Awaitable[_Rights]]) -> None:
         """Reclaims the counter rights of earlier processes once this node has caught up and a majority responds."""
         has_taken_offline = False
         while True:
             with contextlib.suppress(NotAgreed):
                 if self._promise is not None and not _reaches_majority(self._engine, self._promise.node):
                     if not has_taken_offline and asyncio.get_running_loop().time() >= self._offline_at_s:
-                        if await self._take_offline(calls, self._promise, rights_of(self._earlier)):
+                        if await self._take_offline(calls, self._promise, await rights_of()):
                             return
                         has_taken_offline = True
                 elif self._engine.replica.is_reconciled:
-                    _, lost = await _take(self._engine, calls, self._earlier, rights_of(self._earlier))
+                    _, lost = await _take(self._engine, calls, self._earlier, await rights_of())
                     self._earlier = [run for run in self._earlier if run not in lost]
                     if lost and self._on_lost is not None:
                         self._on_lost(lost)
@@ -250,7 +266,7 @@ class OwnRights:
         held_by = [(run, key) for run, counters in rights.items() for key, amount in counters.items() if amount]
         certain = [key for run, key in held_by if run in runs and not durability.of(key)]
         counters = dict.fromkeys(certain)
-        await reclaim_runs(calls, [(key, _accounts(replica, key, runs)) for key in counters])
+        await reclaim_runs(calls, ((key, _accounts(replica, key, runs)) for key in counters))
         if counters:
             logs.event(_LOG, logging.INFO, "rights.taken_back", counters=len(counters))
         self._nothing_awaited()
@@ -264,14 +280,12 @@ class OwnRights:
         # Repeating a claim folds. It is repeated only if it was made, because otherwise it would take the rights.
         own = replica.replica_id
         counters, self._counters = list(self._counters.items()), {}
-        for begin in range(0, len(counters), AT_ONCE):
-            repeated = [
-                (key, [gone])
-                for key, gone in counters[begin : begin + AT_ONCE]
-                if (view := replica.peek(key)) and BOUNDED_COUNTER.holder(view.store, bytes.fromhex(gone)) == own
-            ]
-            await reclaim_runs(calls, repeated)
-            await asyncio.sleep(0)
+
+        def repeated(key: EntryKey, gone: str) -> list[str]:
+            view = replica.peek(key)
+            return [gone] if view and BOUNDED_COUNTER.holder(view.store, bytes.fromhex(gone)) == own else []
+
+        await reclaim_runs(calls, ((key, repeated(key, gone)) for key, gone in counters))
 
     def _nothing_awaited(self) -> None:
         self._engine.woken().await_rights(())
@@ -312,7 +326,7 @@ async def _take(engine: Engine, calls: PendingCalls, earlier: Sequence[str], rig
             break
         won.add(gone)
     counters = [key for gone in earlier if gone in won for key in rights.get(gone, ())]
-    await reclaim_runs(calls, [(key, _accounts(engine.replica, key, won - {own})) for key in dict.fromkeys(counters)])
+    await reclaim_runs(calls, ((key, _accounts(engine.replica, key, won - {own})) for key in dict.fromkeys(counters)))
     # An empty account needs a separate update, because the counter refuses the claim if no giver needs it any more.
     empty = [(key, [gone]) for gone in rights if gone in won for key, amount in rights[gone].items() if not amount]
     await reclaim_runs(calls, empty)
@@ -330,18 +344,27 @@ def _accounts(replica: Replica, key: EntryKey, runs: set[str]) -> list[str]:
     return [run.hex() for run, amount in rights.items() if amount and run.hex() in runs]
 
 
-async def reclaim_runs(calls: PendingCalls, counters: Sequence[tuple[EntryKey, list[str]]]) -> None:
+async def reclaim_runs(calls: PendingCalls, counters: Iterable[tuple[EntryKey, list[str]]]) -> None:
     """Reclaims the listed runs in each counter. The updates go through the mailboxes of the counters' actors."""
-    for begin in range(0, len(counters), AT_ONCE):
-        updates = [
-            Update(key, [Operation("reclaim", (gone,)) for gone in runs], timeout_ms=_TIMEOUT_MS, wants_value=False)
-            for key, runs in counters[begin : begin + AT_ONCE]
-            if runs
-        ]
-        for reply in await asyncio.gather(*map(calls.update, updates)):
-            # An operator may have reclaimed them by hand meanwhile.
-            if not (isinstance(reply, CallFailure) and reply.code is ErrorCode.INVALID_OPERATION):
-                _require_done(reply)
+    in_flight: list[Awaitable[Reply | CallFailure]] = []
+    for number, (key, runs) in enumerate(counters, 1):
+        if runs:
+            operations = [Operation("reclaim", (gone,)) for gone in runs]
+            update = Update(key, operations, timeout_ms=_TIMEOUT_MS, wants_value=False)
+            in_flight.append(asyncio.ensure_future(calls.update(update)))
+        if len(in_flight) == _IN_FLIGHT_MAX:
+            await _require_reclaimed(in_flight)
+            in_flight = []
+        elif number % AT_ONCE == 0:
+            await asyncio.sleep(0)
+    await _require_reclaimed(in_flight)
+
+
+async def _require_reclaimed(in_flight: Sequence[Awaitable[Reply | CallFailure]]) -> None:
+    for reply in await asyncio.gather(*in_flight):
+        # An operator may have reclaimed them by hand meanwhile.
+        if not (isinstance(reply, CallFailure) and reply.code is ErrorCode.INVALID_OPERATION):
+            _require_done(reply)
 
 
 async def heir_of(engine: Engine, calls: PendingCalls, gone: str) -> str:

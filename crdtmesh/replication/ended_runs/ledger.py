@@ -6,6 +6,7 @@ so that two nodes usually differ only in the last page.
 """
 
 import hashlib
+import sys
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
@@ -77,20 +78,25 @@ class Ledger:
         self.seals: Final[dict[bytes, int]] = {}
         self.folds: Final[dict[bytes, FoldRecord]] = {}
 
-    def refresh(self) -> None:
-        """Reads the pages that have changed."""
+    def refresh(self, pages_max: int = sys.maxsize) -> bool:
+        """Reads the pages that have changed. Returns False if more than `pages_max` have, and some are left."""
+        count = 0
         shard = self._systems.find_for(page_key(_PREFIX))
         for name in [] if shard is None else shard.entries.keys_below(_PREFIX, _TYPE):
             key = name.decode()
             view = self._systems.peek(page_key(key))
             if view is None or (key in self.pages and self.pages[key].version == view.version):
                 continue
+            count += 1
+            if count > pages_max:
+                return False
             value = view.value()
             page = self.pages[key] = _read_page(view.version, value.values() if isinstance(value, Mapping) else ())
             for seal in page.seals:
                 self.seals[seal.run] = min(seal.events, self.seals.get(seal.run, seal.events))
             for record in page.folds:
                 self.folds[record.run] = record
+        return True
 
     def open_page(self) -> EntryKey:
         """Returns the key of the page for new records."""

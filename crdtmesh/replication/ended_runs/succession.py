@@ -51,6 +51,9 @@ _ALONE_WAIT_NS: Final = 600 * SECOND_NS
 # Digests of other members' claims that one check computes. Each takes about a millisecond for each system.
 _DIGESTS_PER_CHECK_MAX: Final = 4
 
+# Pages of the ledger that one check reads. A new node of an old mesh receives hundreds at once.
+_PAGES_PER_CHECK_MAX: Final = 16
+
 # The time between checks doubles from the first to the second value while neither the records nor the links change.
 _CHECK_NS_MIN: Final = SECOND_NS // 20
 _CHECK_NS_MAX: Final = 5 * SECOND_NS
@@ -199,6 +202,9 @@ class Succession:
         kernel = self._kernel
         if not self.systems.is_compacting or self._has_left or kernel.read_only_reason is not None:
             return
+        if not self.ledger.refresh(_PAGES_PER_CHECK_MAX):
+            kernel.timers.arm_by((Timer.SUCCESSION, None), kernel.now_ns + _CHECK_NS_MIN)
+            return
         members = self._members()
         entries = [self.systems.entry(key) for key in (CLAIMS_KEY, CONFIRMATIONS_KEY)]
         versions = [0 if entry is None else entry.version for entry in entries]
@@ -209,7 +215,6 @@ class Succession:
         self._pause_ns = _CHECK_NS_MIN if has_changed else min(2 * self._pause_ns, _CHECK_NS_MAX)
         if has_changed or self._is_waiting:
             self._is_waiting = not self._has_full_view(members)
-            self.ledger.refresh()
             claims = records.read_claims(self.systems)
             confirmations = records.read_confirmations(self.systems)
             if kernel.node in members:

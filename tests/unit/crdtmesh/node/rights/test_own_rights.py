@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,7 +16,7 @@ from crdtmesh.crdts.errors import InsufficientRights
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.rights import own_rights
-from crdtmesh.node.rights.counter_rights import reclaimable
+from crdtmesh.node.rights.counter_rights import AT_ONCE, reclaimable
 from crdtmesh.node.rights.own_rights import NeverCopied, NotAgreed, OwnRights, begin_run, forget_run, take_back
 from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.persistence.node_files import RUNS, NodeFiles
@@ -342,7 +343,7 @@ async def test_run_without_rights_is_not_reclaimed_while_rows_are_small() -> Non
     change(engine, KEY, "decrement", 1)
     ended = engine.replica.replica_id.hex()
     engine.replica.renew_replica_id(bytes.fromhex(SECOND))
-    assert {} == reclaimable(engine.replica, [ended])
+    assert {} == reclaimable(engine.replica, [KEY], [ended])
 
 
 @pytest.mark.parametrize(
@@ -365,3 +366,26 @@ async def test_disk_that_is_never_copied_reclaims_without_a_majority_what_it_has
 
     recovery.close()
     assert expected == counter_shares.own_rights(engine.replica, KEY)
+
+
+async def test_many_counters_are_scanned_and_reclaimed_in_bounded_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    engine = engines("a")["a"]
+    enlist(engine, "a")
+    keys = [KEY._replace(key=f"stock-{number}") for number in range(4 * AT_ONCE)]
+    for key in keys:
+        operations = [Operation("increment", (1,)), Operation("transfer", (FIRST, 1))]
+        engine.replica.update(key, operations, ticket=None, wall_ms=1_000)
+    rights = OwnRights([FIRST], engine)
+    visits = Mock(wraps=own_rights._accounts)
+    scans = Mock(wraps=own_rights.reclaimable)
+    monkeypatch.setattr(own_rights, "_accounts", visits)
+    monkeypatch.setattr(own_rights, "reclaimable", scans)
+    rights.want()
+    for _ in range(1_000):
+        visited, scanned = visits.call_count, scans.call_count
+        await asyncio.sleep(0)
+        assert AT_ONCE >= visits.call_count - visited
+        assert 1 >= scans.call_count - scanned
+    rights.close()
+    assert 4 == scans.call_count
+    assert {} == reclaimable(engine.replica, keys, [FIRST])
