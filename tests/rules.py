@@ -305,6 +305,22 @@ ROWS: Final = (
         "tests/unit/crdtmesh/sdk/test_releases.py::test_migration_is_refused_while_hosts_differ_in_format",
     ),
     Row(
+        "When is the counter total of an ended run folded?",
+        "32 starts later, once all members have confirmed that they have the same events of that run.",
+        "crdtmesh/replication/ended_runs/succession.py",
+        (
+            "tests/unit/crdtmesh/replication/ended_runs/test_succession.py::test_counter_keeps_one_total_for_each_start_within_the_lag"
+        ),
+    ),
+    Row(
+        "When is an old disk refused?",
+        "When it has unsent events of a folded run, or when it and its copy have both folded.",
+        "crdtmesh/replication/ended_runs/admission.py",
+        (
+            "tests/unit/crdtmesh/replication/ended_runs/test_admission.py::test_original_with_unsent_events_of_a_folded_run_is_refused_and_lists_them"
+        ),
+    ),
+    Row(
         "Which connection stays if two nodes dial each other?",
         "The one that the node with the lower name opened.",
         "crdtmesh/links/peering.py",
