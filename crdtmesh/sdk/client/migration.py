@@ -21,10 +21,10 @@ from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.state import StateEntry
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-TURNS_IN_FLIGHT: Final = 16
+TURNS_IN_FLIGHT: Final = 32
 """Enough to share commits. An ordinary call waits for at most this many turns, and for one of its own actor."""
 
-_PAGE_SIZE: Final = 256
+_PAGE_SIZE: Final = 512
 
 # The pauses before further attempts of a turn that failed because of the mesh. Together they outlast a failover.
 _PAUSES_S: Final = (0.2, 1.0, 4.0, 10.0)
@@ -123,15 +123,19 @@ class Migration:
                 await asyncio.gather(*workers, return_exceptions=True)
 
     async def _pages(self, actor: actors_pb2.ActorInfo) -> AsyncIterator[list[StateEntry]]:
-        """Yields the stored entries of an actor, including those that the queried node has yet to receive."""
+        """Yields the stored entries of an actor, as the queried node has them.
+
+        A quorum read would compare the whole template for each page. A state that this node has yet to receive stays
+        readable, and the next run migrates it.
+        """
         state, name = self._client.state, actor.stored_name
         if not actor.is_template:
-            entry = await state.get(self._system, name, _OPAQUE_TYPE, read="majority")
+            entry = await state.get(self._system, name, _OPAQUE_TYPE)
             yield [] if entry is None else [entry]
             return
         token = ""
         while True:
-            page, token = await state.page(self._system, parent=name, size=_PAGE_SIZE, token=token, read="majority")
+            page, token = await state.page(self._system, parent=name, size=_PAGE_SIZE, token=token)
             yield page
             if not token:
                 return
