@@ -27,6 +27,7 @@ from reference.rules import rules  # noqa: E402
 from reference.services import services  # noqa: E402
 from reference.simulator import simulator  # noqa: E402
 from reference.value_rules import value_rules  # noqa: E402
+from reference.views import views  # noqa: E402
 from reference.warnings import warnings  # noqa: E402
 
 TARGET: Final = ROOT / "docs" / "reference"
@@ -40,6 +41,7 @@ def pages() -> dict[str, str]:
         "python.md": ("Python SDK", python_sdk),
         "python-states.md": ("Python state classes", python_states),
         "values.md": ("Rare cases of values", value_rules),
+        "views.md": ("SQL views", views),
         "grpc.md": ("gRPC services", services),
         "http.md": ("JSON over HTTP", http),
         "membership.md": ("Gossip library API", membership),
