@@ -40,7 +40,7 @@ _TEXT: Final = """
 # The disk and the node itself
 
 storage.failed
-    The disk refused a write. The node is [read-only](operations/storage.md#read-only) until it succeeds.
+    The disk refused a write. The node [steps aside](operations/storage.md#when-the-store-does-not-work) meanwhile.
   > Free space or fix the disk. Restart the node only if `crdtmesh status` says so.
 
 storage.not_locked
