@@ -2,7 +2,7 @@
 
 from collections import OrderedDict
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
@@ -18,6 +18,14 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import CallKind
 
 _DAY_MS: Final = 24 * 3_600_000
+
+
+class _Target(NamedTuple):
+    """Where the calls of one action of an actor are queued. `group` is their key in `CallQueue.by_action`."""
+
+    actor: ActorAddress
+    task_list: TaskList
+    group: tuple[ActorAddress, str]
 
 
 class _Ready:
@@ -58,6 +66,8 @@ class CallQueue:
         self._due: dict[EntryKey, tuple[TaskList, int, tuple[ActorAddress, str]]] = {}
         self._taken: set[EntryKey] = set()
         self._woken: dict[TaskList, None] = {}
+        # The calls of a backlog have few targets, and sharing these objects saves time and memory.
+        self._latest: _Target | None = None
 
     def add(self, key: EntryKey, actor: ActorAddress, action: str) -> None:
         """Queues a call that has become due."""
@@ -68,8 +78,10 @@ class CallQueue:
         # `order_ms` only orders the queue. A call without a delay may carry a time from a clock that was far ahead. The
         # cap keeps such a call from staying last in line until that time.
         order_ms = min(at_ms, now_ms + DRIFT_MS_MAX)
-        task_list = TaskList(CallKind.CALL, self._kernel.remote_systems.lane_of(actor))
-        group = declared_as(actor), action
+        if self._latest is None or self._latest.actor != actor or self._latest.group[1] != action:
+            lane = self._kernel.remote_systems.lane_of(actor)
+            self._latest = _Target(actor, TaskList(CallKind.CALL, lane), (declared_as(actor), action))
+        _, task_list, group = self._latest
         # A due time in 1970 means "at once", so such a call's wait starts now.
         waits_ms = min(at_ms, now_ms) if order_ms > _DAY_MS else now_ms
         if group not in self.by_action:

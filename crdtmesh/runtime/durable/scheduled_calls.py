@@ -11,12 +11,12 @@ from functools import lru_cache
 from heapq import heappop, heappush
 from typing import Any, Final
 
-from msgpack import ExtType
+from msgpack import ExtType, unpackb
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.crdts.core.scalars import unpack_scalars
+from crdtmesh.crdts.core.scalars import pack_header, unpack_scalars
 from crdtmesh.crdts.core.values import PlainValue, decode, plain
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
@@ -123,10 +123,12 @@ class ScheduledCalls:
 
         A key that is also scheduled for later is yielded again then.
         """
-        for _ in range(SLICE):
-            call_ms = self._calls.next_due()
-            if call_ms is not None and call_ms <= now_ms and call_ms == self.next_ms():
-                yield self._calls.pop_due(now_ms, 1)[0]
+        left = SLICE
+        while left:
+            calls = self._calls.pop_due(min(now_ms, self._due[0][0]) if self._due else now_ms, left)
+            left -= len(calls) or 1
+            if calls:
+                yield from calls
                 continue
             if self._due and self._due[0][0] <= now_ms:
                 heap, now = self._due, now_ms
@@ -165,15 +167,14 @@ class ScheduledCalls:
         After a start, this is all that is needed of a backlog, and it takes a third of the time.
         """
         view = self._replica.peek(key)
-        written = single_write_in(view.row) if isinstance(view, PackedEntry) and not is_block(key) else None
-        if written is None or not isinstance(written[0], ExtType):
+        if not isinstance(view, PackedEntry) or is_block(key) or _CALL_ID in view.row:
             return self.find(key)
-        fields: list[Any] = unpack_scalars(written[0].data)
+        written = single_write_in(view.row)
+        fields = [] if written is None else _shallow_items(written[0])
         if len(fields) < _CALL_FIELDS:
-            return None
-        actor, action, _, _, metadata, _ = fields[:_CALL_FIELDS]
-        is_plain = isinstance(metadata, ExtType) and _CALL_ID not in metadata.data and isinstance(action, str)
-        target = _target_in(actor, fields[_CALL_FIELDS] if len(fields) > _CALL_FIELDS else None) if is_plain else None
+            return self.find(key)
+        actor, action, _, _, _, _, *details = fields
+        target = _target_in(actor, details[0] if details else None) if isinstance(action, str) else None
         return self.find(key) if target is None else ScheduledCall(key, target, action, "", b"", {}, None)
 
     def clear(self, key: EntryKey, *, wall_ms: int) -> None:
@@ -216,6 +217,16 @@ class ScheduledCalls:
 def _target_in(actor: Any, details: Any) -> ActorAddress | None:
     """Decodes the target of a call from its encoded fields; None unless its kind is `CallKind.CALL`."""
     return _caller(plain(actor)) if decode_details(plain(details)).kind is CallKind.CALL else None
+
+
+def _shallow_items(item: object) -> list[Any]:
+    """Returns the items of an undecoded list, without decoding those that are containers; [] for a scalar."""
+    if not isinstance(item, ExtType):
+        return []
+    try:  # a third of the time of `unpack_scalars`, for a call without details
+        return list(unpackb(pack_header(_CALL_FIELDS) + item.data))
+    except ValueError:
+        return unpack_scalars(item.data)
 
 
 def is_client_call(key: EntryKey) -> bool:
