@@ -167,6 +167,7 @@ func unary[Q, A any](ctx context.Context, c *connection, method string, request 
 			return nil, failure
 		}
 	}
+	warnOnce(answer.Trailer().Get(warningTrailer))
 	return answer.Msg, nil
 }
 

@@ -1,4 +1,5 @@
 /** The connection to one address, and unary calls over it. */
+
 import { connect as connectTcp, isIP } from 'node:net'
 import { connect as connectTls, type TLSSocket } from 'node:tls'
 import {
@@ -18,6 +19,7 @@ import { MeshError, markUntrusted, notApplied, statusError, trailerError } from 
 import { Activity } from './silence.js'
 import { Slots } from './slots.js'
 import { isOlder, NODE_VERSION_MIN, VERSION } from './version.js'
+import { WARNING_TRAILER, warnOnce } from './warnings.js'
 import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
 
 const SERVER_NAME = 'node.crdtmesh.internal' // in the certificate of every node
@@ -153,6 +155,7 @@ export class Connection {
       const leftMs = wholeMs(until - performance.now())
       const answer = await this.transport.unary(method, signal, leftMs, this.headers, message as never)
       const code = answer.trailer.get('crdtmesh-error')
+      warnOnce(answer.trailer.get(WARNING_TRAILER))
       if (!code) return answer.message
       // Spawn's methods report errors in the trailers, with the gRPC status OK.
       const told = (answer.message as { status?: { message?: string } }).status?.message ?? ''

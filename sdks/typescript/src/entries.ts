@@ -1,10 +1,12 @@
 /** Lists and watches the entries whose keys have a prefix. */
+
 import { create } from '@bufbuild/protobuf'
 import { follow } from './follow.js'
 import { decodePayload } from './payloads.js'
 import type { StateOptions, TypeName } from './state.js'
 import type { Transport } from './transport.js'
 import { fromData, type Value } from './values.js'
+import { warnOnce } from './warnings.js'
 import { State, StateChange_Kind, type StateKey, WatchStateRequestSchema } from './wire/crdtmesh/v1/state_pb.js'
 import { type Data, Level } from './wire/crdtmesh/v1/values_pb.js'
 
@@ -68,6 +70,7 @@ export class Entries<T = Value> {
     const request = create(WatchStateRequestSchema, { system: this.system, selection, latest: true })
     for await (const message of follow(this.mesh, State.method.watch, request, signal)) {
       request.resumeToken = message.resumeToken
+      warnOnce(message.warning)
       if (message.snapshotBegins) yield { kind: 'snapshot' }
       for (const change of message.changes) {
         if (change.kind === StateChange_Kind.DELETED) {

@@ -1,10 +1,12 @@
 /** Unary calls over one `Multiplex.Unary` stream (`proto/crdtmesh/v1/shortcuts.proto`). */
+
 import { create } from '@bufbuild/protobuf'
 import { ConnectError } from '@connectrpc/connect'
 import type { Connection } from './connection.js'
 import { TIMER_MS_MAX } from './durations.js'
 import { MeshError, statusError } from './errors.js'
 import { openStream, type Stream } from './stream.js'
+import { WARNING_TRAILER, warnOnce } from './warnings.js'
 import {
   HeadSchema,
   Multiplex as Service,
@@ -185,6 +187,7 @@ export class Multiplex {
       if (!call) continue
       call.pieces ??= []
       call.pieces.push(response)
+      warnOnce(trailers[WARNING_TRAILER])
       if (status) call.end(statusError(new ConnectError(message, status, trailers)))
       else if (!hasMore) call.end(Buffer.concat(call.pieces))
     }
