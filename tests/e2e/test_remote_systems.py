@@ -162,6 +162,36 @@ async def test_jobs_and_watches_of_results_are_refused(client: Client) -> None:
         await anext(aiter(client.answers("office", "desk", "describe")))
 
 
+async def test_dead_letters_are_selected_retried_and_dropped_in_bulk(company: Company, client: Client) -> None:
+    async def calls(*arguments: str) -> dict:
+        return (await crdtmesh("calls", *arguments, "--format", "json", endpoint=local(company.shop.started[0]))).json()
+
+    async def are_dead() -> bool:
+        return ["given up"] * 3 == [call.phase for call in await client.kept_calls()]
+
+    for name in ("refuse", "refuse", "file"):  # `file` lacks its argument
+        await client.send("office", "desk", name, delay=0)
+    assert await eventually(are_dead)
+
+    assert [] == (await calls("drop", "--system", "shop"))["dropped"]
+    assert 3 == len((await calls("drop", "--actor", "desk", "--dry-run"))["dropped"])
+    assert 2 == len((await calls("retry", "--actor", "office/desk", "--action", "refuse"))["retried"])
+    assert await eventually(are_dead)
+    assert 3 == len((await calls("drop", "--system", "office"))["dropped"])
+    assert [] == await client.kept_calls()
+    assert {"forgotten": "gone"} == await calls("forget", "caller/gone")
+
+
+async def test_state_of_a_remote_system_causes_a_warning(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    for _ in range(12):  # also after the client has changed its transport
+        await client.state.get("office", "stock", "PNCounter")
+    await anext(aiter(client.watch("nowhere")))
+
+    for system in ("office", "nowhere"):
+        assert 1 == caplog.text.count(f"system '{system}' is remote")
+        assert f"state of remote system '{system}'" in str((await client.status()).warnings)
+
+
 async def test_call_for_an_existing_instance_creates_none(client: Client) -> None:
     with pytest.raises(Refused) as refused:
         await client.invoke("office", "sunday", "count", parent="tally", existing=True)

@@ -216,7 +216,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     ) -> actors_pb2.ProbeResponse:
         """Reports why another node would serve calls better."""
         problem = "it is shutting down" if self._is_dismissed else self._engine.woken().remote_calls.own_problem()
-        return actors_pb2.ProbeResponse(problem=problem)
+        return actors_pb2.ProbeResponse(problem="its store fails" if self._access.outage.refusal else problem)
 
     async def List(  # noqa: N802
         self, request: actors_pb2.ListActorsRequest, context: Context

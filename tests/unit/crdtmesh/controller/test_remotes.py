@@ -87,3 +87,13 @@ def test_system_in_another_cluster_is_called_with_the_named_secret(tmp_path: Pat
 def test_unusable_opt_in_is_rejected_with_its_field(spec: dict, cause: str) -> None:
     with pytest.raises(Rejected, match=cause):
         read_system(resource("ActorSystem", "shop", spec))
+
+
+def test_system_can_give_its_partners_only_the_right_to_call(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, shop=OPEN, office=opted_in(role="caller"))
+
+    token = cluster.secret("shop-remote-credentials")["office.token"].decode()
+    assert f"caller:{hash_of(token)}" == cluster.tokens("office")["system-shop"]["hash"]
+    assert "client" == cluster.tokens("shop")["system-office"]["role"]
+    with pytest.raises(Rejected, match="role: expected client or caller"):
+        read_system(resource("ActorSystem", "office", opted_in(role="operator")))

@@ -15,7 +15,7 @@ from crdtmesh.cli.security import tokens
 from crdtmesh.identity.authority import new_request
 from crdtmesh.identity.files import write_secret
 from crdtmesh.identity.invitations import Token
-from crdtmesh.identity.tokens import read_tokens
+from crdtmesh.identity.tokens import hash_of, read_tokens
 
 
 class Machine:
@@ -193,3 +193,27 @@ def test_no_token_is_made_for_a_name_that_no_node_may_have(machine: Machine, mon
     # Without `--name`, a machine with a different host name would be rejected.
     assert machine.run("invite", "kitchen").stdout.endswith(" --name kitchen\n")
     assert "NAME: expected" in machine.run("invite", "my kitchen").output
+
+
+def test_name_has_two_tokens_until_its_rotation_ends(machine: Machine) -> None:
+    issue = "tokens", "issue", "north", "--role", "caller"
+    machine.json("tokens", "issue", "north", "--role", "client", "--days", "900")
+    assert "--rotate" in machine.refused(*issue)
+    assert "only one token" in machine.refused("tokens", "revoke", "north", "--old")
+
+    machine.json(*issue, "--rotate")
+    assert "finish that rotation" in machine.refused(*issue, "--rotate")
+    machine.json("tokens", "revoke", "north", "--old")
+
+    assert ["caller"] == [each["role"] for each in machine.json("tokens", "list")["tokens"]]
+
+
+def test_token_of_a_caller_is_stored_so_that_version_0_3_reads_the_file_and_matches_no_token(machine: Machine) -> None:
+    token = machine.json("tokens", "issue", "north", "--role", "caller")["token"]
+
+    [stored] = json.loads((machine.folder / "tokens.json").read_text())
+
+    assert {"name", "role", "hash", "expires_s"} == set(stored)
+    assert "reader" == stored["role"]
+    assert hash_of(token) != stored["hash"]
+    assert "caller" == read_tokens(machine.folder / "tokens.json")[hash_of(token)].role

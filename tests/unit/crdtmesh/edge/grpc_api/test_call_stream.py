@@ -7,11 +7,14 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
+import pytest
+
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api.call_stream import CallStream
 from crdtmesh.identity.tokens import TokenEntry, hash_of, token_text
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallFailure, ReplyColumns
+from crdtmesh.wire.columns import MalformedBatch
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 
@@ -49,3 +52,19 @@ def test_many_failures_are_split_into_messages_that_every_client_accepts() -> No
     assert max(batch.ByteSize() for batch in batches) < 4 << 20  # the default limit of gRPC clients
     assert [*range(1, 2_500)] == [failure.id for batch in batches for failure in batch.failures]
     assert [0] == [call for batch in batches for call in batch.id]
+
+
+def test_batch_in_parts_is_served_once_it_is_whole() -> None:
+    invoked: list[Any] = []
+    engine = Mock()
+    engine.woken().invoke = lambda caller, calls: invoked.extend(call[4] for call in calls)
+    stream = CallStream(engine, Mock(), Access("home"))
+    data = actors_pb2.CallBatch(id=[1], payload=[b"a long order"]).SerializeToString()
+
+    stream._take(1, actors_pb2.CallBatch(part=data[:7], has_more_parts=True))
+    assert [] == invoked
+    stream._take(1, actors_pb2.CallBatch(part=data[7:]))
+
+    assert [b"a long order"] == invoked
+    with pytest.raises(MalformedBatch):
+        stream._take(1, actors_pb2.CallBatch(part=data[:7]))

@@ -1,11 +1,18 @@
 """The metadata of forwarded calls."""
 
-from crdtmesh.common.call_metadata import CALLER_METADATA, VIA_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import (
+    CALLER_METADATA,
+    RECEIPT_METADATA,
+    SITE_METADATA,
+    VIA_METADATA,
+    WAITING_METADATA,
+)
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
-from crdtmesh.node.remote.batches import Origin
+from crdtmesh.node.remote.batches import Origin, StreamCodec
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.routing.remote_calls import RemoteBatch
 from crdtmesh.runtime.state.durable_calls import call_name, turn_name
 
 TILL = ActorAddress("shop", "till")
@@ -48,3 +55,11 @@ def test_nested_call_of_an_older_host_gets_another_id_in_each_mesh() -> None:
     extra = CallExtra({OPERATION_METADATA: "a" * 32, WAITING_METADATA: ""}, TILL)
 
     assert NORTH.metadata(extra)[OPERATION_METADATA] != SOUTH.metadata(extra)[OPERATION_METADATA]
+
+
+def test_older_node_gets_neither_site_nor_receipt() -> None:
+    extra = CallExtra({SITE_METADATA: "s", RECEIPT_METADATA: "r", "till": "2"}, None)
+    batch = RemoteBatch([(1, TILL, "book", "", b"", 1_000, extra)], [])
+
+    assert {"till": "2"} == StreamCodec(NORTH, knows_sites=False).encode(batch).extras[0].metadata
+    assert extra.metadata == StreamCodec(NORTH, knows_sites=True).encode(batch).extras[0].metadata

@@ -62,3 +62,48 @@ def test_empty_token_file_is_named(tmp_path: Path) -> None:
 
     with pytest.raises(NotTrusted, match=r"office\.token is empty"):
         CredentialFiles(tmp_path, "office").read()
+
+
+class ProbedNode(HungNode):
+    """Reports a problem if it has one, and counts its streams."""
+
+    def __init__(self, problem: str = "") -> None:
+        self.problem = problem
+        self.streams = 0
+        self.has_stream = asyncio.Event()
+
+    async def InvokeStream(self, request: object, context: object) -> None:  # noqa: N802
+        self.streams += 1
+        self.has_stream.set()
+        await asyncio.Event().wait()
+
+    async def Probe(self, request: object, context: object) -> actors_pb2.ProbeResponse:  # noqa: N802
+        return actors_pb2.ProbeResponse(problem=self.problem)
+
+
+async def test_node_without_a_majority_is_left_only_for_a_node_that_has_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stream, "CHECK_PERIOD_S", 0.01)
+    nodes = [ProbedNode("it has no majority") for _ in range(3)]
+    servers, addresses = [grpc.aio.server() for _ in nodes], []
+    for node, server in zip(nodes, servers, strict=True):
+        actors_pb2_grpc.add_ActorsServicer_to_server(node, server)
+        cluster_pb2_grpc.add_ClusterServicer_to_server(node, server)
+        addresses.append(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
+        await server.start()
+    engine = Mock()
+    engine.runtime.remote_calls.has_work.return_value = False
+    engine.runtime.remote_calls.awaits_replies.return_value = False
+    files = CredentialFiles(tmp_path, "office")
+
+    task = asyncio.create_task(connection.Connection("office", addresses, files, Origin("c/n", bytes), engine).run())
+    try:
+        await asyncio.wait_for(nodes[0].has_stream.wait(), 30)
+        nodes[2].problem = ""
+        await asyncio.wait_for(nodes[2].has_stream.wait(), 30)
+    finally:
+        await end_task(task)
+        await asyncio.gather(*(server.stop(None) for server in servers))
+
+    assert [1, 0, 1] == [node.streams for node in nodes]

@@ -38,12 +38,13 @@ class DiskNode(Node):
         super().__init__(name, is_new=True)
         self.image = MemoryDisk().image
         self.options = RuntimeOptions(**options)
+        self.replication = ReplicationOptions()
         self._rng = random.Random(mesh + name)
         self.start()
 
     def start(self) -> None:
         replica = self.replica = Replica(
-            ReplicationOptions(),
+            self.replication,
             node=self.name,
             replica_id=self._rng.randbytes(16),
             rng=self._rng,

@@ -147,3 +147,16 @@ def test_calls_that_end_close_together_are_removed_by_one_event() -> None:
     assert 0 == waiting()
     node.advance(RECHECK_NS // MS_NS)
     assert [] == host.take()
+
+
+def test_turn_whose_call_would_exceed_a_remote_backlog_fails_and_changes_nothing() -> None:
+    node = Node(remote_systems=("office",), remote_backlog_max=1)
+    host = node.connect()
+    for _ in range(2):
+        call = node.call(STOCK, "increment")
+        after = asks(node, ActorAddress("office", "ledger"))
+        answer(host, one(host), after=after, did=(Operation("increment", (1,)),))
+
+    assert "remote_backlog_max" in node.failure(call).message
+    assert 1 == node.value(STOCK_KEY)
+    assert 1 == len(list(node.runtime.pending_work()))

@@ -6,8 +6,11 @@ import random
 import pytest
 
 from crdtmesh.common.retry_policy import RetryPolicy
+from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.runtime.durable import site_calls
-from crdtmesh.runtime.durable.call_index import id_of
+from crdtmesh.runtime.durable.call_index import CallIndex, id_of
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.refusals import as_final, with_refusal
@@ -365,3 +368,21 @@ def run_with_faults(seed: int, steps: int) -> None:
 @pytest.mark.usefixtures("small_bound")
 def test_each_sale_is_booked_once_under_random_faults(seed: int, steps: int) -> None:
     run_with_faults(seed, steps)
+
+
+def test_quick_read_of_a_packed_call_agrees_with_the_full_read() -> None:
+    shop = Shop(Office())
+    node = shop["a"]
+    node.replication = ReplicationOptions(checkpoint_log_rows=1)  # entries are packed if they come from a checkpoint
+    shop.crash("a")
+    for metadata, by in (({}, ""), ({}, "client/till"), ({"crdtmesh.call-id": "7"}, "")):
+        node.call(LEDGER, "add", bytes(300), extra=CallExtra(metadata, None, scheduled_ms=node.wall_ms, by=by))
+    node.advance(60_000)
+
+    node.start()
+
+    calls = ScheduledCalls(node.replica, "run")
+    assert all(isinstance(node.replica.peek(key), PackedEntry) for key in calls.stored())
+    quick, full = (dict(CallIndex(find, calls.stored()).items()) for find in (calls.find_target, calls.find))
+    assert 3 == len(quick)
+    assert full == quick
