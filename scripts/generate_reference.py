@@ -26,6 +26,7 @@ from reference.python_sdk import python_sdk, python_states  # noqa: E402
 from reference.rules import rules  # noqa: E402
 from reference.services import services  # noqa: E402
 from reference.simulator import simulator  # noqa: E402
+from reference.sites import sites  # noqa: E402
 from reference.value_rules import value_rules  # noqa: E402
 from reference.views import views  # noqa: E402
 from reference.warnings import warnings  # noqa: E402
@@ -48,6 +49,7 @@ def pages() -> dict[str, str]:
         "warnings.md": ("Warnings in the log", warnings),
         "metrics.md": ("Metrics", metrics),
         "overload.md": ("Overload", overload),
+        "sites.md": ("Calls between meshes", sites),
         "rules.md": ("Protocol rules", rules),
         "simulator.md": ("Simulator faults and checks", simulator),
         "evidence.md": ("Simulation record, attacks and anomalies", evidence),
