@@ -51,10 +51,11 @@ class Step(NamedTuple):
 
 @dataclass
 class Coverage:
-    """The pairs that have passed all checks."""
+    """The pairs that have passed all checks, and how often each event has not."""
 
     features: set[tuple[str, str]] = field(default_factory=set)
     successions: Counter[tuple[str, str]] = field(default_factory=Counter)
+    failures: Counter[str] = field(default_factory=Counter)
 
     def missing(self, event: str) -> list[str]:
         return [feature for feature in (*FEATURES, *DERIVED) if (feature, event) not in self.features]
@@ -73,8 +74,12 @@ class Coverage:
             if world.is_old:
                 possible = [name for name in possible if (name == "upgrade") == (number > 0)]
             chance.shuffle(possible)
-            last = min(possible, key=lambda name, last=last: (not self.missing(name), self.successions[last, name]))
+            last = min(possible, key=functools.partial(self._rank, last))
             yield Step(last, chance.randrange(1_000))
+
+    def _rank(self, last: str, event: str) -> tuple[bool, int]:
+        is_tried = not self.missing(event) or self.failures[event] > 0
+        return is_tried, self.successions[last, event] + self.failures[event]
 
 
 @contextlib.contextmanager
@@ -127,6 +132,8 @@ class Scenario:
             world.findings.append(finding)
         finally:
             await world.close()
+        if world.findings and self.steps:
+            self.coverage.failures[self.steps[-1].event] += 1
         return world.findings
 
     async def _open(self, world: World, *, is_old: bool) -> None:
