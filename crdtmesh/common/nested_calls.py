@@ -33,27 +33,29 @@ class NestedCall(NamedTuple):
         earlier_id: the id under which an attempt on version 0.2.0 would have made the call; empty if there is no other.
         position: in a retry, how many calls of this action the attempt has made, including this one; otherwise 0.
         is_command: the action returns nothing, so the call is not a read, even if it changes nothing.
+        is_of_job: a job makes the call, so its id must last until the job has ended.
     """
 
     operation_id: str
     earlier_id: str = ""
     position: int = 0
     is_command: bool = False
+    is_of_job: bool = False
 
     def encoded(self) -> str:
         """Returns the value of `NESTED_METADATA`."""
-        return f"{self.operation_id},{self.earlier_id},{self.position},{int(self.is_command)}"
+        return f"{self.operation_id},{self.earlier_id},{self.position},{int(self.is_command)},{int(self.is_of_job)}"
 
 
 def parse_nested(text: str, operation_id: str) -> NestedCall | None:
     """Parses a value of `NESTED_METADATA`. Returns None if it is malformed, or describes another call."""
-    fields = text.split(",", 4)
+    fields = text.split(",", 5)
     if len(fields) < 4:
         return None
     own_id, earlier_id, position, is_command = fields[:4]
     if not own_id or own_id != operation_id or not position.isdecimal() or len(position) > 9:
         return None
-    return NestedCall(own_id, earlier_id, int(position), is_command == "1")
+    return NestedCall(own_id, earlier_id, int(position), is_command == "1", fields[4:5] == ["1"])
 
 
 def split_mark(type_url: str) -> tuple[str, str]:

@@ -652,12 +652,20 @@ class Replica:
         have lost to a concurrent write.
         """
         kept = self.read(operation_ids.ids_key(key))
-        return operation_ids.is_repeated(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms))
+        return operation_ids.is_repeated(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms), jobs_ms=self.jobs_ms())
 
     def answer_to(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> operation_ids.Answer:
         """Returns the reply that is stored for a retry with this operation id, or NO_ANSWER."""
         kept = self.read(operation_ids.ids_key(key))
-        return operation_ids.answer_to(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms))
+        return operation_ids.answer_to(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms), jobs_ms=self.jobs_ms())
+
+    def hold_ids_for_jobs(self, jobs_ms: Callable[[], int]) -> None:
+        """Sets the function that returns when the oldest unfinished job was first due (`operation_ids.is_held`)."""
+        self._updates.jobs_ms = jobs_ms
+
+    def jobs_ms(self) -> int:
+        """Returns when the oldest unfinished job was first due, or `operation_ids.NO_JOBS_MS`."""
+        return self._updates.jobs_ms()
 
     def ids_until_ms(self, wall_ms: int) -> int:
         """Returns the wall-clock time until which an operation id that is recorded now will be remembered."""

@@ -60,6 +60,8 @@ class Updates:
         self.agreed_ms: Callable[[int], int] = lambda wall_ms: wall_ms
         # Returns whether that median includes a majority of the voters.
         self.has_majority: Callable[[], bool] = lambda: True
+        # Returns when the oldest unfinished job was first due (`operation_ids.is_held`).
+        self.jobs_ms: Callable[[], int] = lambda: operation_ids.NO_JOBS_MS
         self.evicted_ids: Final[Counter[operation_ids.IdSource]] = Counter()
         self._id_clock: Final = IdClock(kernel.now_ns)
 
@@ -70,6 +72,10 @@ class Updates:
         """
         earlier_ms = min(wall_ms, self.agreed_ms(wall_ms))
         return self._id_clock.read_ms(self._expiry.now_ns, earlier_ms, is_confirmed=self.has_majority())
+
+    def has_held_ids(self, ids_key: EntryKey) -> bool:
+        """Whether an unfinished job may still need one of the operation ids in this hidden entry."""
+        return operation_ids.has_held(self._systems.entry(ids_key), self.jobs_ms())
 
     def ids_until_ms(self, wall_ms: int) -> int:
         """Returns the wall-clock time until which an operation id that is recorded now will be remembered."""
@@ -259,6 +265,7 @@ class Updates:
                 answer=update.answer,
                 wall_ms=now_ms,
                 until_ms=until_ms,
+                jobs_ms=self.jobs_ms(),
                 source=update.id_source,
                 evicted=self.evicted_ids,
             )

@@ -12,6 +12,7 @@ from crdtmesh.replication.quorum.expiry_polls import Polls
 from crdtmesh.replication.quorum.voter_lists import VoterLists
 from crdtmesh.replication.state.expiry import GRACE_MS, TAKEOVER_MS, Expiry
 from crdtmesh.replication.state.keyspace import shard_number
+from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS
 from crdtmesh.replication.updates import Updates
 
 # Limit on the expired entries that one tick handles. A removal takes about 20 µs.
@@ -73,6 +74,8 @@ class ExpiryRemoval:
         rest_ms += GRACE_MS + self._voters.rank(key) * TAKEOVER_MS
         if rest_ms > 0:
             self._expiry.enqueue(key, wall_ms + rest_ms)
+        elif self._updates.has_held_ids(key):
+            self._expiry.enqueue(key, wall_ms + OPERATION_ID_MS)
         elif self._updates.remove_expired(key):
             self._expiry.forget_ids(key)
         else:

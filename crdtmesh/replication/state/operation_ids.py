@@ -6,6 +6,8 @@ the update also has its id. An id is remembered for OPERATION_ID_MS, or until th
 newer ids from the same `IdSource`. Pruning scans all ids, so most updates skip it (PRUNE_EVERY). If updates stop,
 `expiry` removes the set.
 
+A job may resume after any time, so the ids of jobs' nested calls also outlast every job that is older (`is_held`).
+
 A node knows only the ids of the updates that it has applied. A retry must therefore go to the same node, even after a
 restart, or to a node that has reached the update's session token. Two nodes that have not seen each other's update both
 apply it.
@@ -51,6 +53,9 @@ IDS_BYTES_SOFT: Final = 1024 * 1024
 
 SOURCE_MODULUS: Final = 4
 
+NO_JOBS_MS: Final = 1 << 60
+"""The value of `jobs_ms`, the time when the oldest unfinished job was first due, if all jobs have ended."""
+
 
 class IdSource(enum.Enum):
     """Who chose an operation id. Each source has its own window, so that busy queues do not displace clients' ids.
@@ -62,6 +67,18 @@ class IdSource(enum.Enum):
     CLIENT = 0
     TASK = 1
     NESTED = 2
+    JOB = 3
+
+
+def is_held(until: int, jobs_time: int) -> bool:
+    """Whether an id outlasts its expiry time, because a job that was first due at `jobs_time` may have recorded it."""
+    remainder: int = IdSource.JOB.value
+    return until > jobs_time and until % SOURCE_MODULUS == remainder
+
+
+def has_held(kept: EntryView | None, jobs_ms: int) -> bool:
+    """Whether an unfinished job may still need one of a key's ids."""
+    return any(is_held(until_ms, jobs_ms) for until_ms, _, _ in _ids(_encoded(kept)))
 
 
 def with_source(until: int, source: IdSource) -> int:
@@ -123,7 +140,7 @@ def kept_until_ms(clock: HybridClock, wall_ms: int) -> int:
     return clock.latest_ms(wall_ms) + OPERATION_ID_MS
 
 
-def is_repeated(kept: EntryView | None, operation_id: str, *, wall_ms: int) -> bool:
+def is_repeated(kept: EntryView | None, operation_id: str, *, wall_ms: int, jobs_ms: int = NO_JOBS_MS) -> bool:
     """Returns True if an operation id is stored and has not expired, so that the update is a duplicate.
 
     An id that was recorded with the write of an opaque state does not count, because that write may have lost to a
@@ -131,24 +148,25 @@ def is_repeated(kept: EntryView | None, operation_id: str, *, wall_ms: int) -> b
 
     Complexity: O(ids), in native code if the id is new.
     """
-    return any(not each.stamp for each in _answers(kept, operation_id, wall_ms))
+    return any(not each.stamp for each in _answers(kept, operation_id, wall_ms, jobs_ms))
 
 
-def answer_to(kept: EntryView | None, operation_id: str, *, wall_ms: int) -> Answer:
+def answer_to(kept: EntryView | None, operation_id: str, *, wall_ms: int, jobs_ms: int = NO_JOBS_MS) -> Answer:
     """Returns the reply that is stored for an id, or NO_ANSWER.
 
     For an opaque state, an operation runs again if its write lost to a concurrent write, so an id may have several
     replies. Only the latest attempt can have taken effect, so its reply is returned.
     """
-    return max(_answers(kept, operation_id, wall_ms), key=lambda each: (each.stamp, each), default=NO_ANSWER)
+    return max(_answers(kept, operation_id, wall_ms, jobs_ms), key=lambda each: (each.stamp, each), default=NO_ANSWER)
 
 
-def _answers(kept: EntryView | None, operation_id: str, wall_ms: int) -> list[Answer]:
+def _answers(kept: EntryView | None, operation_id: str, wall_ms: int, jobs_ms: int) -> list[Answer]:
     text, encoded = encode(operation_id), _encoded(kept)
     if text not in b"".join(encoded):
         return []
     alike = [each for each in encoded if text in each]
-    return [_answer(each) for until_ms, found, each in _ids(alike) if found == operation_id and until_ms > wall_ms]
+    live = [(found, each) for until_ms, found, each in _ids(alike) if until_ms > wall_ms or is_held(until_ms, jobs_ms)]
+    return [_answer(each) for found, each in live if found == operation_id]
 
 
 def _answer(encoded: bytes) -> Answer:
@@ -175,6 +193,7 @@ def adding(
     answer: Answer = NO_ANSWER,
     wall_ms: int,
     until_ms: int,
+    jobs_ms: int = NO_JOBS_MS,
     source: IdSource = IdSource.CLIENT,
     evicted: Counter[IdSource] | None = None,
 ) -> list[Operation]:
@@ -191,10 +210,11 @@ def adding(
     ids = sorted(_ids(encoded))
     # If this limit is reached, a multiple of PRUNE_EVERY remains, so that the next update continues the pruning.
     removed_max = _REMOVED_AT_ONCE_MAX - (-len(encoded) - 1) % PRUNE_EVERY
-    removed = [each for expiry_ms, _, each in ids if expiry_ms <= wall_ms][:removed_max]
+    live = {each: expiry_ms for expiry_ms, _, each in ids if expiry_ms > wall_ms or is_held(expiry_ms, jobs_ms)}
+    removed = [each for _, _, each in ids if each not in live][:removed_max]
     for owner in IdSource:
         remainder: int = owner.value
-        window = [each for expiry_ms, _, each in ids if expiry_ms > wall_ms and expiry_ms % SOURCE_MODULUS == remainder]
+        window = [each for each, expiry_ms in live.items() if expiry_ms % SOURCE_MODULUS == remainder]
         if len(window) >= full_count:
             surplus = len(window) + (owner is source) - OPERATION_IDS_PER_KEY_MAX
             surplus = min(surplus, removed_max - len(removed))

@@ -188,7 +188,10 @@ class Turn:
         # A durable message from a peer arrives as a one-way call.
         if extra.is_kept or (self.is_one_way and not self.is_clients_own):
             return IdSource.TASK
-        return IdSource.NESTED if WAITING_METADATA in extra.metadata else IdSource.CLIENT
+        if WAITING_METADATA not in extra.metadata:
+            return IdSource.CLIENT
+        nested = self.nested
+        return IdSource.JOB if nested is not None and nested.is_of_job else IdSource.NESTED
 
     @property
     def store_level(self) -> "Level | None":

@@ -15,7 +15,14 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ballot, ballot_of
-from crdtmesh.replication.state.operation_ids import OPERATION_IDS_PER_KEY_MAX, SOURCE_MODULUS, IdSource, with_source
+from crdtmesh.replication.state.operation_ids import (
+    NO_JOBS_MS,
+    OPERATION_IDS_PER_KEY_MAX,
+    SOURCE_MODULUS,
+    IdSource,
+    is_held,
+    with_source,
+)
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.state.history.offsets import delivery_in, with_delivery
 from crdtmesh.runtime.state.history.rows import RowLog
@@ -164,14 +171,14 @@ class Lineage(NamedTuple):
                 return later >= write
         return None if len(self.stamps) >= _STAMP_BYTES * _STAMPS_MIN else False
 
-    def has_done(self, operation_id: str, *, wall_ms: int) -> bool:
+    def has_done(self, operation_id: str, *, wall_ms: int, jobs_ms: int = NO_JOBS_MS) -> bool:
         """Whether this operation id was applied and has not expired."""
         wanted, operations = _hash(operation_id), self.operations
         place = operations.find(wanted)
         while place >= 0:
             if place % _OPERATION_BYTES == _SECOND_BYTES:
                 until_s = int.from_bytes(operations[place - _SECOND_BYTES : place], "big")
-                if until_s * 1_000 > wall_ms:
+                if until_s * 1_000 > wall_ms or is_held(until_s, jobs_ms // 1_000):
                     return True
             place = operations.find(wanted, place + 1)
         return False
@@ -186,6 +193,7 @@ class Lineage(NamedTuple):
         *,
         wall_ms: int,
         until_ms: int,
+        jobs_ms: int = NO_JOBS_MS,
         source: IdSource = IdSource.CLIENT,
         evicted: Counter[IdSource] | None = None,
     ) -> "Lineage":
@@ -200,9 +208,12 @@ class Lineage(NamedTuple):
             return self._replace(places=with_delivery(self.places, delivery, life=self.ballot.counter))
         kept, now_s = self.operations, wall_ms // 1_000
         start = 0
-        while start < len(kept) and int.from_bytes(kept[start : start + _SECOND_BYTES], "big") <= now_s:
+        held: list[bytes] = []
+        while start < len(kept) and (until_s := int.from_bytes(kept[start : start + _SECOND_BYTES], "big")) <= now_s:
+            if is_held(until_s, jobs_ms // 1_000):
+                held.append(kept[start : start + _OPERATION_BYTES])
             start += _OPERATION_BYTES
-        kept = kept[start:]
+        kept = b"".join(held) + kept[start:]
         sources = kept[_SECOND_BYTES - 1 :: _OPERATION_BYTES].translate(_SOURCES)
         if sources.count(source.value) >= OPERATION_IDS_PER_KEY_MAX:
             oldest = sources.index(source.value) * _OPERATION_BYTES

@@ -61,16 +61,27 @@ def write_state(  # noqa: PLR0913 - options by name
         lineage = activation.claim.next_lineage(lineage, wall_ms)
         written = lineage.stamp
         if operation_id:
-            now_ms, ids_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms)
+            now_ms, ids_ms, jobs_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms), replica.jobs_ms()
             lineage = lineage.with_operation(
-                operation_id, wall_ms=now_ms, until_ms=ids_ms, source=id_source, evicted=replica.evicted_ids
+                operation_id,
+                wall_ms=now_ms,
+                until_ms=ids_ms,
+                jobs_ms=jobs_ms,
+                source=id_source,
+                evicted=replica.evicted_ids,
             )
-            if any(answer) or id_source is IdSource.NESTED:  # `replays.mark_of` needs the ids as text
+            if any(answer) or id_source in (IdSource.NESTED, IdSource.JOB):  # `replays.mark_of` needs the ids as text
                 ids = operation_ids.ids_key(activation.key)
                 answer = answer._replace(stamp=written)
                 kept = replica.read(ids)
                 note = operation_ids.adding(
-                    kept, operation_id, answer=answer, wall_ms=now_ms, until_ms=ids_ms, source=id_source
+                    kept,
+                    operation_id,
+                    answer=answer,
+                    wall_ms=now_ms,
+                    until_ms=ids_ms,
+                    jobs_ms=jobs_ms,
+                    source=id_source,
                 )
                 companions.append((ids, note))
             operation_id = ""

@@ -257,11 +257,11 @@ class StateAccess:
                 return False  # calls from actors or nodes run without deduplication
             self.refuse_id(turn)
             return True
-        now_ms = self._replica.ids_now_ms(wall_ms)
+        now_ms, jobs_ms = self._replica.ids_now_ms(wall_ms), self._replica.jobs_ms()
         lineage = self._lineage(key) if activation.claim.has_ballot else opaque.NO_LINEAGE
         remote = site_call(self._replica, turn, lineage.receipts) if activation.claim.has_ballot else None
         for known in replays.known_ids(turn):
-            if lineage.has_done(known, wall_ms=now_ms) or (remote is not None and remote.is_applied):
+            if lineage.has_done(known, wall_ms=now_ms, jobs_ms=jobs_ms) or (remote is not None and remote.is_applied):
                 self._results.show(activation, turn, *self._answer(turn, key, known), now_ns=now_ns, wall_ms=wall_ms)
                 return True
             if self._replica.has_done(key, known, wall_ms=wall_ms):

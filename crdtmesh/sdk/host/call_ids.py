@@ -54,7 +54,8 @@ class CallIds:
             return NestedCall(by_position)
         call = _digest(family, "name", name) if name else _digest(family, _fingerprint(argument, *encoded))
         operation_id = family[:FAMILY_CHARS] + _digest(call, str(self._count(call)))[FAMILY_CHARS:]
-        return NestedCall(operation_id, by_position, position if self._is_retry and not name else 0)
+        position = position if self._is_retry and not name else 0
+        return NestedCall(operation_id, by_position, position, is_of_job=bool(self._scope))
 
     def _stored(self, actor: ActorRef) -> ActorRef:
         if actor.parent:

@@ -64,6 +64,7 @@ class JobIndex:
         self._groups: dict[Kind, _Group] = {}
         self._owned: dict[str, dict[str, None]] = {}
         self._delayed: KeyedHeap[str] = KeyedHeap()
+        self._asked: KeyedHeap[str] = KeyedHeap()
 
     def __len__(self) -> int:
         """The number of unfinished jobs."""
@@ -113,6 +114,8 @@ class JobIndex:
         owner = sys.intern(job.node)
         entry = self._entries[job.id] = _Entry(group, owner, stage, job.due_ms, needs_slot=needs_slot)
         self._count(entry, 1)
+        if job.asked_ms and self._asked.rank_of(job.id) != job.asked_ms:
+            self._asked.put(job.id, job.asked_ms)
         self._owned.setdefault(owner, {})[job.id] = None
         if stage is _Stage.WAITING:
             group.waiting.setdefault(job.id, max(job.asked_ms, job.due_ms) or now_ms)
@@ -126,6 +129,7 @@ class JobIndex:
         before = self._entries.pop(job, None)
         if before is not None:
             self._release(job, before, None)
+            self._asked.remove(job)
 
     def _release(self, job: str, before: _Entry, after: _Entry | None) -> None:
         """Removes a job's old entry from the counts and lookups, except where its new entry `after` still belongs."""
@@ -151,6 +155,11 @@ class JobIndex:
     def next_due_ms(self) -> int | None:
         """When the next delayed job is due."""
         return self._delayed.next_due()
+
+    @property
+    def first_asked_ms(self) -> int | None:
+        """When the oldest unfinished job was first due."""
+        return self._asked.next_due()
 
     def take_due(self, now_ms: int, most: int) -> list[str]:
         """Marks delayed jobs whose time has come as waiting, and returns their ids."""

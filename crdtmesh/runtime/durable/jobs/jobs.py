@@ -23,6 +23,7 @@ from typing import Final
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.replication.outputs import EntryKey, TicketEvent
 from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.replication.state.operation_ids import NO_JOBS_MS
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.jobs import records
@@ -110,7 +111,14 @@ class Jobs:
         self._reviews: KeyedHeap[str] = KeyedHeap()
         self._retries: KeyedHeap[tuple[str, int]] = KeyedHeap()
         kernel.lease.listeners.append(self._lease_changed)
+        kernel.replica.hold_ids_for_jobs(self._first_asked_ms)
         self._arm()
+
+    def _first_asked_ms(self) -> int:
+        """Returns when the oldest unfinished job was first due; 0 while this node may not know all jobs."""
+        if self._lease.state is LeaseState.WAITING:
+            return 0
+        return self._index.first_asked_ms or NO_JOBS_MS
 
     # --- callers
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from crdtmesh.common.call_metadata import WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import NESTED_METADATA, REPLAYED, NestedCall
 from crdtmesh.crdts.core.operations import Operation
@@ -12,12 +13,14 @@ from crdtmesh.replication.state.operation_ids import (
     OPERATION_IDS_PER_KEY_MAX,
     PRUNE_EVERY,
     IdSource,
+    ids_key,
 )
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import RouteKind
+from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import finish, submit
 from tests.unit.crdtmesh.runtime.mesh import (
     ECHO,
     STOCK,
@@ -246,3 +249,29 @@ def test_nested_call_that_was_applied_before_the_upgrade_is_replayed() -> None:
     metadata = {OPERATION_METADATA: "new", NESTED_METADATA: NestedCall("new", "old").encoded()}
     assert REPLAYED + TYPE_URL == node.reply(node.call(STOCK, "increment", extra=CallExtra(metadata, None))).type_url
     assert 1 == node.value(STOCK_KEY)
+
+
+@pytest.mark.parametrize("type_name", ["PNCounter", None])
+def test_id_of_a_jobs_nested_call_lasts_until_the_job_has_ended(type_name: str | None) -> None:
+    node = Node()
+    node.enlist("a")
+    worker, host = node.connect(definition(ECHO)), node.connect(definition(TILL, type_name, is_stateful=True))
+    nested = NestedCall("charge", is_command=True, is_of_job=True).encoded()
+    extra = CallExtra({OPERATION_METADATA: "charge", NESTED_METADATA: nested, WAITING_METADATA: ""}, None)
+    submit(node)
+    running = one(worker)
+    node.call(TILL, "echo", extra=extra)
+    answer(host, one(host), b"95")
+
+    for _ in range(3):
+        node.advance(OPERATION_ID_MS)
+    for number in range(PRUNE_EVERY):  # these writes prune the expired ids
+        once(node, TILL, "echo", name=f"other-{number}")
+        answer(host, one(host), b"1")
+    assert b"95" == node.reply(node.call(TILL, "echo", extra=extra)).payload
+
+    finish(worker, running.number)
+    for _ in range(3):
+        node.advance(OPERATION_ID_MS)
+    ids = node.replica.read(ids_key(STOCK_KEY._replace(key=TILL.name)))
+    assert ids is None or ids.is_bottom

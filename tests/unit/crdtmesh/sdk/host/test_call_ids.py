@@ -48,3 +48,13 @@ def test_repeated_calls_get_new_ids_after_an_exception_but_not_after_a_crash():
     first = ids_of(JOB, "milk", repeats_calls=True)
     assert first == ids_of({**JOB, ATTEMPT_METADATA: "2"}, "milk", repeats_calls=True)
     assert first != ids_of({**JOB, RAISED_METADATA: "0.1"}, "milk", repeats_calls=True)
+
+
+def test_only_the_calls_of_a_job_ask_for_ids_that_outlast_it():
+    def is_of_job(metadata):
+        context = Context(None, ref=ActorRef("s", "work"), action="run")
+        context.metadata = {OPERATION_METADATA: "job-7", **metadata}
+        ids = CallIds(context, repeats_calls=False, aliases={})
+        return ids.next(ActorRef("s", "stock"), "take", 1, payloads.encode(1), "").is_of_job
+
+    assert [True, False, False] == [is_of_job(each) for each in (JOB, {SCOPE_METADATA: ""}, {})]
