@@ -177,8 +177,13 @@ def _answer(encoded: bytes) -> Answer:
 
 
 def count_with_prefix(kept: EntryView | None, prefix: str) -> int:
-    """Returns how many stored ids begin with a random prefix. Complexity: O(ids), in native code."""
-    return b"".join(_encoded(kept)).count(prefix.encode())
+    """Returns how many different ids begin with a prefix. Complexity: O(ids).
+
+    An id is stored again if its write lost to a concurrent write, or if two nodes applied it.
+    """
+    text = prefix.encode()
+    alike = [each for each in _encoded(kept) if text in each]
+    return len({found for _, found, _ in _ids(alike) if found.startswith(prefix)})
 
 
 def has_room(kept: EntryView | None, size_bytes: int) -> bool:

@@ -13,6 +13,7 @@ from crdtmesh.replication.state.operation_ids import (
     OPERATION_IDS_PER_KEY_MAX,
     PRUNE_EVERY,
     IdSource,
+    count_with_prefix,
     ids_key,
 )
 from crdtmesh.runtime.address import ActorAddress
@@ -275,3 +276,11 @@ def test_id_of_a_jobs_nested_call_lasts_until_the_job_has_ended(type_name: str |
         node.advance(OPERATION_ID_MS)
     ids = node.replica.read(ids_key(STOCK_KEY._replace(key=TILL.name)))
     assert ids is None or ids.is_bottom
+
+
+def test_id_that_a_lost_write_has_recorded_too_is_not_taken_for_another_call() -> None:
+    node = Node()
+    records = [("family-a", node.wall_ms + 4), ("family-a", node.wall_ms + 8), ("family-b", node.wall_ms + 8)]
+    operations = [Operation("add", (record,)) for record in records]
+    node.replica.update(ids_key(STOCK_KEY), operations, ticket=None, wall_ms=node.wall_ms)
+    assert 2 == count_with_prefix(node.replica.read(ids_key(STOCK_KEY)), "family")
