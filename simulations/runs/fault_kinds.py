@@ -7,6 +7,7 @@ FAULTS: Final = {
         "a node starts on a backup that was taken while it ran, which must hold all that it had acknowledged by then"
     ),
     "bit_flip": "a bit of a disk flips while its node is down",
+    "burst": "a host gets ten times the calls that it can serve, for three seconds",
     "capacity_queued": "a link with a bounded rate is busy, and a packet waits for it",
     "clock_drift": "a wall clock runs fast or slow",
     "clock_freeze": "a wall clock stands still",

@@ -416,6 +416,7 @@ class RunPlan:
         fold_lag: the starts after which nodes fold a run; 0 if they do not claim their earlier runs.
         old_disk: `image`, `snapshot` or `original`, for a node that starts on an old disk (`world.old_disks`).
         stays_down: one node stays down after the heal, until all others have noticed.
+        has_burst: one host gets ten times the calls that it can serve, for a few seconds.
         state: clients of the service `State`, and readers of watches; None for none.
         actors: actors with one activation and their clients; None for none.
         tasks: durable calls whose handlers are not idempotent; None for none.
@@ -442,6 +443,7 @@ class RunPlan:
     fold_lag: int = 0
     old_disk: str = ""
     stays_down: bool = False
+    has_burst: bool = False
     disk: DiskShape = DiskShape()
     faults: FaultPlan = FaultPlan()
     workload: WorkloadPlan = WorkloadPlan()
@@ -461,7 +463,7 @@ class RunPlan:
             wires
             and (self.disk, self.faults) == (DiskShape(), FaultPlan())
             and self.hostile is None
-            and not (self.stays_down or self.old_disk or self.workload.overload_clients)
+            and not (self.stays_down or self.has_burst or self.old_disk or self.workload.overload_clients)
         )
 
     def describe(self) -> str:

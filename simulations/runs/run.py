@@ -28,6 +28,7 @@ from simulations.checks.history import (
 from simulations.checks.logs import complaints
 from simulations.checks.membership import check_members
 from simulations.checks.stops import stops_answered
+from simulations.clients.burst import BurstWork
 from simulations.clients.history import History, Outcome
 from simulations.clients.operator import Stopper, actors_to_stop
 from simulations.clients.state_clients import StateClient
@@ -58,6 +59,8 @@ OPERATOR_POLLS: Final = 40
 STEADY_NS: Final = 3 * SECOND_NS
 # Share of the runs with `--promises` whose only faults are nodes that start with an empty disk.
 ADDITIONS: Final = 0.25
+# Share of the runs with faults that also have a burst of calls.
+BURSTS: Final = 0.1
 GC_THRESHOLD: Final = 20_000
 
 
@@ -177,6 +180,8 @@ class Run:
             found.append(BlackBoxWork(plan.blackbox, self.cluster, **shared))
         if plan.faults.hanging_disks:
             found.append(HangingDisks(plan, self.cluster, self._streams.stream("hanging disks")))
+        if plan.has_burst:
+            found.append(BurstWork(plan, self.cluster, scheduler=self.scheduler, streams=self._streams))
         return found
 
     def _client(self, number: int, workload: WorkloadPlan) -> Client:
@@ -499,6 +504,8 @@ def _full_plan(seed: int, options: RunOptions) -> RunPlan:
     batch_ns = streams.stream("plan", "gathered").choice((PUSH_BATCH_NS, PUSH_BATCH_NS, 100_000_000))
     replication = replace(plan.replication, offload_bytes_min=bytes_min, push_batch_ns=batch_ns)
     plan = with_hanging_disks(replace(plan, replication=replication), streams.stream("plan", "hanging disks"))
+    if not plan.is_fault_free and streams.stream("plan", "burst").random() < BURSTS:
+        plan = replace(plan, has_burst=True)
     if not options.actors:
         return plan
     rng = streams.stream("actors")
