@@ -16,6 +16,8 @@ from benchmarks.processes import Children
 from crdtmesh.sdk import Context, GCounter, System, action
 from crdtmesh.sdk.sync import Client
 
+CASES: Final = ("restart",)
+
 _CALLS_PER_TURN: Final = 100
 
 system = System("shop")
