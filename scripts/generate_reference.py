@@ -17,6 +17,7 @@ sys.path.append(str(ROOT))  # for `simulations` and `tests`, which are not insta
 
 from reference.commands import commands, settings  # noqa: E402
 from reference.data_types import data_types  # noqa: E402
+from reference.durable_work import durable_work  # noqa: E402
 from reference.evidence import evidence  # noqa: E402
 from reference.http import http  # noqa: E402
 from reference.membership import membership  # noqa: E402
@@ -43,6 +44,7 @@ def pages() -> dict[str, str]:
         "python-states.md": ("Python state classes", python_states),
         "values.md": ("Rare cases of values", value_rules),
         "views.md": ("SQL views", views),
+        "durable-work.md": ("Rare cases of durable work", durable_work),
         "grpc.md": ("gRPC services", services),
         "http.md": ("JSON over HTTP", http),
         "membership.md": ("Gossip library API", membership),

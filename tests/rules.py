@@ -242,6 +242,18 @@ ROWS: Final = (
         ),
     ),
     Row(
+        "How much time does background work get?",
+        "One bounded step at a time. While requests arrive, a pause of three times its length, up to 50 ms, follows.",
+        "crdtmesh/replication/pacing.py",
+        "tests/unit/crdtmesh/replication/test_pacing.py::test_busy_node_gives_background_work_a_quarter_of_its_time",
+    ),
+    Row(
+        "How does a shard transfer stay atomic if it runs in steps?",
+        "The joins are computed on copies, and one short step installs all of them.",
+        "crdtmesh/replication/transfer/merge.py",
+        "tests/unit/crdtmesh/replication/transfer/test_merge.py::test_no_value_changes_before_the_commit",
+    ),
+    Row(
         "Which of two concurrent writes is later?",
         "The one with the greater timestamp of the hybrid clock.",
         "crdtmesh/crdts/core/clock.py",
