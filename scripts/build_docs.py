@@ -30,9 +30,8 @@ _FENCE: Final = re.compile(r"(^ *```.*?^ *```$)", re.MULTILINE | re.DOTALL)
 # Pages for contributors would crowd the guides out of the search results.
 _NOT_SEARCHED: Final = "---\nsearch:\n  exclude: true\n---\n"
 _FOR_CONTRIBUTORS: Final = (
-    "docs/decisions",
+    "docs/internals",
     "docs/reference/rules.md",
-    "docs/reference/simulator.md",
     "simulations",
     "tests",
 )

@@ -1,4 +1,4 @@
-"""Generates `docs/reference/` from the code. A test checks that the committed pages are current.
+"""Generates `docs/reference/` and the simulator's page in `docs/internals/`. A test checks that they are current.
 
     make reference
 
@@ -36,7 +36,7 @@ TARGET: Final = ROOT / "docs" / "reference"
 
 
 def pages() -> dict[str, str]:
-    """Returns the text of each reference page, by its path in the folder."""
+    """Returns the text of each reference page, by its path relative to the folder."""
     made = {
         "settings.md": ("Settings", settings),
         "commands.md": ("Commands", commands),
@@ -53,7 +53,7 @@ def pages() -> dict[str, str]:
         "overload.md": ("Overload", overload),
         "sites.md": ("Calls between meshes", sites),
         "rules.md": ("Protocol rules", rules),
-        "simulator.md": ("Simulator faults and checks", simulator),
+        "../internals/simulator.md": ("Simulator faults and checks", simulator),
         "evidence.md": ("Simulation record, attacks and anomalies", evidence),
     }
     note = "Generated from the code by `scripts/generate_reference.py`.\n"
@@ -65,6 +65,7 @@ def pages() -> dict[str, str]:
 if __name__ == "__main__":
     folder = Path(sys.argv[1]) if len(sys.argv) > 1 else TARGET
     shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
     for name, text in pages().items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)

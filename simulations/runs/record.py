@@ -99,7 +99,8 @@ def as_markdown(record: Mapping[str, Any]) -> str:
     parts = [
         "## Record of the simulator\n",
         f"`{again}` wrote this record at commit `{record['commit']}`.",
-        "[The simulator](../../simulations/README.md) explains the runs, and [Faults](simulator.md) each fault.",
+        "[The simulator](../../simulations/README.md) explains the runs.",
+        "[Faults](../internals/simulator.md) explains each fault.",
         "`tests/simulation/record.json` also counts each kind of fault.\n",
         "| | |\n|---|---|",
         *(f"| {name} | {value} |" for name, value in rows),

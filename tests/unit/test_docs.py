@@ -36,6 +36,7 @@ def test_the_reference_is_what_the_code_says(monkeypatch: pytest.MonkeyPatch) ->
 
     reference = DOCS / "reference"
     committed = {str(path.relative_to(reference)): path.read_text() for path in reference.rglob("*.*")}
+    committed["../internals/simulator.md"] = (DOCS / "internals" / "simulator.md").read_text()
     assert committed == pages()
 
 

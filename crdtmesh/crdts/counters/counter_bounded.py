@@ -22,7 +22,7 @@ Other nodes never reclaim automatically, because an unreachable node may still b
 including those that arrive later, are attributed to its *heir*, and transitively to that replica's heir. Each account
 has one holder, so the rights still add up to the value. Of two concurrent claims, the same one wins everywhere (the
 later in causal order, then the greater id). The other replica loses the rights when it receives the winning claim, and
-owes the amount that it has already spent (`docs/decisions/crdts`).
+owes the amount that it has already spent (`docs/internals/decisions/crdts`).
 
 A claim is encoded as a transfer to an unused id that is derived from the lost replica's id. The row format therefore
 needs no field for claims: versions without `reclaim` read the same value, and allow nobody to spend more.

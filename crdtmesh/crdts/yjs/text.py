@@ -189,7 +189,7 @@ class Text:
     An edit becomes visible once its writer's earlier edits and its neighbouring characters have arrived. Replicas with
     the same edits read the same text, in whatever order the edits arrived.
 
-    See also [how texts are stored and validated](../../decisions/crdts/texts-are-updates-under-dots.md).
+    See also [how texts are stored and validated](../../internals/decisions/crdts/texts-are-updates-under-dots.md).
     """
 
     name: Final = "Text"

@@ -255,7 +255,7 @@ class YDocument:
     `ORMap`, `UWMap` or `RWMap` can hold one.
 
     Nodes need no library for it: updates are checked, joined and put together by [our own
-    code](../../decisions/crdts/documents-need-no-library.md).
+    code](../../internals/decisions/crdts/documents-need-no-library.md).
     """
 
     name: Final = "YDocument"

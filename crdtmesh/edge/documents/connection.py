@@ -1,8 +1,8 @@
 """An editor's WebSocket after the handshake: processes messages in order, and sends through a bounded queue.
 
 This is a plain asyncio protocol that calls the session directly. The tasks and queues of aiohttp's WebSocket would make
-a keystroke cost more (docs/decisions/edge/websockets.md). A reader that is too slow is disconnected, and its provider
-reconnects.
+a keystroke cost more (docs/internals/decisions/edge/websockets.md). A reader that is too slow is disconnected, and
+its provider reconnects.
 """
 
 from __future__ import annotations

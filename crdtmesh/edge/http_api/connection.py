@@ -1,8 +1,8 @@
 """An HTTP server connection that serves simple GET and POST requests itself, and hands over to aiohttp otherwise.
 
 A general server spends more time on a request than the node spends on the call in it
-(`docs/decisions/edge/http-requests.md`). Requests are answered sequentially, in order. While a request is in flight, or
-the client is not reading, reading pauses once more than `UNREAD_SIZE_BYTES_MAX` are buffered.
+(`docs/internals/decisions/edge/http-requests.md`). Requests are answered sequentially, in order. While a request is
+in flight, or the client is not reading, reading pauses once more than `UNREAD_SIZE_BYTES_MAX` are buffered.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The HTTP client for one user function. It sends each request in one write, and limits the size of each response.
 
-A general client is not used, for three reasons (`docs/decisions/edge/http-client.md`). Some user functions treat the
-first bytes that arrive as the whole request. Connections must go only to addresses that were checked. And this code
-runs for every turn, so it must be fast.
+A general client is not used, for three reasons (`docs/internals/decisions/edge/http-client.md`). Some user functions
+treat the first bytes that arrive as the whole request. Connections must go only to addresses that were checked. And
+this code runs for every turn, so it must be fast.
 """
 
 from __future__ import annotations
