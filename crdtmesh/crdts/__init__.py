@@ -28,7 +28,9 @@ allowed as arguments.
 
 ## Differences from other libraries
 
-`tests/unit/crdtmesh/crdts/test_known_cases*.py` test these cases, and those in which the libraries agree.
+This list is for readers who know another implementation of CRDTs: Akka, Cloudstate (a serverless framework on Akka),
+Automerge, Yjs, Loro, Riak, Lasp or Roshi. Each item names a case, what that implementation does, and what crdtmesh
+does. `tests/unit/crdtmesh/crdts/test_known_cases*.py` test these cases, and those in which the libraries agree.
 
 - **A key is removed while its value is updated.** Akka's `ORMap` restores the old content along with the update. In
   crdtmesh: `ORMap` keeps only the update, `UWMap` also the old content, and `RWMap` nothing.

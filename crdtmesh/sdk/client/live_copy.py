@@ -127,7 +127,7 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
 
         Raises:
             CallTimeout: the copy did not catch up within `timeout` seconds, or within the client's timeout if None.
-            InvalidRequest: the node is older than version 0.3.0.
+            InvalidRequest: the node is too old to support this.
         """
         await self._usable().sync(deadline_in(self._timeout_s if timeout is None else timeout))
 

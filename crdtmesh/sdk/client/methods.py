@@ -721,7 +721,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             job_id: an id of your choice; random if empty. A known id returns that job, even if it has failed.
             priority: among the waiting jobs of this action at one node, a higher priority starts first.
             write: the consistency level at which the job is stored before this returns. With "majority", it survives
-                the loss of the accepting node's disk. It needs a node of version 0.3.0.
+                the loss of the accepting node's disk.
             result_ttl: how long the result is stored: "12h", or seconds; a day if None.
             timeout: how long one attempt may take, in the same format; unlimited if None.
             at: when to begin, with a time zone; None for now.
