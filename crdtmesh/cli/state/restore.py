@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from crdtmesh.node.data.backup_entries import BackupEntries
     from crdtmesh.replication.outputs import EntryKey
     from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.client.cluster import ActorInfo
 
 ENTRIES_IN_FLIGHT: Final = 32
 """Enough to share commits, and few enough to leave the node to its other clients."""
@@ -78,8 +79,9 @@ async def command(  # noqa: PLR0913 - one for each option
     config = load_config({"storage_key_file": storage_key_file})
     cluster = None if other_cluster else (await client.status()).cluster
     saved = BackupEntries(backup, config, cluster=cluster)
-    selected = [key for text in keys for key in _selected(saved, text, parent, is_prefix=False)]
-    selected += [key for text in prefixes for key in _selected(saved, text, parent, is_prefix=True)]
+    actors = await client.actors()
+    selected = [key for text in keys for key in _selected(saved, text, parent, actors, is_prefix=False)]
+    selected += [key for text in prefixes for key in _selected(saved, text, parent, actors, is_prefix=True)]
     selected = list(dict.fromkeys(selected))  # a counter that was restored twice at once would overshoot
     restorer = Restorer(client, level=write, only_missing=only_missing, is_dry_run=dry_run)
     results: list[Result] = []
@@ -91,13 +93,19 @@ async def command(  # noqa: PLR0913 - one for each option
     _summarize(results, output=output, is_dry_run=dry_run)
 
 
-def _selected(saved: BackupEntries, text: str, parent: str, *, is_prefix: bool) -> list[EntryKey]:
+def _selected(
+    saved: BackupEntries, text: str, parent: str, actors: Sequence[ActorInfo], *, is_prefix: bool
+) -> list[EntryKey]:
     """Returns the keys that an argument names. Raises `ConfigError` if there are none, before anything is written."""
     system, name = split_prefix(text) if is_prefix else split_name(text)
     if system == MESH_SYSTEM:
         raise ConfigError(f"{MESH_SYSTEM} is the mesh's own state, which only crdtmesh restore can set back")
-    stored = entry_key(name, parent)
-    found = [key for key in saved.keys(system, stored) if is_prefix or key.key == stored]
+    # A renamed actor or template is stored under its first name. A prefix of a key is not a name.
+    owner = parent or ("" if is_prefix else name)
+    all_names = [(actor.name, *actor.other_names) for actor in actors if actor.system == system]
+    names = next((each for each in all_names if owner in each), ())
+    candidates = [entry_key(name, each) if parent else each for each in names] or [entry_key(name, parent)]
+    found = [key for stored in candidates for key in saved.keys(system, stored) if is_prefix or key.key == stored]
     if not found:
         hint = "" if parent else "; the state of an instance needs --parent"
         raise ConfigError(f"the backup has no entry under {visible(system)}/{visible(name)}, or it has expired{hint}")
