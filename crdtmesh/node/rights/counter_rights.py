@@ -15,7 +15,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from crdtmesh.common.entry_keys import key_text
+from crdtmesh.crdts.core.dot_funs import slots
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.counters.bounded_rows import Claims, balances, claim_on
 from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.engine.engine import Engine
@@ -147,6 +149,32 @@ def reclaimable(
             newest = max(reusable, key=earlier.index)
             found.setdefault(newest, {}).setdefault(key, 0)
     return found
+
+
+def pay_rivals(replica: Replica, key: EntryKey, earlier: Sequence[str]) -> list[Operation]:
+    """Returns the transfers that pay the debts of runs whose claim on an earlier run of this node has lost.
+
+    An image that starts alone reclaims rights which the original has partly spent. If its claim wins, the original's
+    run owes that amount and has ended, so without these transfers the rights would be spent a second time.
+    """
+    view = replica.read(key)
+    value = None if view is None else view.value()
+    if view is None or not isinstance(value, dict) or min(value["rights"].values(), default=0) >= 0:
+        return []
+    own = replica.replica_id
+    rows = slots(view.store).values()
+    claims = Claims(rows)
+    won = {claim_on(run) for run in map(bytes.fromhex, earlier) if claims.holder(run) == own}
+    rivals = {claims.holder(run) for run, _, _, transfers in rows if not won.isdisjoint(dict(transfers))}
+    rights = balances(rows, claims)
+    left = rights.get(own, 0)
+    payments: list[Operation] = []
+    for rival in sorted(rivals - {own}):
+        amount = min(left, -rights.get(rival, 0))
+        if amount > 0:
+            left -= amount
+            payments.append(Operation("transfer", (rival.hex(), amount)))
+    return payments
 
 
 def all_counters(replica: Replica) -> Iterator[EntryKey]:

@@ -32,7 +32,7 @@ from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.node.background import start_task
-from crdtmesh.node.rights.counter_rights import AT_ONCE, all_counters, held, held_in, reclaimable
+from crdtmesh.node.rights.counter_rights import AT_ONCE, all_counters, held, held_in, pay_rivals, reclaimable
 from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS, NodeFiles
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
@@ -220,7 +220,16 @@ class OwnRights:
                 await asyncio.sleep(_LATE_PAUSE_S)
                 self._has_changes.clear()
                 changed, self._changed = list(self._changed), set()
+                await self._pay_rivals(calls, changed)
                 await self._keep_taking_back(calls, partial(self._scan, held_in, changed))
+
+    async def _pay_rivals(self, calls: PendingCalls, counters: Sequence[EntryKey]) -> None:
+        for number, key in enumerate(counters, 1):
+            if payments := pay_rivals(self._engine.replica, key, self._earlier):
+                # After a failure, the counter's next change leads here again.
+                await calls.update(Update(key, payments, timeout_ms=_TIMEOUT_MS, wants_value=False))
+            elif number % AT_ONCE == 0:
+                await asyncio.sleep(0)
 
     async def _reclaimable(self) -> _Rights:
         return await self._scan(reclaimable, list(all_counters(self._engine.replica)))

@@ -16,7 +16,7 @@ from crdtmesh.crdts.errors import InsufficientRights
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.rights import own_rights
-from crdtmesh.node.rights.counter_rights import AT_ONCE, reclaimable
+from crdtmesh.node.rights.counter_rights import AT_ONCE, pay_rivals, reclaimable
 from crdtmesh.node.rights.own_rights import NeverCopied, NotAgreed, OwnRights, begin_run, forget_run, take_back
 from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.persistence.node_files import RUNS, NodeFiles
@@ -389,3 +389,23 @@ async def test_many_counters_are_scanned_and_reclaimed_in_bounded_steps(monkeypa
     rights.close()
     assert 4 == scans.call_count
     assert {} == reclaimable(engine.replica, keys, [FIRST])
+
+
+async def test_image_whose_claim_wins_pays_what_the_original_has_spent() -> None:
+    both = engines("original", "image")  # the greater replica id, that of the image, wins a tie
+    original, image = both["original"], both["image"]
+    leave_behind(original, FIRST, 100)
+    for _ in range(1_000):
+        await asyncio.sleep(0)
+    for engine in (original, image):
+        engine.replica.update(KEY, [Operation("reclaim", (FIRST,))], ticket=None, wall_ms=1_000)
+    change(original, KEY, "decrement", 10)
+    original.wake()
+    for _ in range(1_000):
+        await asyncio.sleep(0)
+    assert [] == pay_rivals(image.replica, KEY, [SECOND])
+    rights = OwnRights([FIRST], image)
+    await rights._pay_rivals(PendingCalls(image), [KEY])
+    rights.close()
+    assert {"rights": {image.replica.replica_id.hex(): 90}, "value": 90} == image.replica.read(KEY).value()
+    assert [] == pay_rivals(image.replica, KEY, [FIRST])
