@@ -193,6 +193,12 @@ async def restore(world: World, _: Clients) -> None:
     await world.start(machine)
 
 
+def can_restore_state(world: World) -> bool:
+    """The command refuses a selection that the backup lacks, as that of a shop's first step does."""
+    saved = world.backup
+    return bool(saved and not world.is_old and all(saved.model.books[name].sure for name in ("prices", "members")))
+
+
 async def state_restore(world: World, _: Clients) -> None:
     """Somebody deletes the members, and the operator also takes the accounts and prices from the backup."""
     machine, saved = world.random.choice(world.machines), world.backup
@@ -268,9 +274,7 @@ EVENTS: dict[str, Event] = {
     "hanging_disk": Event(hanging_disk, OUTAGE, lambda world: world.versions.can_hang_disks and not world.is_old),
     "backup": Event(backup, SLOWNESS, holds_restored=True),
     "restore": Event(restore, OUTAGE, lambda world: bool(world.backup), loses_disk=True),
-    "state_restore": Event(
-        state_restore, SLOWNESS, lambda world: bool(world.backup) and not world.is_old, holds_restored=True
-    ),
+    "state_restore": Event(state_restore, SLOWNESS, can_restore_state, holds_restored=True),
     "add_node": Event(add_node),
     "remove_node": Event(remove_node, loses_disk=True),
     "replace_node": Event(replace_node, loses_disk=True),

@@ -9,7 +9,7 @@ import pytest
 from tests.together.model import Book, Count
 from tests.together.scenarios import Scenario, Step, reduce, versions
 
-STEPS = [Step("backup", 1), Step("rename_actor", 1), Step("state_restore", 1), Step("crash", 1)]
+STEPS = [Step("backup", 1), Step("rename_actor", 1), Step("crash", 1)]
 
 
 @pytest.mark.e2e
