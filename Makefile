@@ -79,7 +79,7 @@ docs: setup  ## build the manual as a searchable site in build/docs/site; needs 
 constraints:  ## pin the newest allowed dependencies in constraints.txt
 	scripts/refresh_constraints.sh $(PYTHON) $(DEVELOPMENT)
 
-wheel: setup  ## build dist/*.whl with compiled cores; needs a C compiler and about three minutes
+wheel: setup  ## build dist/*.whl with compiled cores; needs a C compiler and about eight minutes
 	CRDTMESH_COMPILE=1 $(BIN)/python -m build --wheel --no-isolation
 
 wheels: setup  ## build a wheel for each supported Python on this machine
