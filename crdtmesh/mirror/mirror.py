@@ -24,6 +24,7 @@ from crdtmesh.sdk.entries.declared_actors import (
     DeclaredActor,
     OutdatedStates,
     declared_actor,
+    holds_losing_siblings,
     owner_of,
     presented,
     type_url_of,
@@ -321,7 +322,7 @@ class Mirror:
 
     async def _take(self, event: WatchEvent, shown: dict[Entry, bool]) -> None:
         entry = event.key, event.type_name
-        if event.kind in ("deleted", "absent"):
+        if event.kind in ("deleted", "absent") or holds_losing_siblings(event.type_name, event.value):
             if entry in shown:
                 await self._lock()
                 self._remove(entry, shown.pop(entry))

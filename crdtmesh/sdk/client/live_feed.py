@@ -20,6 +20,7 @@ from crdtmesh.sdk.entries.declared_actors import (
     DeclaredActor,
     OutdatedStates,
     declared_actor,
+    holds_losing_siblings,
     owner_of,
     presented,
     type_url_of,
@@ -228,6 +229,8 @@ class LiveFeed:
         if change.kind == state_pb2.StateChange.DELETED:
             return (name, key.type), None
         _, plain = values.plain_from_value(change.value)
+        if holds_losing_siblings(key.type, plain) and not self._request.type:
+            return (name, key.type), None
         return (name, key.type), Stored(readable(plain), type_url_of(plain))
 
     def _store(self, changes: dict[Entry, Stored | None], moved: Iterable[Row] = ()) -> None:

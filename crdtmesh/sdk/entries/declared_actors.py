@@ -42,6 +42,16 @@ def type_url_of(value: Any) -> str:
     return ""
 
 
+def holds_losing_siblings(type_name: str, value: Any) -> bool:
+    """Returns True for the map in which a node saves the single-writer states that lost to a concurrent write.
+
+    It has the key of the actor's state, whose place it must not take.
+    """
+    if type_name != "LWWMap" or not isinstance(value, Mapping):
+        return False
+    return bool(value) and all(map(type_url_of, value.values()))
+
+
 def presented(declared: StateFormat | None, type_url: str, value: Any) -> Presented:
     """Returns a stored value with the defaults of the running release, and whether it awaits migration."""
     if declared is None:

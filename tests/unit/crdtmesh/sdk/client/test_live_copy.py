@@ -207,3 +207,16 @@ async def test_values_are_migrated_and_checked_against_their_class(node):
             copy.get("other")
         with pytest.raises(TypeError, match="expected a name as a str"):
             copy.get(42)
+
+
+async def test_losing_siblings_do_not_take_the_place_of_a_state(node):
+    def state(total):
+        return [*payloads.encode({"total": total}), {}]
+
+    node.actors = ["till"]
+    node.snapshot({"till": state(7)})
+    async with node.live() as copy:
+        node.send({"till": {"stamp": state(5)}}, type_name="LWWMap")
+        await node.responses.join()
+        assert {"total": 7} == copy["till"]
+        assert [{"total": 7}] == copy.sql("select total from till")
