@@ -460,7 +460,8 @@ class LinkManager:
             return CloseReason.DUPLICATE, "this dial was abandoned"
         if peer.start_id != record.address.start_id:
             return CloseReason.UNEXPECTED_PEER, "another start of the node answered than membership names"
-        if connection.session.local.capabilities != tuple(self.greeter.capabilities()):
+        changed = set(connection.session.local.capabilities).symmetric_difference(self.greeter.capabilities())
+        if changed.difference(self.greeter.irrelevant(peer.capabilities)):
             return CloseReason.NOT_YET, "what this node said of itself has changed"
         objection = self.greeter.meets(peer.node, peer.capabilities)
         return (CloseReason.NOT_YET, objection) if objection else None

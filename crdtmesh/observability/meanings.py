@@ -301,6 +301,10 @@ method.not_served
     A method of a `.proto` file cannot be called in this way.
   > See [streams](guides/contracts.md#streams).
 
+link.disk_conflicts
+    No state is exchanged with a peer, because counters would count twice. One of the two runs on an old copy of a disk.
+  > Restart that node to see its unsent updates, and [how to recover it](operations/storage.md#snapshots-and-images).
+
 watch.on_cancel_failed
     The action that runs at the end of a watch failed.
   > See `reason`.

@@ -105,7 +105,7 @@ def keep_operation_ids_beside_the_value(patch: Patch) -> None:
         return self
 
     patch.setattr(Lineage, "with_operation", with_operation)
-    patch.setattr(Lineage, "has_done", lambda self, operation_id, *, wall_ms: operation_id in done)
+    patch.setattr(Lineage, "has_done", lambda self, operation_id, **_: operation_id in done)
 
 
 def deny_what_was_refused(patch: Patch) -> None:

@@ -397,6 +397,9 @@ class RestartHistory:
             self._restart(name)
             self._sell(name)
         totals_after, token_bytes_after = self._settled_sizes()
+        if totals_after > totals + LAG * len(VOTERS):
+            self._age()  # the runs that ended while the member was away may be folded only after further starts
+            totals_after, _ = self._settled_sizes()
         if totals_after > totals + LAG * len(VOTERS):  # the rows of a bounded counter may wait for a further lag
             raise Violation(f"restarts grew the counters from {totals} to {totals_after} totals")
         if token_bytes_after > token_bytes + 8:

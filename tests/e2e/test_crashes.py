@@ -31,7 +31,7 @@ async def test_a_host_that_dies_in_a_call_leaves_its_outcome_unknown_and_is_star
         waiting = asyncio.create_task(client.invoke("test", "echo", "wait", 30))
         with pytest.raises(HostLost) as died:
             await client.invoke("test", "echo", "die")
-        with pytest.raises(HostLost):
+        with pytest.raises((HostLost, NoHost)):  # `NoHost` if the node had not sent the call to the host yet
             await waiting
 
         assert "unknown" == died.value.outcome

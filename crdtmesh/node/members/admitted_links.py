@@ -54,6 +54,10 @@ class AdmittedLinks:
         """Returns the capabilities of the inner greeter, and whether this node has a ledger."""
         return [*self._inner.capabilities(), *self._own()]
 
+    def irrelevant(self, theirs: Sequence[str]) -> Sequence[str]:
+        """A node's first write during a handshake matters only to a peer with a ledger, which would check its disk."""
+        return self._inner.irrelevant(theirs) if _LEDGER in theirs else [*self._inner.irrelevant(theirs), _NO_LEDGER]
+
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
         """Records whether the link needs a check, and returns the inner greeter's objection."""
         both = [*self._own(), *{_LEDGER, _NO_LEDGER}.intersection(capabilities)]
