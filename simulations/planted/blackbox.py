@@ -99,7 +99,7 @@ def let_two_take_one_seat(patch: Patch) -> None:
 
 def forget_what_was_done_under_an_id(patch: Patch) -> None:
     """Violates: a linearizable register keeps the ids of its operations, so that retries are deduplicated."""
-    patch.setattr(Lineage, "has_done", lambda self, operation_id, *, wall_ms: False)
+    patch.setattr(Lineage, "has_done", lambda self, operation_id, **_: False)
 
 
 def count_versions_from_what_is_left(patch: Patch) -> None:

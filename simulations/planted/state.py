@@ -114,7 +114,7 @@ def make_an_event_of_each_key(patch: Patch) -> None:
 
 def forget_operation_ids(patch: Patch) -> None:
     """Violates: an operation id is applied at most once."""
-    patch.setattr(operation_ids, "is_repeated", lambda kept, operation_id, *, wall_ms: False)
+    patch.setattr(operation_ids, "is_repeated", lambda kept, operation_id, **_: False)
 
 
 def delete_nothing(patch: Patch) -> None:
