@@ -1,7 +1,7 @@
 """The backlog of a `Multiplex.Unary` stream, bounded by time.
 
 A timeout counts from a request's arrival. If the node only stopped reading when it is busy, requests would age unseen
-in the socket, and the node would spend itself on those that nobody waits for. So it reads ahead, serves the backlog in
+in the socket, and the node would spend itself on those that have expired. So it reads ahead, serves the backlog in
 parts between which the event loop runs, and refuses what cannot end in time (`queue_times`).
 """
 

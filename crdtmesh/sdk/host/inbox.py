@@ -1,7 +1,7 @@
 """Reads a host's stream ahead of its turns.
 
 A turn's timeout counts from its arrival, and its cancellation comes after it on the stream. A host that read a batch
-only when it had run the previous one would notice neither, and would run a backlog that nobody waits for.
+only when it had run the previous one would notice neither, and would run a backlog of expired calls.
 """
 
 from __future__ import annotations

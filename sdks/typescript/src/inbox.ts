@@ -2,7 +2,7 @@
  * Reads a host's stream ahead of its turns, and starts them in parts between which the event loop runs.
  *
  * A turn's timeout counts from its arrival, and its cancellation comes after it on the stream. A host that ran each
- * batch where it is read would notice neither, and would run a backlog that nobody waits for.
+ * batch where it is read would notice neither, and would run a backlog of expired calls.
  */
 import type { Answers } from './answers.js'
 import { BLOCKED_MS } from './blocked.js'

@@ -1,4 +1,4 @@
-"""A host that is behind: it skips calls that nobody waits for, and reports the turns that it has started."""
+"""A host that is behind: it skips expired and cancelled calls, and reports the turns that it has started."""
 
 from __future__ import annotations
 
