@@ -19,7 +19,7 @@ from google.protobuf.message import Message
 
 from crdtmesh.common.call_metadata import RAISED_METADATA, SCOPE_METADATA
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
-from crdtmesh.common.nested_calls import FAMILY_CHARS, NestedCall
+from crdtmesh.common.nested_calls import FAMILY_CHARS, NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import payloads
@@ -40,6 +40,9 @@ class CallIds:
         if repeats_calls and RAISED_METADATA in context.metadata:
             self._turn += (context.metadata[RAISED_METADATA],)
         self._scope = context.metadata.get(SCOPE_METADATA)
+        # A resumed job runs the stateless actors that it calls again, and with them their own nested calls.
+        origin = parse_nested(context.metadata.get(NESTED_METADATA, ""), context.operation_id)
+        self._is_of_job = bool(self._scope) or (origin is not None and origin.is_of_job)
         self._is_retry = context.attempt > 1
         self._counts: Counter[str] = Counter()
 
@@ -51,11 +54,11 @@ class CallIds:
         position = self._count(family)
         by_position = _digest(*self._turn, *target, action, str(position))
         if self._scope is None and not name:
-            return NestedCall(by_position)
+            return NestedCall(by_position, is_of_job=self._is_of_job)
         call = _digest(family, "name", name) if name else _digest(family, _fingerprint(argument, *encoded))
         operation_id = family[:FAMILY_CHARS] + _digest(call, str(self._count(call)))[FAMILY_CHARS:]
         position = position if self._is_retry and not name else 0
-        return NestedCall(operation_id, by_position, position, is_of_job=bool(self._scope))
+        return NestedCall(operation_id, by_position, position, is_of_job=self._is_of_job)
 
     def _stored(self, actor: ActorRef) -> ActorRef:
         if actor.parent:

@@ -6,6 +6,7 @@ from pydantic import BaseModel
 
 from crdtmesh.common.call_metadata import ATTEMPT_METADATA, RAISED_METADATA, SCOPE_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.host.call_ids import CallIds
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -58,3 +59,5 @@ def test_only_the_calls_of_a_job_ask_for_ids_that_outlast_it():
         return ids.next(ActorRef("s", "stock"), "take", 1, payloads.encode(1), "").is_of_job
 
     assert [True, False, False] == [is_of_job(each) for each in (JOB, {SCOPE_METADATA: ""}, {})]
+    assert is_of_job({NESTED_METADATA: NestedCall("job-7", is_of_job=True).encoded()})
+    assert not is_of_job({NESTED_METADATA: NestedCall("job-7").encoded()})
