@@ -13,6 +13,7 @@ from typing import Final
 
 from crdtmesh.common.durations import NEVER_MS, SYNC_MS
 from crdtmesh.crdts.core.base import WHOLE
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.persistence.base import LogRecord, Record
 from crdtmesh.replication import messages
 from crdtmesh.replication.kernel import Kernel
@@ -20,7 +21,7 @@ from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.log.checkpoint import Checkpoints, clock_record, counted_bytes
 from crdtmesh.replication.log.durability import Durability
 from crdtmesh.replication.log.formats import FormatTracker
-from crdtmesh.replication.options import POSTPONED_BYTES_MAX, PUSH_WRITE_DELAY_MS
+from crdtmesh.replication.options import POSTPONED_BYTES_MAX, PUSH_PAUSE_MS, PUSH_WRITE_DELAY_MS
 from crdtmesh.replication.outputs import ROW_VERSION, Changed, ChangesDelayed, EntryKey, Persist
 from crdtmesh.replication.push.outbox import FrameEncoder
 from crdtmesh.replication.push.recent_frames import RecentFrames
@@ -33,6 +34,9 @@ from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 _MILLISECOND_NS: Final = 1_000_000
+
+# Unlike the other WRITE timer, which keeps its earliest deadline, this one is delayed by each push.
+_PAUSE_TIMER: Final = (Timer.WRITE, "pause")
 
 # `Changed` events of a shard transfer in one loop iteration. The runtime decodes each changed register, so a step takes
 # about 10 ms, and a large shard at once would take seconds.
@@ -97,7 +101,7 @@ class EventWriter:
             self.encode_unsent()
             self._expect(shard.system, event)
             head = messages.header(messages.Kind.PUSH, self._kernel.systems.shards, shard.system)
-            self._log_and_send(shard.system, head + push, [(shard.number, [event])])
+            self._log_and_send(shard.table, shard.system, head, push, [(shard.number, [event])])
             self._store_clock_bound()
             return
         sections = self._unsent.get(shard.system)
@@ -142,6 +146,7 @@ class EventWriter:
             self.log(message, len(events))
         elif interval_ms == SYNC_MS:
             self._postpone(PUSH_WRITE_DELAY_MS)
+            self._write_at_pause()
             self._log_later(message, len(events), self._kernel.barrier.defer)
         else:
             self._postpone(interval_ms)
@@ -164,6 +169,17 @@ class EventWriter:
             kernel = self._kernel
             kernel.timers.arm_by((Timer.WRITE, None), kernel.tick_ns + interval_ms * _MILLISECOND_NS)
 
+    def _write_at_pause(self) -> None:
+        """Schedules a disk write for when the pushes pause. An idle node, whose last tick is old, writes at once."""
+        kernel, pause_ns = self._kernel, PUSH_PAUSE_MS * _MILLISECOND_NS
+        is_idle = kernel.now_ns - kernel.tick_ns >= pause_ns
+        kernel.timers.cancel(_PAUSE_TIMER)  # or the driver would still wake at the old deadline
+        kernel.timers.arm(_PAUSE_TIMER, kernel.now_ns if is_idle else kernel.now_ns + pause_ns)
+
+    def _cancel_timers(self) -> None:
+        self._kernel.timers.cancel((Timer.WRITE, None))
+        self._kernel.timers.cancel(_PAUSE_TIMER)
+
     def settle(self) -> None:
         """Makes the next flush write all records whose disk write was postponed."""
         self._is_settling = True
@@ -171,7 +187,7 @@ class EventWriter:
 
     def drop_unsent(self) -> None:
         """Drops the events that are waiting to be written or sent. Called when the disk has failed."""
-        self._kernel.timers.cancel((Timer.WRITE, None))
+        self._cancel_timers()
         self._unsent.clear()
         self.relay.clear()
 
@@ -275,7 +291,7 @@ class EventWriter:
                 barrier.postpone(record)
         self._log_rows = self._log_bytes = self._postponed_bytes = 0
         self._is_settling = False
-        self._kernel.timers.cancel((Timer.WRITE, None))
+        self._cancel_timers()
         group = barrier.close_group()
         if group is None and checkpoints.is_drafting:
             pacer.postpone(FlushStep.EVENT_WRITER, self._grant_slice)  # no finished commit will wake the driver
@@ -298,7 +314,7 @@ class EventWriter:
             assert system is not None
             head = messages.header(messages.Kind.PUSH, systems.shards, name)
             for body, batch in self._frames.encode(system.table, systems.clock.time, sorted(sections.items())):
-                self._log_and_send(name, head + body, batch)
+                self._log_and_send(system.table, name, head, body, batch)
         self._unsent = {}
         self._store_clock_bound()
 
@@ -311,8 +327,11 @@ class EventWriter:
         if bound_ms is not None:
             self._kernel.barrier.postpone(clock_record(bound_ms))
 
-    def _log_and_send(self, system: str, message: bytes, sections: list[messages.ShardEvents]) -> None:
+    def _log_and_send(
+        self, table: ReplicaTable, system: str, head: bytes, body: bytes, sections: list[messages.ShardEvents]
+    ) -> None:
         """Logs a PUSH message with local events, and queues it for the peers."""
+        message = head + body
         self.recent(system).remember(message, sections)
         barrier, events = self._kernel.barrier, sum([len(events) for _, events in sections])
         if barrier.is_open_awaited:
@@ -321,8 +340,10 @@ class EventWriter:
             self._log_later(message, events, barrier.postpone)
         if self.relay.is_on:
             self.relay.add(system, sections, len(message), None)
-        elif not barrier.hold(None, message):
-            self._kernel.outbox.push(message)
+            return
+        push = messages.LocalPush(message, head, table, self._kernel.systems.clock.time, sections)
+        if not barrier.hold("", push):
+            self._kernel.outbox.add(push)
 
     # --- forwarding along the push tree
 

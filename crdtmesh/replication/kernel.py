@@ -275,13 +275,15 @@ class Kernel:
         """
         for group in self.barrier.persisted(seq):
             for peer, message in group.sends:
-                if peer is None:
-                    self.outbox.push(message)
-                else:
+                if isinstance(message, bytes):
                     self.outbox.send(peer, message)
+                else:
+                    self.outbox.add(message)
             for ticket in group.tickets:
                 self._complete(ticket, None)
-        return self.has_news
+        # A batched push needs a timer, which is set when the driver takes the output.
+        pushes_ns = self.outbox.due_ns
+        return self.has_news or (pushes_ns is not None and pushes_ns < self.timers.due_ns)
 
     def persist_failed(self, reason: str) -> None:
         """Handles a failed commit: fails all waiting callers and makes the replica read-only."""

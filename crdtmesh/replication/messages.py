@@ -129,6 +129,16 @@ class Push(NamedTuple):
     sections: tuple[ShardEvents, ...]
 
 
+class LocalPush(NamedTuple):
+    """An encoded PUSH of this node's events, with all that is needed to encode them again in a merged PUSH."""
+
+    message: bytes
+    head: bytes
+    table: ReplicaTable
+    clock: int
+    sections: Sequence[ShardEvents]
+
+
 class Repair(NamedTuple):
     """One chunk of the repair of a shard. Each chunk can be applied without the others.
 

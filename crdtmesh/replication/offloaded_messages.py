@@ -20,6 +20,7 @@ from crdtmesh.replication.anti_entropy.read_repair import NO_SESSION
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.offloaded_joins import OffloadedJoin
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX, ReplicationOptions
+from crdtmesh.replication.push.merging import is_heavy
 from crdtmesh.replication.state.events import EntryName, are_applied
 from crdtmesh.replication.state.keyspace import shard_number
 from crdtmesh.replication.state.rows import context_of_foreign
@@ -35,10 +36,6 @@ _WAITING_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 # their number must be bounded. The byte limit does not bound it, because even a small push is offloaded if it removes
 # many dots.
 _WAITING_MAX: Final = 1_024
-
-# A push whose causal context has more dots than this is joined in a thread, because the join takes more than a few
-# milliseconds. The push itself may be small: a few bytes can remove all elements of a large entry.
-_DOTS_MAX: Final = 1_024
 
 # Limit on the attempts to join a message in a thread. An attempt fails if an entry changes meanwhile. After the last
 # attempt, the message is joined on the event loop.
@@ -251,7 +248,7 @@ class OffloadedMessages:
     def offload_join(self, frame: wire.Frame, source: str, push: wire.Push, system: System) -> bool:
         """Queues a push with many dots for a join in a thread. Returns False if the caller must apply the push."""
         may_offload = self._options.offload_bytes_min > 0 and self.resumed is None and system.name in self._systems
-        if not may_offload or not _is_heavy(push) or not self._has_capacity(len(frame.message)):
+        if not may_offload or not is_heavy(push.sections) or not self._has_capacity(len(frame.message)):
             return False
         message = OffloadedMessage(frame, source, system, self.apply, push)
         self._messages.append(message)
@@ -358,12 +355,6 @@ class OffloadedMessages:
 
 def _shards_of(message: wire.Push | wire.Repair) -> list[int]:
     return [number for number, _ in message.sections] if isinstance(message, wire.Push) else [message.shard]
-
-
-def _is_heavy(push: wire.Push) -> bool:
-    return any(
-        len(part.delta.context) > _DOTS_MAX for _, events in push.sections for event in events for part in event.parts
-    )
 
 
 def _first_text(body: bytes) -> str:

@@ -103,12 +103,15 @@ STAGED_KEPT_NS: Final = 600 * SECOND_NS
 POSTPONED_BYTES_MAX: Final = 1024 * 1024
 
 # How long a peer's push may stay unwritten if no reply depends on it. The delay lets a stream of pushes share commits.
-# It counts from the last tick, so an idle node, which has not ticked recently, writes a push immediately.
-PUSH_WRITE_DELAY_MS: Final = 20
+PUSH_WRITE_DELAY_MS: Final = 200
+
+# Pushes are written earlier if no further push arrives for this long, so that a later read need not wait for the disk.
+# It spans two batches of a sender (PUSH_BATCH_NS).
+PUSH_PAUSE_MS: Final = 20
 
 # How long real nodes batch their pushes (`push_batch_ns`). At one update every 1 to 2 ms, batching halves a peer's cost
-# per update because the peer wakes less often. The delay is less than one frame of a 60 Hz display.
-PUSH_BATCH_NS: Final = 10_000_000
+# per update because the peer wakes less often. It leaves 2 ms of the 10 ms within which a nearby peer shows a write.
+PUSH_BATCH_NS: Final = 8_000_000
 
 # Ten years. A longer ttl is effectively no expiry.
 TTL_MS_MAX: Final = 10 * 366 * 86_400_000

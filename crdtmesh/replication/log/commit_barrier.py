@@ -10,10 +10,11 @@ from collections.abc import Hashable
 from typing import NamedTuple
 
 from crdtmesh.persistence.base import Record
+from crdtmesh.replication.messages import LocalPush
 from crdtmesh.replication.outputs import Persist, ReadAt
 
-Send = tuple[str | None, bytes]
-"""A recipient and a message. The recipient is a peer's name, or None for all linked peers."""
+Send = tuple[str, bytes | LocalPush]
+"""A peer's name and a message for it. A push goes to all linked peers, and has an empty name."""
 
 
 class OwnCopy(NamedTuple):
@@ -94,7 +95,7 @@ class CommitBarrier:
         group.tickets.append(ticket)
         return True
 
-    def hold(self, peer: str | None, message: bytes) -> bool:
+    def hold(self, peer: str, message: bytes | LocalPush) -> bool:
         """Holds a message until the events visible now are on disk. Returns False if it need not wait."""
         group = self._awaited()
         if group is None:

@@ -15,9 +15,10 @@ from crdtmesh.crdts.core.base import Delta
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
-from crdtmesh.replication.messages import ShardEvents
+from crdtmesh.replication.messages import LocalPush, ShardEvents
 from crdtmesh.replication.options import PUSH_FRAME_BYTES
 from crdtmesh.replication.outputs import Outgoing, SendTo
+from crdtmesh.replication.push import merging
 from crdtmesh.replication.push.compression import Compressor
 from crdtmesh.replication.push.fragments import split
 from crdtmesh.replication.state.events import EntryName, Event, KeyDelta
@@ -133,8 +134,8 @@ class Outbox:
     """Queues payloads for linked peers until the I/O layer (the driver) takes and sends them.
 
     The first push after a pause is sent immediately. Pushes that follow soon after are batched, because waking up is
-    half of a peer's cost for a single push. Any other message flushes the batch, so that a voter is never asked about
-    an event that it has not been sent.
+    half of a peer's cost for a single push, and the small ones are merged (`merging`). Any other message flushes the
+    batch, so that a voter is never asked about an event that it has not been sent.
 
     Args:
         bytes_max: limit on the queued pushes of one peer. Repairs have their own flow control.
@@ -153,6 +154,8 @@ class Outbox:
         self._compressor = Compressor()
         self._waiting: dict[str, int] = {}
         self._payloads: list[SendTo] = []
+        # The newest pushes, which will become one message after `_payloads`.
+        self._unmerged: list[LocalPush] = []
         self._messages = 0
         self.lagging: dict[str, None] = {}
 
@@ -169,6 +172,7 @@ class Outbox:
 
     def up(self, peer: str) -> None:
         """Adds a peer whose link came up."""
+        self._merge()
         self._waiting.setdefault(peer, 0)
 
     def down(self, peer: str) -> None:
@@ -192,8 +196,26 @@ class Outbox:
         if peer in self._waiting and self._compressor.begin(peer):
             self.lagging[peer] = None
 
+    def add(self, push: LocalPush) -> None:
+        """Queues a push for all peers. It may share a message with the pushes directly before and after it."""
+        if not self._waiting:
+            return
+        if not merging.is_mergeable(push):
+            self.push(push.message)
+            return
+        if self._unmerged and not merging.fits(self._unmerged, push):
+            self._merge()
+        self._unmerged.append(push)
+
+    def _merge(self) -> None:
+        """Turns the unmerged pushes into payloads. Must precede any other payload, which would overtake them."""
+        if self._unmerged:
+            batch, self._unmerged = self._unmerged, []
+            self.push(merging.merge(batch))
+
     def push(self, message: bytes, only: str | None = None) -> None:
         """Queues a push for all peers, or for the peer `only`. A peer whose queue is full is marked as lagging."""
+        self._merge()
         peers = self.peers if only is None else [peer for peer in (only,) if peer in self._waiting]
         if not peers:
             return
@@ -213,6 +235,7 @@ class Outbox:
     def send(self, peer: str, message: bytes) -> None:
         """Queues a message other than a push for one peer. It is dropped if the link is down."""
         if peer in self._waiting:
+            self._merge()
             self._is_hurried = True
             for part in self._split(message):
                 self._payloads.append(SendTo(peer, part, is_repair=True))
@@ -223,21 +246,19 @@ class Outbox:
 
     def has_due(self, now_ns: int) -> bool:
         """Returns True if there are payloads that may be sent now."""
-        return bool(self._payloads) and (self._is_hurried or now_ns - self._left_ns >= self._batch_ns)
+        due_ns = self.due_ns
+        return due_ns is not None and (self._is_hurried or now_ns >= due_ns)
 
     @property
     def due_ns(self) -> int | None:
-        """When a timer must fire to send the batched pushes, or None if nothing is queued.
-
-        The timer is only a fallback, so it is set one batch interval late. A busy node wakes earlier for other work,
-        and sends the pushes then.
-        """
-        return self._left_ns + 2 * self._batch_ns if self._payloads else None
+        """When the batched pushes must be sent, or None if nothing is queued."""
+        return self._left_ns + self._batch_ns if self._payloads or self._unmerged else None
 
     def take(self, now_ns: int) -> list[Outgoing]:
         """Removes and returns all queued payloads if they are due."""
         if not self.has_due(now_ns):
             return []
+        self._merge()
         payloads, self._payloads = self._payloads, []
         if any(self._waiting.values()):
             self._left_ns = now_ns

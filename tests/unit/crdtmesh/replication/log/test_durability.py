@@ -165,6 +165,32 @@ def test_pushes_from_a_peer_share_a_commit_if_nothing_waits_for_them(mesh: Mesh)
     assert 2 == len(group.records)
 
 
+def push_element(mesh: Mesh, element: int) -> None:
+    """Delivers an update of node `a` to node `b`, which then ticks as its driver would."""
+    mesh.update("a", LIST, add(element))
+    mesh["a"].sync()
+    for message in mesh.take_sent("a"):
+        mesh.deliver("a", message)
+    mesh.advance(0)
+    mesh["b"].flush()
+
+
+def test_stream_of_pushes_is_written_after_200_ms(mesh: Mesh) -> None:
+    for element in range(20):
+        push_element(mesh, element)
+        assert [] == mesh["b"].unsynced
+        mesh.advance(0.01)
+    mesh["b"].flush()
+    (group,) = mesh["b"].unsynced
+    assert 20 == len(group.records)
+
+
+def test_idle_node_writes_a_push_immediately(mesh: Mesh) -> None:
+    mesh.now_ns += 50_000_000
+    push_element(mesh, 1)
+    assert 1 == len(mesh["b"].unsynced)
+
+
 def test_pushed_update_is_on_disk_before_it_is_revealed(mesh: Mesh) -> None:
     mesh.update("a", LIST, add("eggs"))
     mesh["a"].sync()

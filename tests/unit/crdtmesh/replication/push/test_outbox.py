@@ -202,9 +202,9 @@ def test_first_push_after_a_pause_is_immediate_and_later_pushes_are_batched() ->
     assert [3, 1] == mesh.values(STOCK)
     due_ns = mesh["a"].replica.next_deadline_ns()
     assert due_ns is not None
-    assert due_ns - mesh.now_ns <= 8_000_000
+    assert 3_000_000 == due_ns - mesh.now_ns
     mesh.advance((due_ns - mesh.now_ns) / 1e9)
-    assert [messages.Kind.PUSH] * 2 == [kind_of(message) for _, message in mesh.drain()]
+    assert [messages.Kind.PUSH] == [kind_of(message) for _, message in mesh.drain()]
     assert [3, 3] == mesh.values(STOCK)
 
 
