@@ -24,6 +24,8 @@ export class Turns {
   readonly #shutdown = new AbortController()
   #stage: 'serving' | 'finishing' | 'leaving' = 'serving'
   #isNodeOlder = false
+  /** Whether the drain timeout is over. */
+  #isOverdue = false
   #drainTimer: NodeJS.Timeout | undefined
   #returnTimer: NodeJS.Timeout | undefined
   // The names that the node has bound, by handle.
@@ -68,11 +70,12 @@ export class Turns {
   }
 
   #endDrain(): void {
+    this.#isOverdue = true
     if (this.#stage === 'finishing') this.#leaveNow()
     // All jobs that still run were cancelled earlier, or the node cancels them now. A handler that ignores this does
     // not delay the host's shutdown.
     if ([...this.#open.values()].some((task) => task.progress)) {
-      this.#returnTimer = setTimeout(() => this.answers.stream.cancel(), RETURN_MS)
+      this.#returnTimer ??= setTimeout(() => this.answers.stream.cancel(), RETURN_MS)
     }
   }
 
@@ -153,7 +156,9 @@ export class Turns {
       this.answers.giveBack(turn)
       task.onEnd()
     }
-    if (batch.left) this.answers.end()
+    if (!batch.left) return
+    this.answers.end()
+    if (this.#isOverdue) this.#endDrain() // a job may have been in flight when the time was over
   }
 
   #bind(handle: number, actor: ActorName): void {

@@ -1,7 +1,8 @@
 // Locks: how they are renewed, and what their holders write.
 import assert from 'node:assert/strict'
+import { EventEmitter, once } from 'node:events'
 import { test } from 'node:test'
-import { setImmediate as next, setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate as next } from 'node:timers/promises'
 import { MeshError } from '../dist/errors.js'
 import { withLock } from '../dist/locks.js'
 import { StateEntry } from '../dist/state.js'
@@ -26,17 +27,22 @@ test('a lock for half a year is renewed after weeks, and not without a pause', a
   assert.deepEqual(written, ['taken', 'given back'])
 })
 
-test('a lock is renewed at the next address when its node says nothing', async () => {
+test('a lock is renewed at the next address when its node says nothing', async (t) => {
+  // Only the silence uses up the lease. On the real clock, a busy machine could make it expire.
+  let nowMs = 0
+  t.mock.method(performance, 'now', () => nowMs)
+  const renewals = new EventEmitter()
   let isSilent = false
   const asked = []
   const node = (name) => ({
     async unary(method, { value }, timeoutMs) {
       if (method.name === 'Get') return { found: false } // nobody waits
       if (isSilent && name === 'a') {
-        await sleep(timeoutMs)
+        nowMs += timeoutMs
         throw new MeshError('timeout', 'unknown', 'the node did not answer in time')
       }
       asked.push(name)
+      renewals.emit('renewed')
       return { applied: true, value: value ?? toData(null), version: 7n }
     },
   })
@@ -48,7 +54,8 @@ test('a lock is renewed at the next address when its node says nothing', async (
     new StateEntry(mesh, 'shop', 'lock/stocktaking'),
     async ({ signal }) => {
       isSilent = true
-      await sleep(2_000, undefined, { signal })
+      await once(renewals, 'renewed', { signal })
+      await once(renewals, 'renewed', { signal })
     },
     { ttl: 1 },
   )

@@ -69,25 +69,64 @@ test('a host warns if a node refuses its actors after a reconnect', SOON, async 
   assert.match(warn.mock.calls[0]?.arguments[0] ?? '', /another type/)
 })
 
-test('a cancelled job that keeps running delays a shutdown only by the drain timeout', SOON, async (t) => {
+const JOB = {
+  bindings: [
+    { handle: 1, target: { case: 'actor', value: { system: 'home', name: 'work' } } },
+    { handle: 1, target: { case: 'action', value: 'do' } },
+  ],
+  turn: [1n],
+  actor: [1],
+  action: [1],
+  extras: [{ turn: 1n, metadata: { 'crdtmesh.job': 'j' } }],
+}
+
+/** Returns an actor whose handler never returns, and promises for the handler's start and for its signal. */
+function endlessWork() {
   const events = new EventEmitter()
+  const hang = (_, __, { signal }) => {
+    signal.addEventListener('abort', () => events.emit('abort'))
+    events.emit('start')
+    return new Promise(() => {})
+  }
+  return {
+    work: actor('work', Stateless, { do: hang }),
+    started: once(events, 'start'),
+    aborted: once(events, 'abort'),
+  }
+}
+
+test('a cancelled job that keeps running delays a shutdown only by the drain timeout', SOON, async (t) => {
+  const { work, started, aborted } = endlessWork()
   const connect = async function* (batches) {
     for await (const { register, leaving } of batches) {
       if (leaving) yield { left: true }
       if (!register) continue
-      const bindings = [
-        { handle: 1, target: { case: 'actor', value: { system: 'home', name: 'work' } } },
-        { handle: 1, target: { case: 'action', value: 'do' } },
-      ]
-      const extras = [{ turn: 1n, metadata: { 'crdtmesh.job': 'j' } }]
-      yield { ...ACCEPTED, bindings, turn: [1n], actor: [1], action: [1], extras }
+      yield { ...ACCEPTED, ...JOB }
+      await started // a host skips a job whose cancellation it reads before the job's start
       yield { cancelled: [1n] }
     }
   }
   const { mesh } = await fakeNode(t, {}, { connect })
-  const hang = (_, __, { signal }) => new Promise(() => signal.addEventListener('abort', () => events.emit('abort')))
-  const [host] = await Promise.all([mesh.serve('home', actor('work', Stateless, { do: hang })), once(events, 'abort')])
+  const host = await mesh.serve('home', work)
+  await aborted
   await host.leave({ drainTimeout: 0.05 })
+})
+
+test('a job that arrives after the drain timeout and keeps running does not prevent a shutdown', SOON, async (t) => {
+  const { work, started } = endlessWork()
+  const connect = async function* (batches) {
+    for await (const { register, leaving } of batches) {
+      if (register) yield ACCEPTED
+      if (!leaving) continue
+      await sleep(5) // the host's drain timer is due first
+      yield JOB
+      await started
+      yield { cancelled: [1n], left: true }
+    }
+  }
+  const { mesh } = await fakeNode(t, {}, { connect })
+  const host = await mesh.serve('home', work)
+  await Promise.all([host.leave({ drainTimeout: 0 }), started])
 })
 
 test('a subscription ends if its signal is aborted while no call is open', SOON, async (t) => {

@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { mock, test } from 'node:test'
 import { setImmediate as next } from 'node:timers/promises'
 import { create } from '@bufbuild/protobuf'
 import { actor, PNCounter } from 'crdtmesh'
 import { Turns } from '../dist/turns.js'
 import { TurnBatchSchema } from '../dist/wire/crdtmesh/v1/actors_pb.js'
+
+// A host pauses after 20 ms of work. On the real clock, a busy machine would decide how far it gets in one iteration.
+let nowMs = 0
+mock.method(performance, 'now', () => nowMs)
 
 /** Returns the replies of a host with one counter, and a function that gives that host a turn. */
 function counterHost() {
@@ -63,7 +67,7 @@ for (const [kind, isQueued, expected] of [
   test(`a ${kind} whose timeout passes while the host is blocked ends with ${expected}`, async () => {
     const { replies, count } = counterHost()
     count(1, { timeoutMs: [1], extras: [{ turn: 1n, isQueued }] })
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3)
+    nowMs += 3
     await next()
     assert.deepEqual(replies, [expected])
   })
