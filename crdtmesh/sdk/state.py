@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar, Unpack, cast
 
@@ -126,17 +126,7 @@ class StateMethods(OfBoth[Mode]):
             CallError: one of its subclasses.
             ValueError: `read` is not a consistency level.
         """
-        kind = state_pb2.GetStateRequest
-        head = _remembered(_head, kind, system, key, parent, type_name, read, session is None)
-        after = session.tokens(system) if session is not None else []
-        rest = kind(after=after).SerializeToString() if after else b""
-        response = await self._unary("State.Get", Parts(kind, head, rest), timeout)
-        if session is not None:
-            session.saw(system, response.token, before=after, has_awaited=True)
-        if not response.found:
-            return None
-        expires_at = response.expires_at_ms / 1000 if response.HasField("expires_at_ms") else None
-        return _entry(response.key, response.value, expires_at=expires_at)
+        return await EntryRequests(self, (system, key, type_name), parent, session, timeout).get(read)
 
     @method
     async def page(
@@ -212,13 +202,8 @@ class StateMethods(OfBoth[Mode]):
             InvalidValue: an argument is not a value that the mesh can store; nothing was sent.
             ValueError: `write` is not a consistency level; nothing was sent.
         """
-        kind = state_pb2.UpdateStateRequest
-        head = _remembered(_head, kind, system, key, parent, type_name, write, session is None, ttl, without_value)
-        rest = field(2, _encoded(values.mutations_to_bytes, operations))
-        if operation_id:
-            rest += message_of(kind, operation_id=operation_id).SerializeToString()
-        request = Parts(kind, head, rest)
-        response = await in_session(self._unary, "State.Update", request, timeout, session=session, system=system)
+        requests = EntryRequests(self, (system, key, type_name), parent, session, timeout)
+        response = await requests.update(operations, operation_id, write, ttl, without_value=without_value)
         return response.changed, None if without_value else values.plain_from_value(response.value)[1]
 
     @method
@@ -291,10 +276,7 @@ class StateMethods(OfBoth[Mode]):
             CallError: one of its subclasses; `outcome` says whether the entry may have been removed.
             ValueError: `write` is not a consistency level; nothing was sent.
         """
-        kind = state_pb2.DeleteStateRequest
-        request = Parts(kind, _remembered(_head, kind, system, key, parent, type_name, write, session is None))
-        response = await in_session(self._unary, "State.Delete", request, timeout, session=session, system=system)
-        return bool(response.found)
+        return await EntryRequests(self, (system, key, type_name), parent, session, timeout).delete(write)
 
     @method
     async def update_together(
@@ -409,6 +391,78 @@ class StateClient(StateMethods[Awaited]):
                 yield entry
             if not token:
                 return
+
+
+class EntryRequests:
+    """Makes the requests for one entry. The arguments are those of `StateMethods.get`, `update` and `delete`.
+
+    Each method serializes the entry's name and the options when it is first called, and then reuses these bytes. Its
+    later calls must therefore pass the same level, `ttl` and `without_value`.
+    """
+
+    __slots__ = ("_delete_head", "_get_head", "_names", "_parent", "_session", "_timeout", "_unary", "_update_head")
+
+    def __init__(
+        self,
+        state: StateMethods[Any],
+        names: tuple[str, str, str],
+        parent: str = "",
+        session: Session | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        self._unary = state._unary
+        self._names = names
+        self._parent = parent
+        self._session = session
+        self._timeout = timeout
+        self._get_head = self._update_head = self._delete_head = b""
+
+    async def get(self, level: str | None) -> StateEntry | None:
+        """Returns the entry, or None if it does not exist."""
+        kind, session = state_pb2.GetStateRequest, self._session
+        system, _, _ = self._names
+        self._get_head = self._get_head or self._head(kind, level)
+        after = session.tokens(system) if session is not None else []
+        rest = kind(after=after).SerializeToString() if after else b""
+        response = await self._unary("State.Get", Parts(kind, self._get_head, rest), self._timeout)
+        if session is not None:
+            session.saw(system, response.token, before=after, has_awaited=True)
+        if not response.found:
+            return None
+        expires_at = response.expires_at_ms / 1000 if response.HasField("expires_at_ms") else None
+        return _entry(response.key, response.value, expires_at=expires_at)
+
+    def update(
+        self,
+        operations: Operation | Sequence[Operation],
+        operation_id: str,
+        level: str | None,
+        ttl: float | None,
+        *,
+        without_value: bool,
+    ) -> Coroutine[Any, Any, state_pb2.UpdateStateResponse]:
+        """Changes the entry."""
+        kind = state_pb2.UpdateStateRequest
+        self._update_head = self._update_head or self._head(kind, level, ttl, without_value)
+        rest = field(2, _encoded(values.mutations_to_bytes, operations))
+        if operation_id:
+            rest += message_of(kind, operation_id=operation_id).SerializeToString()
+        return self._change("State.Update", Parts(kind, self._update_head, rest))
+
+    async def delete(self, level: str | None) -> bool:
+        """Removes the entry. Returns whether it existed."""
+        kind = state_pb2.DeleteStateRequest
+        self._delete_head = self._delete_head or self._head(kind, level)
+        response = await self._change("State.Delete", Parts(kind, self._delete_head))
+        return bool(response.found)
+
+    def _head(self, kind: Any, level: str | None, *options: Any) -> bytes:
+        system, key, type_name = self._names
+        return _remembered(_head, kind, system, key, self._parent, type_name, level, self._session is None, *options)
+
+    def _change(self, name: str, request: Parts) -> Coroutine[Any, Any, Any]:
+        system, _, _ = self._names
+        return in_session(self._unary, name, request, self._timeout, session=self._session, system=system)
 
 
 def level_of(text: str | None) -> tuple[values_pb2.Level, values_pb2.LevelOptions]:

@@ -10,6 +10,8 @@ from crdtmesh.sdk.handles.records import Records
 from crdtmesh.sdk.live.registry import live_type
 from crdtmesh.sdk.modes import OfBoth, Runner, method
 from crdtmesh.sdk.names import nearest
+from crdtmesh.sdk.state import EntryRequests
+from crdtmesh.wire import values
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.state import Session, StateClient
@@ -74,30 +76,31 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
         self._read_level, self._write_level = options.pop("read", None), options.pop("write", None)
         self._ttl, self._is_silent = options.pop("ttl", None), options.pop("without_value", False)
         self._shared: Any = options
+        self._requests = EntryRequests(
+            state, names, options.get("parent", ""), options.get("session"), options.get("timeout")
+        )
 
     @method
     async def get(self) -> Value:
         """Returns the value, or the type's empty value if the entry does not exist."""
-        entry = await self._state.get(*self._names, read=self._read_level, **self._shared)
+        entry = await self._requests.get(self._read_level)
         return self._value(None if entry is None else entry.value)
 
     @method
     async def delete(self) -> bool:
         """Deletes the entry, except for concurrent changes. Returns whether it existed."""
-        return await self._state.delete(*self._names, write=self._write_level, **self._shared)
+        return await self._requests.delete(self._write_level)
 
     async def _do(self, name: str, *arguments: Any, operation_id: str) -> Value:
         operation = Operation(name, self._records.arguments(name, arguments))
-        _, value = await self._state.update(
-            *self._names,
-            operation,
-            write=self._write_level,
-            operation_id=operation_id,
-            ttl=self._ttl,
-            without_value=self._is_silent,
-            **self._shared,
+        is_silent = self._is_silent
+        response = await self._requests.update(
+            operation, operation_id, self._write_level, self._ttl, without_value=is_silent
         )
-        return cast("Value", None) if self._is_silent else self._value(value)
+        if is_silent:
+            return cast("Value", None)
+        _, value = values.plain_from_value(response.value)
+        return self._value(value)
 
     def _value(self, value: PlainValue) -> Value:
         live = self._kind()
