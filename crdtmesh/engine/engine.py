@@ -3,6 +3,8 @@
 Every input wakes the engine. It runs at most one *pass* (ticking the cores and performing their outputs) per loop
 iteration, so all inputs of that iteration share one commit, one write to each peer, and one batch to each stream. The
 cores are always driven from the same event loop.
+
+A finished commit is an input too, but it needs no pass if only updates without a turn have waited for it.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.watch.watches import Watches, WatchOptions, WatchTicket
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.events import DefinitionsConflict, TurnAbandoned
-from crdtmesh.runtime.messages import CallerId, HostId, Operations, ToPeer
+from crdtmesh.runtime.messages import CallerId, HostId, Operations, Outgoing, ToPeer
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.runtime import Runtime
 
@@ -61,6 +63,9 @@ A unary call takes about 0.4 ms of loop time, so a loop iteration usually holds 
 would need its own message to the host, response and commit, which cost more than the call itself. Nine concurrent calls
 delay each other by 3 ms anyway, and a single call is never delayed.
 """
+
+FEW_CALLS_MAX: Final = 8
+"""With more calls in flight, the loop does not wait for a commit, because it can work on other calls meanwhile."""
 
 
 def wall_clock_ms() -> int:
@@ -78,6 +83,8 @@ class Engine:
         write: gives the store a numbered batch of records to commit. The store then calls `commits.finished`.
         send: gives a message to a peer's link; returns False if the link does not accept it.
         wall_ms: wall-clock time, for the hybrid clock.
+        commit_wait_s: how long the loop may block for a small commit; see `Commits`. Use 0 unless the store has its own
+            thread.
 
     Attributes:
         requests: awaitable requests to the replica and its peers.
@@ -97,6 +104,7 @@ class Engine:
         send: Callable[[str, Channel, bytes], bool],
         clock_ns: Callable[[], int] = time.monotonic_ns,
         wall_ms: Callable[[], int] = wall_clock_ms,
+        commit_wait_s: float = 0.0,
     ) -> None:
         self.replica = replica
         self.runtime = runtime
@@ -110,14 +118,13 @@ class Engine:
         )
         self.hooks = Hooks()
         self.counters = Counters()
-        self.commits = Commits(self.persisted, self.counters)
+        self.commits = Commits(write, self._commit_ended, self.counters, wait_s=commit_wait_s)
         self.watches = WatchStreams(
             Watches(replica, WatchOptions(), run=replica.replica_id.hex()),
             barrier=replica.barrier,
             wake=self.wake,
             clock_ns=clock_ns,
         )
-        self._write = write
         self._send = send
         self._sinks = Sinks(self.counters)
         self.action_times = self._sinks.times.totals
@@ -283,6 +290,31 @@ class Engine:
             self.replica.persist_failed(seq, error)
             self.wake()
 
+    def _commit_ended(self, seq: int, error: str | None) -> None:
+        if error is not None or self._is_awake or not self.runtime.turnless.waiting:
+            self.persisted(seq, error)
+            return
+        try:
+            self._reply_without_pass(seq)
+        except Exception:
+            self._failed()
+
+    def _reply_without_pass(self, seq: int) -> None:
+        """Handles a finished commit for which updates without a turn may wait. Any other work gets a pass."""
+        replica, runtime, now_ns = self.replica, self.runtime, self._clock_ns()
+        replica.persisted(seq, now_ns=now_ns)
+        if not runtime.turnless.is_recipient_of_all(replica.pending_events):
+            self.wake()
+            return
+        self._replica_events()
+        peers: list[ToPeer] = []
+        self._deliver(Outgoing([], runtime.take_replies(peers), peers, []))
+        self.persisted(seq, None)  # wakes the engine if the commit has released more, such as a push that is due
+        if not self._is_awake:
+            persist = self._send_all(replica.take_outgoing())
+            self._timer.arm_by(replica.next_deadline_ns(), now_ns=now_ns)
+            self._end_work(persist, may_wait=False)
+
     def _offload(self, work: Callable[[], None]) -> asyncio.Future[None]:
         """Runs `work` in the worker thread, so that it does not block the loop."""
         return self._loop.run_in_executor(self._worker, work)
@@ -371,7 +403,7 @@ class Engine:
         self.replica.settle()
         for output in self.replica.take_outgoing():
             if isinstance(output, Persist):
-                self._write(output.seq, output.records)
+                self.commits.write(output, may_wait=False)
 
     def close(self) -> None:
         """Stops the timers and the worker thread. No further input is processed, even if that was scheduled."""
@@ -416,18 +448,12 @@ class Engine:
         runtime.tick(now_ns=now_ns, wall_ms=wall_ms)
         runtime.seal()
         self.watches.work(now_ns)
-        persist: Persist | None = None
-        for output in replica.take_outgoing():
-            if isinstance(output, SendTo):
-                self._send_to(output)
-            elif isinstance(output, Persist):
-                persist = output
+        outputs = replica.take_outgoing()
+        persist = self._send_all(outputs)
         self._replica_events()
         self.watches.deliver()
         outgoing = runtime.take_outgoing()
-        self._sinks.deliver(outgoing)
-        for message in outgoing.peers:
-            self._to_peer(message)
+        self._deliver(outgoing)
         self._runtime_events()
         self._arm(now_ns)
         if runtime.is_drained:
@@ -437,12 +463,33 @@ class Engine:
             for future in done:
                 if not future.done():
                     future.set_result(None)
-        if self.commits.set_awaited(is_awaited=replica.awaits_disk) or replica.has_news:
+        # The loop may buffer what this pass has sent until the pass ends, so waiting would delay it.
+        has_sent = len(outputs) > 1 or any(outgoing)
+        self._end_work(persist, may_wait=not has_sent and runtime.call_count <= FEW_CALLS_MAX)
+
+    def _end_work(self, persist: Persist | None, *, may_wait: bool) -> None:
+        is_awaited = self.replica.awaits_disk
+        if self.commits.set_awaited(is_awaited=is_awaited) or self.replica.has_news:
             self.wake()  # the runtime may have used the replica after its outputs were taken
         if persist is not None:
             # Start the write last. The store's thread needs the GIL, so starting it earlier would only make both
             # threads contend for it.
-            self._write(persist.seq, persist.records)
+            self.commits.write(persist, may_wait=may_wait and is_awaited and not self._is_awake)
+
+    def _send_all(self, outputs: Sequence[SendTo | Persist]) -> Persist | None:
+        """Sends the replica's payloads, and returns its disk write, if any."""
+        persist: Persist | None = None
+        for output in outputs:
+            if isinstance(output, SendTo):
+                self._send_to(output)
+            else:
+                persist = output
+        return persist
+
+    def _deliver(self, outgoing: Outgoing) -> None:
+        self._sinks.deliver(outgoing)
+        for message in outgoing.peers:
+            self._to_peer(message)
 
     def _to_peer(self, message: ToPeer) -> None:
         if not self._send(message.peer, Channel.INVOKE, message.payload):

@@ -25,6 +25,11 @@ class DeadlineTimer:
             self._due_ns = due_ns
             self._handle = self._loop.call_later(max(0, due_ns - now_ns) / 1e9, self._fire)
 
+    def arm_by(self, due_ns: int | None, *, now_ns: int) -> None:
+        """Like `arm`, but keeps an earlier deadline."""
+        if due_ns is not None and (self._due_ns is None or due_ns < self._due_ns):
+            self.arm(due_ns, now_ns=now_ns)
+
     def cancel(self) -> None:
         """Cancels the scheduled action, if any."""
         self._due_ns = None

@@ -25,6 +25,7 @@ from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.grpc_api.cluster import ClusterView
 from crdtmesh.edge.grpc_api.entry_changes import ChangesView
 from crdtmesh.edge.user_functions.registrations import Registrations
+from crdtmesh.engine.commits import COMMIT_WAIT_S
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.links import Channel, CloseReason, LinkIdentity, LinkManager, LinkOptions
@@ -372,7 +373,9 @@ class Node:
         runtime = make_runtime(config, replica, placement_key=key, awaits_host=self._awaits_host)
         runtime.remember_runs([*map(bytes.fromhex, earlier_runs), replica.replica_id])
         self._versions = VersionCheck(storage.store.write)
-        self._engine = Engine(replica, runtime, write=self._versions.write, send=self._send)
+        self._engine = Engine(
+            replica, runtime, write=self._versions.write, send=self._send, commit_wait_s=COMMIT_WAIT_S
+        )
         self._closing.callback(self._engine.close)
         self._closing.callback(self._engine.settle)
         self._closing.callback(start_task(storage.watch(self._engine, self._store_lost), name="store").cancel)

@@ -836,6 +836,11 @@ class Replica:
         group, kernel.group = kernel.group, None
         return [group, *payloads]
 
+    @property
+    def pending_events(self) -> Sequence[OutputEvent]:
+        """The events that `take_events` would return now."""
+        return self._kernel.events
+
     def take_events(self) -> list[OutputEvent]:
         """Returns the output events (results, changes, alarms and work for threads) since the last call, in order."""
         if not self._kernel.events:  # the common case, because the engine calls this three times per iteration

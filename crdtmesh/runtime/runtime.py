@@ -35,6 +35,7 @@ from crdtmesh.runtime.messages import (
     Offers,
     Operations,
     Outgoing,
+    ReplyColumns,
     ToPeer,
 )
 from crdtmesh.runtime.messaging.channels import InstanceTopic
@@ -83,6 +84,7 @@ class Runtime:
         liveness: says whether another node has failed.
         renames: translates between stored names and the names that hosts declare.
         remote_systems, remote_calls: the actor systems of other meshes, and the calls for them.
+        turnless: the updates that have no turn.
         gate: says whether all members support the features that version 0.2.0 lacks.
         gate_0_4: says whether all members support the features that version 0.3.0 lacks.
     """
@@ -107,6 +109,7 @@ class Runtime:
         self._scheduler = parts.scheduler
         self._messages = parts.messages
         self._turns = parts.turns
+        self.turnless = parts.turnless
         self._responses = parts.responses
         self._hosts = parts.hosts
         self._remote_offers = parts.remote_offers
@@ -382,7 +385,9 @@ class Runtime:
         Its payload is the encoded state if the update asks for it. After `swap` or `compare_and_set`, the payload is
         the register's version, then its previous value.
         """
-        self._router.take_update(self._replies.caller(caller), number, update, now_ns=self._kernel.now_ns)
+        record, now_ns = self._replies.caller(caller), self._kernel.now_ns
+        if not self._router.take_without_turn(record, number, update, now_ns=now_ns):
+            self._router.take_update(record, number, update, now_ns=now_ns)
 
     def stop(self, caller: CallerId, call_id: int, actor: ActorAddress) -> None:
         """Passivates an actor on all nodes, after the calls in its mailbox, and stops its timers and declared crons.
@@ -450,22 +455,31 @@ class Runtime:
     def cancel(self, caller: CallerId, ids: Iterable[int]) -> None:
         """Cancels calls. They get no reply, and are dropped if they have not been dispatched yet."""
         if (record := self._replies.known(caller)) is not None:
+            self.turnless.promote()
             self._router.cancellation.cancel(record, ids)
 
     def caller_lost(self, caller: CallerId) -> None:
         """Cancels all calls of this caller and forgets it."""
         if (record := self._replies.known(caller)) is not None:
+            self.turnless.promote()
             self._router.cancellation.cancel(record, list(record.calls))
             self._replies.forget(caller)
 
     def awaits_replies(self, caller: CallerId) -> bool:
         """Whether a caller has calls in flight, or replies that `take_outgoing` has not returned yet."""
+        self.turnless.promote()
         record = self._replies.known(caller)
         return record is not None and (bool(record.calls) or record.out is not None)
 
     def open_calls(self, count: int) -> tuple[list[OpenCall], int]:
         """Returns the `count` oldest calls in flight, and the total number in flight."""
+        self.turnless.promote()
         return open_calls(self._kernel.live.values(), count, now_ns=self._kernel.now_ns)
+
+    @property
+    def call_count(self) -> int:
+        """How many calls and updates are in flight."""
+        return len(self._kernel.live) + len(self.turnless.waiting)
 
     def running_turns(self) -> list[tuple[ActorAddress, str]]:
         """Returns the actor and action of each turn that a host or a peer has not answered. Complexity: O(calls)."""
@@ -626,6 +640,10 @@ class Runtime:
 
     def answered(self, event: TicketEvent) -> None:
         """Handles the outcome of a wait for the disk or a quorum. Waits that the runtime did not start are ignored."""
+        if isinstance(event, CommitFailed):
+            self.turnless.promote()
+        elif self.turnless.committed(event.ticket):
+            return
         self.jobs.answered(event)
         self._shared_calls.answered(event)
         ticket, now_ns, projections = event.ticket, self._kernel.now_ns, self._scheduler.projections
@@ -740,11 +758,13 @@ class Runtime:
         """
         self._router.store_refusal, self._router.is_aside = refusal, is_aside
         if refusal:
+            self.turnless.promote()
             self._router.cancellation.fail_waiting(refusal)
 
     def drain(self) -> None:
         """Refuses new calls of clients and peers from now on. Calls that were already accepted run to completion."""
         self.finish_tasks()
+        self.turnless.promote()
         self._router.is_draining = True
         self._shared_calls.tick(now_ns=self._kernel.now_ns)
         self.jobs.drain()
@@ -764,6 +784,7 @@ class Runtime:
         """
         self._run_requested_work()
         self._replies.seal()
+        self.turnless.seal()
 
     def _run_requested_work(self) -> None:
         """Starts the calls, messages and jobs that finished turns have requested."""
@@ -784,6 +805,8 @@ class Runtime:
         """Runs the work that is due."""
         turns, scheduler = self._turns, self._scheduler
         self.at(now_ns, wall_ms)
+        if now_ns >= self.turnless.due_ns:
+            self.turnless.promote()
         if now_ns >= turns.deadlines.first_ns:
             self._router.cancellation.expire(now_ns=now_ns)
         if now_ns >= turns.overdue.first_ns:
@@ -799,9 +822,10 @@ class Runtime:
 
     def next_deadline_ns(self) -> int | None:
         """Returns when `tick` should next be called, or None. The time may be earlier than necessary."""
-        if self._replies.are_open:
+        turns, turnless = self._turns, self.turnless
+        if self._replies.are_open or turnless.unsealed:
             return self._kernel.now_ns
-        due_ns = min(self._kernel.timers.due_ns, self._turns.deadlines.next_ns(), self._turns.overdue.next_ns())
+        due_ns = min(self._kernel.timers.due_ns, turns.deadlines.next_ns(), turns.overdue.next_ns(), turnless.due_ns)
         return None if due_ns == NEVER_NS else due_ns
 
     def next_work_ns(self) -> int:
@@ -810,7 +834,7 @@ class Runtime:
         Unlike `next_deadline_ns`, it leaves out periodic checks, so that the test kit can skip idle days.
         """
         timeout_ns = min(self._turns.deadlines.next_ns(), self._requests.next_ns() or NEVER_NS)
-        return min(self._scheduler.next_work_ns(), self.jobs.next_work_ns(), timeout_ns)
+        return min(self._scheduler.next_work_ns(), self.jobs.next_work_ns(), timeout_ns, self.turnless.due_ns)
 
     def take_outgoing(self) -> Outgoing:
         """Returns and clears the pending output for hosts, callers, peers and subscribers.
@@ -821,13 +845,17 @@ class Runtime:
         hosts = self._turns.take()
         self.renames.translate(hosts)
         peers = self._routes.take_calls(self._kernel.now_ns) + self._requests.take_messages()
+        return Outgoing(hosts, self.take_replies(peers), peers, self._subscribers.take())
+
+    def take_replies(self, peers: list[ToPeer]) -> list[tuple[CallerId, ReplyColumns]]:
+        """Returns and clears only the replies for clients. The replies for other nodes are appended to `peers`."""
         callers = []
         for caller, columns in self._replies.take():
             if caller.id is not None:
                 callers.append((caller.id, columns))
             elif caller.peer is not None:
                 peers.extend(reply_messages(caller.peer, columns))
-        return Outgoing(hosts, callers, peers, self._subscribers.take())
+        return callers
 
     def take_events(self) -> list[Event]:
         """Removes and returns the queued events, in order."""

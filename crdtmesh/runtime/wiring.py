@@ -43,6 +43,7 @@ from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.responses import Responses
 from crdtmesh.runtime.turns.state_access import StateEncoder
+from crdtmesh.runtime.turns.turnless_updates import TurnlessUpdates
 from gossip.timers import Timers
 
 
@@ -91,11 +92,13 @@ class Parts:
         self.routes = PeerCalls(kernel, self.replies, self.turns.deadlines)
         self.messages.linked = self.routes.reachable
         self.lifecycle = Lifecycle(kernel, self.replies, self.turns, self.responses, self.instances)
+        self.turnless = TurnlessUpdates(kernel, self.replies, self.turns, encode_state)
         self.router = Router(
             kernel,
             lifecycle=self.lifecycle,
             replies=self.replies,
             turns=self.turns,
+            turnless=self.turnless,
             routes=self.routes,
             instances=self.instances,
         )

@@ -26,6 +26,7 @@ from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.own_dots import OwnDots
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.turnless_updates import TurnlessUpdates
 from gossip.refutation import Refuter
 from gossip.rules import Rules
 from simulations.planted.cores import (
@@ -53,6 +54,7 @@ Focus = Callable[[RunPlan], RunPlan]
 def acknowledge_before_sync(patch: Patch) -> None:
     """Violates: a reply waits until its update is on disk."""
     patch.setattr(Replies, "hold", Replies.reply)
+    patch.setattr(TurnlessUpdates, "seal", TurnlessUpdates.promote)
 
 
 def show_reads_before_sync(patch: Patch) -> None:

@@ -50,6 +50,7 @@ from crdtmesh.runtime.state.durable_calls import DurableCall, problem_of
 from crdtmesh.runtime.state.state_lineage import NO_STAMP
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.turnless_updates import TurnlessUpdates
 
 MS_NS: Final = 1_000_000
 
@@ -71,6 +72,7 @@ class Router:
         *,
         replies: Replies,
         turns: Turns,
+        turnless: TurnlessUpdates,
         routes: PeerCalls,
         lifecycle: Lifecycle,
         instances: Instances,
@@ -84,6 +86,7 @@ class Router:
         self._live = kernel.live
         self._replies = replies
         self._turns = turns
+        self._turnless = turnless
         self.routes = self._routes = routes
         self.pins = turns.results.pins
         self._hosts = instances.hosts
@@ -119,6 +122,8 @@ class Router:
 
         `reserve` raises `calls_max` for this call.
         """
+        if self._turnless.waiting:  # they count toward the limits
+            self._turnless.promote()
         options = self._options
         call_id = call[0]
         is_refused = self.is_draining and not caller.is_node
@@ -134,11 +139,8 @@ class Router:
             return None
         if extra is not None and caller.peer is not None and DURABLE_TIMEOUT_BIT < call[5] < ONE_WAY_TIMEOUT_MS:
             call = (*call[:5], call[5] - DURABLE_TIMEOUT_BIT, extra._replace(is_kept=True))
-        timeout_ms = call[5] or options.timeout_default_ms
-        if timeout_ms > options.timeout_max_ms:  # noqa: PLR1730 - `min` costs as much as half of this function
-            timeout_ms = options.timeout_max_ms
         number = next(self._numbers)
-        turn = Turn(number, caller, call, now_ns + timeout_ms * MS_NS)
+        turn = Turn(number, caller, call, self._deadline_ns(call[5], now_ns))
         if call[5] == ONE_WAY_TIMEOUT_MS:
             turn.is_one_way = True
         if terms is not None:
@@ -152,6 +154,12 @@ class Router:
         caller.calls[call_id] = self._live[number] = turn
         self._deadlines.add(turn.deadline_ns, number)
         return turn
+
+    def _deadline_ns(self, timeout_ms: int, now_ns: int) -> int:
+        timeout_ms = timeout_ms or self._options.timeout_default_ms
+        if timeout_ms > self._options.timeout_max_ms:  # noqa: PLR1730 - `min` costs as much as half of `admit`
+            timeout_ms = self._options.timeout_max_ms
+        return now_ns + timeout_ms * MS_NS
 
     def _serves_without_store(self, call: CallTuple) -> bool:
         """Whether a call only waits for a job, or is for a stateless actor that no other node could serve."""
@@ -201,6 +209,17 @@ class Router:
         run = self._kernel.replica.replica_id.hex()
         waiting = {each.partition("/")[2] for each in extra.metadata[WAITING_METADATA].split() if each.startswith(run)}
         return bool(waiting) and any(str(turn.number) in waiting for turn in activation.in_flight)
+
+    def take_without_turn(self, caller: Caller, number: int, update: Update, *, now_ns: int) -> bool:
+        """Handles a client's update that needs no turn (`turnless_updates`). Returns False for any other update.
+
+        An update that `admit` may refuse needs a turn.
+        """
+        if self.is_draining or self.store_refusal or number in caller.calls or update.key in self._lifecycle.by_key:
+            return False
+        if len(self._live) + len(self._turnless.waiting) >= self._options.calls_max:
+            return False
+        return self._turnless.apply(caller, number, update, self._deadline_ns(update.timeout_ms, now_ns))
 
     def take_update(
         self, caller: Caller, number: int, update: Update, *, outbox_calls: tuple[DurableCall, ...] = (), now_ns: int

@@ -134,6 +134,13 @@ class Replies:
         turn.payload = payload
         self._open.append(turn)
 
+    def hold_for(self, ticket: Hashable, turn: Turn, type_url: str, payload: bytes) -> None:
+        """Holds a turn's reply until the commit that was requested under `ticket` has completed."""
+        turn.phase = TurnPhase.HELD
+        turn.type_url = type_url
+        turn.payload = payload
+        self._held.setdefault(ticket, []).append(turn)
+
     def hold_failure(self, turn: Turn, code: ErrorCode, message: str) -> None:
         """Holds the error of a turn that changed nothing. It waits for the commit, because it may reveal state."""
         turn.phase = TurnPhase.HELD
@@ -241,10 +248,14 @@ class Replies:
 
     def ticket(self, turn: Turn) -> Hashable:
         """Returns a new id for a request to the replica, and holds the turn's reply until that request is answered."""
-        self._ticket += 1
-        ticket = ("runtime", self._ticket)
+        ticket = self.new_ticket()
         self._held[ticket] = [turn]
         return ticket
+
+    def new_ticket(self) -> Hashable:
+        """Returns a new id for a request to the replica."""
+        self._ticket += 1
+        return ("runtime", self._ticket)
 
     def level_timeout(self, ticket: Hashable, acks: int, needed: int, *, is_preempted: bool) -> None:
         """Handles the turns whose request to the voters has timed out, or was preempted by a higher ballot.
@@ -283,8 +294,7 @@ class Replies:
     def seal(self) -> None:
         """Requests one commit to disk for all replies that have begun to wait since the last call. Complexity: O(1)."""
         if self._open:
-            self._ticket += 1
-            ticket = ("runtime", self._ticket)
+            ticket = self.new_ticket()
             self._held[ticket] = self._open
             self._open = []
             self._replica.barrier(ticket)

@@ -163,6 +163,32 @@ async def test_other_calls_are_served_while_a_large_update_is_offloaded(
     bench.engine.close()
 
 
+async def test_update_without_a_turn_takes_one_engine_pass(bench: Bench) -> None:
+    bench.update(5)
+    await bench.engine.flushed()
+    bench.engine.commits.finished(1, None)
+    for _ in range(3):
+        await asyncio.sleep(0)
+
+    assert [(1, STATE_CHANGED, b"5")] == bench.replies
+    assert 1 == bench.engine.counters.turns
+    assert 1 == bench.engine.counters.calls
+
+
+async def test_commit_of_an_update_without_a_turn_also_releases_its_push_and_other_waiters(bench: Bench) -> None:
+    bench.engine.peer_up("b")
+    bench.update(5)
+    read = asyncio.create_task(bench.engine.committed())
+    await bench.engine.flushed()
+    await bench.engine.flushed()
+    bench.engine.commits.finished(bench.written[-1], None)
+    async with asyncio.timeout(5):
+        await read
+
+    assert [(1, STATE_CHANGED, b"5")] == bench.replies
+    assert ("b", Channel.REPLICATION) in bench.sent
+
+
 async def test_commit_without_waiters_causes_no_engine_pass(bench: Bench) -> None:
     bench.engine.replica.update(KEY, (Operation("increment", (1,)),), ticket=None, wall_ms=1_000)
     await bench.engine.flushed()
