@@ -101,6 +101,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.State/Delete": _CLIENTS,
     "crdtmesh.v1.State/CompareAndSet": _CLIENTS,
     "crdtmesh.v1.State/Swap": _CLIENTS,
+    "crdtmesh.v1.State/AwaitLock": _CLIENTS,
     "crdtmesh.v1.Actors/List": _READERS,
     "crdtmesh.v1.Actors/Calls": _READERS,
     "crdtmesh.v1.Actors/History": _READERS,

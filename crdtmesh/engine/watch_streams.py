@@ -109,6 +109,9 @@ class WatchStreams:
         watches: the state machine that tracks changes and builds the batches.
         barrier: arranges a call of `Watches.committed` once all changes visible so far are on disk.
         wake: makes the engine process its pending inputs.
+
+    Attributes:
+        callbacks: by entry, a function that is called when it changes in memory or expires. It must not use the cores.
     """
 
     def __init__(
@@ -120,6 +123,7 @@ class WatchStreams:
         clock_ns: Callable[[], int],
     ) -> None:
         self.watches = watches
+        self.callbacks: dict[EntryKey, Callable[[], None]] = {}
         self._barrier = barrier
         self._wake = wake
         self.clock_ns = clock_ns
@@ -180,6 +184,8 @@ class WatchStreams:
 
     def changed(self, key: EntryKey, *, version: int = 0, is_expired: bool = False, is_local: bool = True) -> None:
         """Notifies the watches that an entry has changed in memory or has expired; see `Watches.changed`."""
+        if self.callbacks and key in self.callbacks:
+            self.callbacks[key]()
         if len(self.watches):
             now_ns = self.clock_ns()
             self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from crdtmesh.common.lock_tickets import KEY_PREFIX, QUEUE_PREFIX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.sdk.handles.lock_queue import KEY_PREFIX, QUEUE_PREFIX
 from gossip.messages import MemberState
 from simulations.checks.operations import operations_of
 from simulations.checks.specifications import SPECIFICATIONS, SUMS_SURVIVE_LOSS

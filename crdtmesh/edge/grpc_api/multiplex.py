@@ -34,10 +34,10 @@ IN_FLIGHT_MAX: Final = 1_024
 LONG_POLLS_MAX: Final = 100_000
 """The limit of long polls on one stream: one for each job that a mesh can store. Further polls are refused.
 
-Long polls do not count toward `IN_FLIGHT_MAX`, because the client's other calls would then wait until jobs end.
+Long polls do not count toward `IN_FLIGHT_MAX`, because the client's other calls would then wait for jobs or locks.
 """
 
-_LONG_POLL_METHOD: Final = "crdtmesh.v1.Actors/Job"
+_LONG_POLL_METHODS: Final = ("crdtmesh.v1.Actors/Job", "crdtmesh.v1.State/AwaitLock")
 
 APART_CALLS_MIN: Final = 32
 """After this many batched calls, if they are at least half of those in flight, reading yields to the event loop.
@@ -226,9 +226,9 @@ class _UnaryStream:
             raise MalformedBatch(f"call {number} is already in flight")
 
     def _begin(self, call: pb.UnaryCall) -> None:
-        if call.method.endswith(_LONG_POLL_METHOD):
+        if call.method.endswith(_LONG_POLL_METHODS):
             if len(self._long_polls) >= LONG_POLLS_MAX:
-                message = f"a client can wait for at most {LONG_POLLS_MAX} jobs at a time"
+                message = f"a client can wait for at most {LONG_POLLS_MAX} jobs and locks at a time"
                 failure = CallFailure(call.id, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, message)
                 self._tell(failure_response(failure))
                 return

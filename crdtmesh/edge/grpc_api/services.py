@@ -47,7 +47,7 @@ def services_of(
             "crdtmesh.v1.Actors", partial(actors_pb2_grpc.add_ActorsServicer_to_server, actors), dismiss=actors.dismiss
         ),
         Service("crdtmesh.v1.ActorHost", partial(actors_pb2_grpc.add_ActorHostServicer_to_server, hosts)),
-        Service("crdtmesh.v1.State", partial(state_pb2_grpc.add_StateServicer_to_server, state)),
+        Service("crdtmesh.v1.State", partial(state_pb2_grpc.add_StateServicer_to_server, state), state.locks.dismiss),
         Service("crdtmesh.v1.Cluster", partial(cluster_pb2_grpc.add_ClusterServicer_to_server, ClusterServicer(node))),
         Service(
             "crdtmesh.v1.Tickets", partial(tickets_pb2_grpc.add_TicketsServicer_to_server, TicketsServicer(access))

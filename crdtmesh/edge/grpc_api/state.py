@@ -8,9 +8,10 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
-from collections.abc import Sequence
-from typing import Final, NoReturn
+from collections.abc import Coroutine, Sequence
+from typing import Any, Final, NoReturn
 
+from crdtmesh.common import lock_tickets
 from crdtmesh.common.entry_keys import page_token
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.operations import Operation
@@ -20,10 +21,11 @@ from crdtmesh.edge.grpc_api.errors import WARNING_TRAILER
 from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
 from crdtmesh.edge.grpc_api.linearizable_registers import SwapRequest, confirmed_page, read_confirmed, swap_of, swapped
+from crdtmesh.edge.grpc_api.lock_queues import LockQueues
 from crdtmesh.edge.grpc_api.offloaded_values import add_entries, is_large, read_into
 from crdtmesh.edge.grpc_api.watch import stored_prefix, watch
 from crdtmesh.edge.private_entries import is_private, refuse_private
-from crdtmesh.edge.unary_calls import PendingCalls
+from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
 from crdtmesh.engine.watch_flush import flush_watch
@@ -35,7 +37,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.session_tokens import token_of
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.expiry import NO_EXPIRY_MS
-from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX, SEPARATOR
 from crdtmesh.replication.state.operation_sizes import sized
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import OPAQUE_TYPE
@@ -56,6 +58,9 @@ TIMEOUT_DEFAULT_MS: Final = 10_000
 
 MS_NS: Final = 1_000_000
 
+# A ticket has a number of 15 digits, a space, and a holder's name, which is an operation id.
+_TICKET_LENGTH_MAX: Final = 16 + OPERATION_ID_CHARS_MAX
+
 _Tokened = state_pb2.GetStateRequest | state_pb2.UpdateStateRequest | state_pb2.DeleteStateRequest | SwapRequest
 
 
@@ -68,6 +73,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         self._pending = pending
         self._large = LargeUpdates(engine)
         self._system = system
+        self.locks = LockQueues(engine)
 
     async def Get(  # noqa: N802 - the name is the protocol's
         self, request: state_pb2.GetStateRequest, context: Context
@@ -261,8 +267,10 @@ class StateServicer(state_pb2_grpc.StateServicer):
         if key.type_name != OPAQUE_TYPE:
             message = f"only an {OPAQUE_TYPE} supports linearizable writes, not a {key.type_name}"
             raise Failed(ErrorCode.INVALID_OPERATION, message)
-        update = swap_of(key, request, timeout_ms=timeout_ms_of(context))
-        reply = await self._pending.update(update)
+        replied = self._pending.update(swap_of(key, request, timeout_ms=timeout_ms_of(context)))
+        if (queue := self.locks.by_lock.get(key)) is not None:
+            queue.advance()  # before the engine's next pass, which then commits a release and an acquisition together
+        reply = await replied
         if isinstance(reply, CallFailure):
             await self._fail(reply, request, key)
         response = swapped(request, *reply)
@@ -270,6 +278,30 @@ class StateServicer(state_pb2_grpc.StateServicer):
         if response.token:
             await self._engine.committed()
         return response
+
+    async def AwaitLock(  # noqa: N802
+        self, request: state_pb2.AwaitLockRequest, context: Context
+    ) -> state_pb2.AwaitLockResponse:
+        """Waits in a lock's queue, and tries to acquire the lock in the caller's turn."""
+        self._warn_if_remote(request.system, context)
+        name = state_pb2.StateKey(system=request.system, key=lock_tickets.KEY_PREFIX + request.name, type=OPAQUE_TYPE)
+        key, _ = await self._entry_update(name, values_pb2.Mutations())
+        holder = request.holder
+        ticket = request.ticket or lock_tickets.next_ticket((), holder)
+        if not holder or not lock_tickets.is_ticket(ticket) or len(ticket) > _TICKET_LENGTH_MAX:
+            message = f"expected a holder of 1 to {OPERATION_ID_CHARS_MAX} characters, and a ticket from a response"
+            raise Failed(ErrorCode.INVALID_REQUEST, message)
+        value = values.data_from_plain(holder)
+        write = state_pb2.CompareAndSetRequest(value=value, ttl_ms=request.ttl_ms, operation_id=holder)
+
+        def attempt() -> Coroutine[Any, Any, Reply | CallFailure]:
+            return self._pending.update(swap_of(key, write, timeout_ms=timeout_ms_of(context)))
+
+        queue = self.locks.of(key)
+        ticket, reply = await queue.wait(
+            holder, request.ticket, request.wait_ms / 1e3, attempt if write.ttl_ms else None
+        )
+        return state_pb2.AwaitLockResponse(attempt=None if reply is None else swapped(write, *reply), ticket=ticket)
 
     async def _entry_update(
         self, name: state_pb2.StateKey, mutations: values_pb2.Mutations, *, is_large: bool = False

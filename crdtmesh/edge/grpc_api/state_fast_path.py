@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from google.protobuf.message import DecodeError
 
+from crdtmesh.common import lock_tickets
 from crdtmesh.common.levels import LevelInvalid
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.operations import Operation
@@ -252,6 +253,8 @@ class StateFastPath:
         asked = _SWAPS[method].FromString(head)
         key = self._key(asked.key, OPAQUE_TYPE)
         if key is None or key.type_name != OPAQUE_TYPE or not asked.without_token:
+            return None
+        if key.key.startswith(lock_tickets.KEY_PREFIX):  # the ordinary path passes a released lock to its next waiter
             return None
         return partial(self._swap, method, key, head)
 

@@ -97,7 +97,11 @@ async def swap(
         fields["expected"] = _data(expected)
     head = kind(key=key, ttl_ms=ttl_ms(ttl), without_token=session is None)
     request = Parts(kind, head.SerializeToString(), kind(**fields).SerializeToString())
-    response = await in_session(unary, method, request, timeout, session=session, system=key.system)
+    return swapped(await in_session(unary, method, request, timeout, session=session, system=key.system))
+
+
+def swapped(response: state_pb2.SwapResponse) -> Swapped[Any]:
+    """Converts a node's response to the SDK's result."""
     return Swapped(
         applied=response.applied,
         value=readable(values.plain_from_data(response.value, depth=-1, is_read=True)),

@@ -1,11 +1,6 @@
-"""The queue in which programs wait for a lock. `sdks/wire.md` has the format, which all SDKs share.
+"""A program's wait in the queue of a lock; `common.lock_tickets` has the rules.
 
-The queue only decides who tries next. Mutual exclusion rests on the lock's register alone, so the queue needs no
-majority, its errors can be ignored, and programs that do not know it are still excluded.
-
-It is a replicated set of tickets, as in Lamport's bakery algorithm. Waiters send no heartbeats. If the first waiter
-leaves the lock free for too long, a later one removes the tickets ahead. A live waiter whose ticket is missing adds it
-again, and so keeps its position.
+The node runs the queue (`State.AwaitLock`). At a node before version 0.4.0, the waiter keeps its ticket itself.
 """
 
 from __future__ import annotations
@@ -14,13 +9,17 @@ import asyncio
 import bisect
 import contextlib
 import math
-import re
 from collections.abc import AsyncGenerator, Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from crdtmesh.common.lock_tickets import KEY_PREFIX, QUEUE_PREFIX, QUEUE_TTL_MS, is_ticket, next_ticket, skip_after_s
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.sdk.entries.swaps import Swapped, swapped, ttl_ms
 from crdtmesh.sdk.errors import CallError, InvalidOperation, InvalidRequest
 from crdtmesh.sdk.transport.connect_failures import is_final
+from crdtmesh.sdk.transport.messages import message_of
+from crdtmesh.sdk.transport.unary import Unary
+from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.state import StateClient
@@ -28,25 +27,16 @@ if TYPE_CHECKING:
 Watch: TypeAlias = Callable[[str, str], AsyncGenerator[Any, None]]
 """Takes the system and key of a register, and yields its `WatchEvent`s."""
 
-KEY_PREFIX: Final = "lock/"
-"""Prefix of the keys of locks, so that they do not collide with actors of the same name."""
+# The longest wait of a request that may acquire the lock, in seconds and as a share of the ttl. The wait counts against
+# the first lease. A waiter that freezes during it is given the lock, and so delays the others for a whole ttl.
+_ATTEMPT_WAIT_S: Final = 1.0
+_ATTEMPT_WAIT_SHARE: Final = 0.1
 
-QUEUE_PREFIX: Final = "lock-queue/"
-
-# A ticket is a number and the waiter's name. The number has a fixed width, so that tickets sort as text.
-_DIGITS: Final = 15
-_TICKET: Final = re.compile(rf"[0-9]{{{_DIGITS}}} ")
-
-# The queue expires this long after its last change, which removes the tickets that dead waiters left behind.
-_TTL_S: Final = 60.0
+# The longest wait of other requests. It is long, so that a turn's cost does not grow with the number of waiters.
+_WAIT_S_MAX: Final = 3_600.0
 
 # The timeout of each call. None of them waits for other nodes.
 _TIMEOUT_S: Final = 2.0
-
-# How long the lock may stay free before the second waiter skips the first. Each doubling of the position adds a step,
-# so that the first live waiter acts first, and a hundred dead waiters cost only a few seconds.
-_SKIP_S: Final = 1.0
-_SKIP_STEP_S: Final = 0.25
 
 # Only this many waiters watch the lock, so that a release does not wake a whole long queue. The others sleep for about
 # the shortest time in which those ahead can take their turns, because each check reads all tickets.
@@ -74,13 +64,17 @@ class LockQueue:
         names: the names of the system and the lock.
         waiter: a unique name.
         watch: opens the watch that wakes the waiter. Without it, the waiter polls.
+        node: calls the node that runs the queue. With None, the waiter keeps its ticket itself.
     """
 
-    def __init__(self, state: StateClient, names: tuple[str, str], waiter: str, watch: Watch | None) -> None:
+    def __init__(
+        self, state: StateClient, names: tuple[str, str], waiter: str, watch: Watch | None, node: Unary | None
+    ) -> None:
+        self.node = node
         self._state = state
-        self._system, name = names
-        self._key = QUEUE_PREFIX + name
-        self._lock_key = KEY_PREFIX + name
+        self._system, self._name = names
+        self._key = QUEUE_PREFIX + self._name
+        self._lock_key = KEY_PREFIX + self._name
         self._waiter = waiter
         self._watch = watch
         self._watcher: asyncio.Task[None] | None = None
@@ -90,17 +84,44 @@ class LockQueue:
         self._has_waited = False
         self._is_refused = False  # for example, because the client's token covers only the lock's own key
 
-    async def has_waiters(self) -> bool:
-        """Whether other programs are known to wait for the lock."""
-        return bool(await self._tickets())
+    async def must_wait(self) -> bool:
+        """Whether other programs are known to wait for the lock, and no node makes the attempt wait for them."""
+        return self.node is None and bool(await self._tickets())
+
+    async def attempt(self, holder: str, *, ttl: float, wait_s: float, timeout_s: float) -> Swapped[str] | None:
+        """Asks the node to acquire the lock in this waiter's turn. Returns None if the turn has not come soon.
+
+        Args:
+            holder: the name to write into the lock.
+            ttl: the lease time in seconds.
+            wait_s: the time until the waiter's deadline.
+            timeout_s: how long the attempt itself may take.
+
+        Raises:
+            CallError: one of its subclasses. An older node raises `InvalidRequest`.
+        """
+        wait_s = min(wait_s, _ATTEMPT_WAIT_S, ttl * _ATTEMPT_WAIT_SHARE)
+        response = await self._await_lock(holder, wait_s, timeout_s, ttl=ttl)
+        return swapped(response.attempt) if response.HasField("attempt") else None
+
+    async def _await_lock(self, holder: str, wait_s: float, timeout_s: float, *, ttl: float = 0) -> Any:
+        assert self.node is not None
+        names = {"system": self._system, "name": self._name, "holder": holder, "ticket": self._ticket}
+        request = message_of(state_pb2.AwaitLockRequest, **names, wait_ms=math.ceil(wait_s * 1e3), ttl_ms=ttl_ms(ttl))
+        response = await self.node("State.AwaitLock", request, wait_s + timeout_s)
+        self._ticket = response.ticket
+        return response
 
     async def wait_for_turn(self, deadline: float) -> None:
         """Joins the queue, and returns when this waiter should try the lock, or at the deadline on the loop's clock."""
         clock = asyncio.get_running_loop().time
+        if self.node is not None:
+            with contextlib.suppress(CallError):  # the attempt that follows reports the error
+                await self._await_lock(self._waiter, max(0, min(deadline - clock(), _WAIT_S_MAX)), _TIMEOUT_S)
+            return
         if self._has_waited:
             await self._pause(_HANDOFF_PAUSE_S)  # the last turn failed although the lock appeared free
         self._has_waited = True
-        # The free time is summed, because programs that bypass the queue may never leave the lock free for long.
         idle_s = 0.0
         while clock() < deadline:
             began_at = clock()
@@ -113,7 +134,7 @@ class LockQueue:
                 if not ahead:
                     return
                 self._idle_ticket = ahead[0]
-                if idle_s >= _SKIP_S + _SKIP_STEP_S * math.log2(len(ahead)):
+                if idle_s >= skip_after_s(len(ahead)):
                     await self._update("remove", ahead)
                     return
             if len(ahead) >= _WATCHERS_MAX:
@@ -141,9 +162,7 @@ class LockQueue:
         tickets = await self._tickets()
         if tickets is None:
             return []
-        if not self._ticket:
-            last = int(tickets[-1][:_DIGITS]) if tickets else 0
-            self._ticket = f"{last + 1:0{_DIGITS}} {self._waiter}"
+        self._ticket = self._ticket or next_ticket(tickets, self._waiter)
         if self._ticket not in tickets:
             await self._update("add", [self._ticket])
             tickets = await self._tickets() or []  # simultaneous arrivals must not all believe that they are first
@@ -159,13 +178,14 @@ class LockQueue:
             self._is_refused = is_refusal(error)
             return None
         elements: Any = () if entry is None else entry.value
-        return sorted(each for each in elements if isinstance(each, str) and _TICKET.match(each))
+        return sorted(filter(is_ticket, elements))
 
     async def _update(self, operation: str, tickets: list[str]) -> None:
         operations = [Operation(operation, (ticket,)) for ticket in tickets]
+        ttl = QUEUE_TTL_MS / 1e3
         try:
             await self._state.update(
-                self._system, self._key, "ORSet", operations, ttl=_TTL_S, timeout=_TIMEOUT_S, without_value=True
+                self._system, self._key, "ORSet", operations, ttl=ttl, timeout=_TIMEOUT_S, without_value=True
             )
         except CallError as error:
             self._is_refused = is_refusal(error)

@@ -23,14 +23,16 @@ from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Final
 
-from crdtmesh.sdk.errors import CallError, LockLost, LockTaken
-from crdtmesh.sdk.handles.lock_queue import KEY_PREFIX, LockQueue, Watch, is_refusal
+from crdtmesh.common.lock_tickets import KEY_PREFIX
+from crdtmesh.sdk.errors import CallError, InvalidRequest, LockLost, LockTaken
+from crdtmesh.sdk.handles.lock_queue import LockQueue, Watch, is_refusal
 from crdtmesh.sdk.transport.times import seconds
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.entries.swaps import Swapped
     from crdtmesh.sdk.modes import Runner
     from crdtmesh.sdk.state import StateClient
+    from crdtmesh.sdk.transport.unary import Unary
 
 __all__ = ["KEY_PREFIX", "TTL_S", "TTL_S_MIN", "Lock"]
 
@@ -63,6 +65,7 @@ class Lock:
         names: the names of the system and the lock.
         others: returns an endless iterator of clients that cycles through the addresses.
         watch: opens the watch that wakes a waiter.
+        node: calls the node, which then runs the queue if it can.
 
     Attributes:
         token: the fencing token; 0 until the lock is acquired.
@@ -80,6 +83,7 @@ class Lock:
         place: str = "",
         others: Callable[[], Iterator[StateClient]] | None = None,
         watch: Watch | None = None,
+        node: Unary | None = None,
     ) -> None:
         if seconds("ttl", ttl) < TTL_S_MIN:
             raise ValueError(f"expected a ttl of {TTL_S_MIN:g} s or more, got {ttl:g}")
@@ -90,6 +94,7 @@ class Lock:
         self._ttl, self._wait = ttl, None if wait is None else seconds("wait", wait)
         self._me = f"{place or f'{socket.gethostname()}/{os.getpid()}'}/{rng.getrandbits(64):016x}"
         self._watch = watch
+        self._node = node
         self._is_taking = False
         self._leaving_queue: asyncio.Task[None] | None = None
         # The end of the lease on the event loop's clock, and on the monotonic clock. The second is for `check`, because
@@ -184,7 +189,7 @@ class Lock:
             self._is_taking = False
 
     async def _queue_and_try(self) -> int:
-        queue = LockQueue(self._state, (self._system, self._name), self._me, self._watch)
+        queue = LockQueue(self._state, (self._system, self._name), self._me, self._watch, self._node)
         try:
             token = await self._try(queue)
         except (Exception, asyncio.CancelledError) as error:
@@ -202,13 +207,18 @@ class Lock:
     async def _try(self, queue: LockQueue) -> int:
         clock = asyncio.get_running_loop().time
         deadline = math.inf if self._wait is None else clock() + self._wait
-        if clock() < deadline and await queue.has_waiters():
+        if clock() < deadline and await queue.must_wait():
             await queue.wait_for_turn(deadline)
         maybe_since: float | None = None  # start of the first attempt that may have acquired the lock
         while True:
             began_at, self._may_have_it = clock(), True
             try:
-                written = await self._write(None, self._me, operation_id=self._me)
+                # After an unknown outcome the lock may be ours, and we must not queue behind ourselves.
+                written = await self._attempt(queue, deadline - began_at if maybe_since is None else 0)
+                if written is None:
+                    self._may_have_it = False
+                    await queue.wait_for_turn(deadline)
+                    continue
                 token = written.version
                 is_old = maybe_since is not None and began_at - maybe_since > self._ttl / _RENEWALS
                 if is_old and written.applied and written.value == self._me:
@@ -238,6 +248,17 @@ class Lock:
                 raise LockTaken(f"lock {self} is held by {written.value or 'others'}")
             maybe_since, self._may_have_it = None, False
             await queue.wait_for_turn(deadline)
+
+    async def _attempt(self, queue: LockQueue, wait_s: float) -> Swapped[str] | None:
+        """Tries to acquire the lock: in turn, or at once if `wait_s` is used up. Returns None if it is not our turn."""
+        if queue.node is not None and wait_s > 0:
+            try:
+                return await queue.attempt(self._me, ttl=self._ttl, wait_s=wait_s, timeout_s=self._ttl / _RENEWALS)
+            except InvalidRequest:  # the node is older, or else the write below reports the cause
+                queue.node = None
+            if await queue.must_wait():
+                return None
+        return await self._write(None, self._me, operation_id=self._me)
 
     async def _write(self, expected: str | None, value: str | None, *, operation_id: str = "") -> Swapped[str]:
         return await self._state.compare_and_set(

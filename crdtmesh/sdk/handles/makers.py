@@ -71,7 +71,14 @@ class Handles(abc.ABC, Generic[Mode]):
         """
         state, _ = self._state_and_runner()
         return Lock(
-            state, self._run, (system, name), ttl=ttl, wait=wait, others=self._others, watch=self._watch_register
+            state,
+            self._run,
+            (system, name),
+            ttl=ttl,
+            wait=wait,
+            others=self._others,
+            watch=self._watch_register,
+            node=state._unary,
         )
 
     def counter(

@@ -31,7 +31,8 @@ The node can then work on one half while the client prepares the other. Otherwis
 # its messages and pauses between them, so that an overloaded node can keep up with reading.
 _MANY_CALLS: Final = 256
 _MESSAGE_PAUSE_S: Final = 0.005
-_LONG_POLL_METHOD: Final = "/crdtmesh.v1.Actors/Job"  # waits for a job, so it says nothing about the load
+# These wait for a job or a lock, so they say nothing about the load.
+_LONG_POLL_METHODS: Final = frozenset({"/crdtmesh.v1.Actors/Job", "/crdtmesh.v1.State/AwaitLock"})
 
 _STATUS: Final = {code.value[0]: code for code in grpc.StatusCode}
 
@@ -193,7 +194,7 @@ class UnaryStream:
             self._flush_soon()
         if self._timer is None or self._timer.when() > deadline:
             self._expire_at(deadline)
-        is_long_poll = method == _LONG_POLL_METHOD
+        is_long_poll = method in _LONG_POLL_METHODS
         self._long_poll_count += is_long_poll
         try:
             return await future

@@ -60,6 +60,7 @@ _DISMISSED_WAIT_S: Final = 1.0
 # How often a unary call is resent after a node refused it for its store. The refusal may overtake the dismissal, but a
 # node that has no working peer sends none.
 _STORE_RESENDS_MAX: Final = 10
+_AWAIT_LOCK: Final = "State.AwaitLock"
 _READS: Final = frozenset({"State.Get", "State.List"})
 _REFUSED_WHILE_DRAINING: Final = frozenset({"Actors.Invoke", "State.Update", "State.Delete"})
 """Methods that a node stops accepting at the same moment of its shutdown.
@@ -109,6 +110,7 @@ class NodeStream:
         self._is_closed = False
         self._is_leaving = False
         self._unary = 0
+        self._lock_waits = 0  # of those calls. They count as watches, because a lock may have many waiters that probe.
         # The channel to a node that is known to be shutting down, because it rejected one of `_REFUSED_WHILE_DRAINING`.
         self._draining_channel: Any = None
         # The last channel that was left as silent, and the address that responded instead, until it is tried.
@@ -246,6 +248,7 @@ class NodeStream:
                 await self.connected(deadline)
             left_s = max(deadline - loop.time(), 0.001)
             self._unary += 1
+            self._lock_waits += method == _AWAIT_LOCK
             channel, calls = self.channel, self._unary_calls
             is_sure_refusal = (
                 channel is not None and channel is self._draining_channel and method in _REFUSED_WHILE_DRAINING
@@ -278,6 +281,7 @@ class NodeStream:
                 return answer
             finally:
                 self._unary -= 1
+                self._lock_waits -= method == _AWAIT_LOCK
                 if self._is_leaving:
                     self._has_work.set()
 
@@ -302,7 +306,7 @@ class NodeStream:
 
     def _has_calls(self) -> bool:
         """Whether any call is in flight."""
-        return self._unary > 0 or self._calls.are_awaited
+        return self._unary > self._lock_waits or self._calls.are_awaited
 
     def leave(self, channel: Any) -> None:
         """Switches to another node, because the node on `channel` is shutting down. Ignores an outdated channel."""
@@ -436,7 +440,7 @@ class NodeStream:
                 address,
                 heard_at=lambda: self._heard_at,
                 has_calls=self._has_calls,
-                has_watches=lambda: any(not call.done() for call in self.watches),
+                has_watches=lambda: self._lock_waits > 0 or any(not call.done() for call in self.watches),
             )
             self._replacement = await detector.wait_for_replacement(others)
             self._silent_channel, self._reason = channel, "the node stopped answering"

@@ -136,7 +136,7 @@ func (x StateChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StateChange_Kind.Descriptor instead.
 func (StateChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16, 0}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18, 0}
 }
 
 // All three fields identify an entry, because the same key may exist with two types.
@@ -1171,6 +1171,149 @@ func (x *SwapResponse) GetToken() string {
 	return ""
 }
 
+type AwaitLockRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	// The lock's entry is `lock/NAME`.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// A unique name of at most 128 characters. It is the value and the operation id of the attempt.
+	Holder string `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
+	// From the previous response, at any node. Empty to join the queue at its end.
+	Ticket string `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// How long to wait. Keep it short with a `ttl_ms`, because the lease must be counted from when the call was sent.
+	WaitMs uint32 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// The lease time. With 0, no attempt is made, and the response comes as soon as the caller's turn is near.
+	TtlMs         uint64 `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitLockRequest) Reset() {
+	*x = AwaitLockRequest{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitLockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitLockRequest) ProtoMessage() {}
+
+func (x *AwaitLockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitLockRequest.ProtoReflect.Descriptor instead.
+func (*AwaitLockRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *AwaitLockRequest) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *AwaitLockRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AwaitLockRequest) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *AwaitLockRequest) GetTicket() string {
+	if x != nil {
+		return x.Ticket
+	}
+	return ""
+}
+
+func (x *AwaitLockRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *AwaitLockRequest) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+type AwaitLockResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The result of the attempt; not set if none was made.
+	Attempt *SwapResponse `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The caller's element of the set `lock-queue/NAME`, which it must remove if it gives up. Empty if it has none.
+	Ticket        string `protobuf:"bytes,2,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitLockResponse) Reset() {
+	*x = AwaitLockResponse{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitLockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitLockResponse) ProtoMessage() {}
+
+func (x *AwaitLockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitLockResponse.ProtoReflect.Descriptor instead.
+func (*AwaitLockResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *AwaitLockResponse) GetAttempt() *SwapResponse {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+func (x *AwaitLockResponse) GetTicket() string {
+	if x != nil {
+		return x.Ticket
+	}
+	return ""
+}
+
 type WatchStateRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
@@ -1195,7 +1338,7 @@ type WatchStateRequest struct {
 
 func (x *WatchStateRequest) Reset() {
 	*x = WatchStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1350,7 @@ func (x *WatchStateRequest) String() string {
 func (*WatchStateRequest) ProtoMessage() {}
 
 func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1363,7 @@ func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateRequest.ProtoReflect.Descriptor instead.
 func (*WatchStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchStateRequest) GetSystem() string {
@@ -1315,7 +1458,7 @@ type WatchStateResponse struct {
 
 func (x *WatchStateResponse) Reset() {
 	*x = WatchStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1327,7 +1470,7 @@ func (x *WatchStateResponse) String() string {
 func (*WatchStateResponse) ProtoMessage() {}
 
 func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1340,7 +1483,7 @@ func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateResponse.ProtoReflect.Descriptor instead.
 func (*WatchStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchStateResponse) GetSnapshotBegins() SnapshotReason {
@@ -1400,7 +1543,7 @@ type StateChange struct {
 
 func (x *StateChange) Reset() {
 	*x = StateChange{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1412,7 +1555,7 @@ func (x *StateChange) String() string {
 func (*StateChange) ProtoMessage() {}
 
 func (x *StateChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1425,7 +1568,7 @@ func (x *StateChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateChange.ProtoReflect.Descriptor instead.
 func (*StateChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StateChange) GetKind() StateChange_Kind {
@@ -1494,7 +1637,7 @@ type SetDifference struct {
 
 func (x *SetDifference) Reset() {
 	*x = SetDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1649,7 @@ func (x *SetDifference) String() string {
 func (*SetDifference) ProtoMessage() {}
 
 func (x *SetDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1662,7 @@ func (x *SetDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDifference.ProtoReflect.Descriptor instead.
 func (*SetDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetDifference) GetAdded() []*Data {
@@ -1545,7 +1688,7 @@ type MapDifference struct {
 
 func (x *MapDifference) Reset() {
 	*x = MapDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1557,7 +1700,7 @@ func (x *MapDifference) String() string {
 func (*MapDifference) ProtoMessage() {}
 
 func (x *MapDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1570,7 +1713,7 @@ func (x *MapDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapDifference.ProtoReflect.Descriptor instead.
 func (*MapDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MapDifference) GetKeys() []*KeyDifference {
@@ -1593,7 +1736,7 @@ type KeyDifference struct {
 
 func (x *KeyDifference) Reset() {
 	*x = KeyDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1748,7 @@ func (x *KeyDifference) String() string {
 func (*KeyDifference) ProtoMessage() {}
 
 func (x *KeyDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1761,7 @@ func (x *KeyDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyDifference.ProtoReflect.Descriptor instead.
 func (*KeyDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *KeyDifference) GetKey() string {
@@ -1652,7 +1795,7 @@ type FlushWatchRequest struct {
 
 func (x *FlushWatchRequest) Reset() {
 	*x = FlushWatchRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1807,7 @@ func (x *FlushWatchRequest) String() string {
 func (*FlushWatchRequest) ProtoMessage() {}
 
 func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1820,7 @@ func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushWatchRequest.ProtoReflect.Descriptor instead.
 func (*FlushWatchRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FlushWatchRequest) GetResumeToken() string {
@@ -1699,7 +1842,7 @@ type FlushWatchResponse struct {
 
 func (x *FlushWatchResponse) Reset() {
 	*x = FlushWatchResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1854,7 @@ func (x *FlushWatchResponse) String() string {
 func (*FlushWatchResponse) ProtoMessage() {}
 
 func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1867,7 @@ func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushWatchResponse.ProtoReflect.Descriptor instead.
 func (*FlushWatchResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FlushWatchResponse) GetFound() bool {
@@ -1825,7 +1968,17 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x11.crdtmesh.v1.DataR\x05value\x12-\n" +
 	"\bprevious\x18\x03 \x01(\v2\x11.crdtmesh.v1.DataR\bprevious\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x14\n" +
-	"\x05token\x18\x05 \x01(\tR\x05token\"\xeb\x01\n" +
+	"\x05token\x18\x05 \x01(\tR\x05token\"\x9e\x01\n" +
+	"\x10AwaitLockRequest\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06holder\x18\x03 \x01(\tR\x06holder\x12\x16\n" +
+	"\x06ticket\x18\x04 \x01(\tR\x06ticket\x12\x17\n" +
+	"\await_ms\x18\x05 \x01(\rR\x06waitMs\x12\x15\n" +
+	"\x06ttl_ms\x18\x06 \x01(\x04R\x05ttlMs\"`\n" +
+	"\x11AwaitLockResponse\x123\n" +
+	"\aattempt\x18\x01 \x01(\v2\x19.crdtmesh.v1.SwapResponseR\aattempt\x12\x16\n" +
+	"\x06ticket\x18\x02 \x01(\tR\x06ticket\"\xeb\x01\n" +
 	"\x11WatchStateRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x12\n" +
 	"\x03key\x18\x02 \x01(\tH\x00R\x03key\x12\x18\n" +
@@ -1878,7 +2031,7 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x0eSNAPSHOT_FIRST\x10\x01\x12\x17\n" +
 	"\x13SNAPSHOT_OTHER_NODE\x10\x02\x12\x14\n" +
 	"\x10SNAPSHOT_EXPIRED\x10\x03\x12\x1c\n" +
-	"\x18SNAPSHOT_OTHER_SELECTION\x10\x042\xd3\x04\n" +
+	"\x18SNAPSHOT_OTHER_SELECTION\x10\x042\x9f\x05\n" +
 	"\x05State\x12B\n" +
 	"\x03Get\x12\x1c.crdtmesh.v1.GetStateRequest\x1a\x1d.crdtmesh.v1.GetStateResponse\x12E\n" +
 	"\x04List\x12\x1d.crdtmesh.v1.ListStateRequest\x1a\x1e.crdtmesh.v1.ListStateResponse\x12K\n" +
@@ -1886,6 +2039,7 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x06Delete\x12\x1f.crdtmesh.v1.DeleteStateRequest\x1a .crdtmesh.v1.DeleteStateResponse\x12M\n" +
 	"\rCompareAndSet\x12!.crdtmesh.v1.CompareAndSetRequest\x1a\x19.crdtmesh.v1.SwapResponse\x12;\n" +
 	"\x04Swap\x12\x18.crdtmesh.v1.SwapRequest\x1a\x19.crdtmesh.v1.SwapResponse\x12J\n" +
+	"\tAwaitLock\x12\x1d.crdtmesh.v1.AwaitLockRequest\x1a\x1e.crdtmesh.v1.AwaitLockResponse\x12J\n" +
 	"\x05Watch\x12\x1e.crdtmesh.v1.WatchStateRequest\x1a\x1f.crdtmesh.v1.WatchStateResponse0\x01\x12M\n" +
 	"\n" +
 	"FlushWatch\x12\x1e.crdtmesh.v1.FlushWatchRequest\x1a\x1f.crdtmesh.v1.FlushWatchResponseb\x06proto3"
@@ -1903,7 +2057,7 @@ func file_crdtmesh_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_crdtmesh_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(SnapshotReason)(0),          // 0: crdtmesh.v1.SnapshotReason
 	(StateChange_Kind)(0),        // 1: crdtmesh.v1.StateChange.Kind
@@ -1921,84 +2075,89 @@ var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(*CompareAndSetRequest)(nil), // 13: crdtmesh.v1.CompareAndSetRequest
 	(*SwapRequest)(nil),          // 14: crdtmesh.v1.SwapRequest
 	(*SwapResponse)(nil),         // 15: crdtmesh.v1.SwapResponse
-	(*WatchStateRequest)(nil),    // 16: crdtmesh.v1.WatchStateRequest
-	(*WatchStateResponse)(nil),   // 17: crdtmesh.v1.WatchStateResponse
-	(*StateChange)(nil),          // 18: crdtmesh.v1.StateChange
-	(*SetDifference)(nil),        // 19: crdtmesh.v1.SetDifference
-	(*MapDifference)(nil),        // 20: crdtmesh.v1.MapDifference
-	(*KeyDifference)(nil),        // 21: crdtmesh.v1.KeyDifference
-	(*FlushWatchRequest)(nil),    // 22: crdtmesh.v1.FlushWatchRequest
-	(*FlushWatchResponse)(nil),   // 23: crdtmesh.v1.FlushWatchResponse
-	(Level)(0),                   // 24: crdtmesh.v1.Level
-	(*LevelOptions)(nil),         // 25: crdtmesh.v1.LevelOptions
-	(*Value)(nil),                // 26: crdtmesh.v1.Value
-	(*Mutations)(nil),            // 27: crdtmesh.v1.Mutations
-	(*Data)(nil),                 // 28: crdtmesh.v1.Data
+	(*AwaitLockRequest)(nil),     // 16: crdtmesh.v1.AwaitLockRequest
+	(*AwaitLockResponse)(nil),    // 17: crdtmesh.v1.AwaitLockResponse
+	(*WatchStateRequest)(nil),    // 18: crdtmesh.v1.WatchStateRequest
+	(*WatchStateResponse)(nil),   // 19: crdtmesh.v1.WatchStateResponse
+	(*StateChange)(nil),          // 20: crdtmesh.v1.StateChange
+	(*SetDifference)(nil),        // 21: crdtmesh.v1.SetDifference
+	(*MapDifference)(nil),        // 22: crdtmesh.v1.MapDifference
+	(*KeyDifference)(nil),        // 23: crdtmesh.v1.KeyDifference
+	(*FlushWatchRequest)(nil),    // 24: crdtmesh.v1.FlushWatchRequest
+	(*FlushWatchResponse)(nil),   // 25: crdtmesh.v1.FlushWatchResponse
+	(Level)(0),                   // 26: crdtmesh.v1.Level
+	(*LevelOptions)(nil),         // 27: crdtmesh.v1.LevelOptions
+	(*Value)(nil),                // 28: crdtmesh.v1.Value
+	(*Mutations)(nil),            // 29: crdtmesh.v1.Mutations
+	(*Data)(nil),                 // 30: crdtmesh.v1.Data
 }
 var file_crdtmesh_v1_state_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.GetStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	24, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
-	25, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	26, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
+	27, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	2,  // 3: crdtmesh.v1.GetStateResponse.key:type_name -> crdtmesh.v1.StateKey
-	26, // 4: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
-	24, // 5: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
-	25, // 6: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	28, // 4: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
+	26, // 5: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
+	27, // 6: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	7,  // 7: crdtmesh.v1.ListStateResponse.entries:type_name -> crdtmesh.v1.StateEntry
 	2,  // 8: crdtmesh.v1.StateEntry.key:type_name -> crdtmesh.v1.StateKey
-	26, // 9: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
+	28, // 9: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
 	2,  // 10: crdtmesh.v1.EntryUpdate.key:type_name -> crdtmesh.v1.StateKey
-	27, // 11: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	29, // 11: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
 	2,  // 12: crdtmesh.v1.UpdateStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	27, // 13: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
-	24, // 14: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
-	25, // 15: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	29, // 13: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
+	26, // 14: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
+	27, // 15: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	8,  // 16: crdtmesh.v1.UpdateStateRequest.others:type_name -> crdtmesh.v1.EntryUpdate
-	26, // 17: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
-	26, // 18: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
+	28, // 17: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
+	28, // 18: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
 	2,  // 19: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	24, // 20: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
-	25, // 21: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	26, // 20: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
+	27, // 21: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	2,  // 22: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
-	28, // 23: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
-	28, // 24: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
+	30, // 23: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
+	30, // 24: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
 	2,  // 25: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
-	28, // 26: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
-	28, // 27: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
-	28, // 28: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
-	0,  // 29: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
-	18, // 30: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
-	1,  // 31: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
-	2,  // 32: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
-	26, // 33: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
-	26, // 34: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
-	19, // 35: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
-	20, // 36: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
-	28, // 37: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
-	28, // 38: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
-	21, // 39: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
-	28, // 40: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
-	28, // 41: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
-	3,  // 42: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
-	5,  // 43: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
-	9,  // 44: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
-	11, // 45: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
-	13, // 46: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
-	14, // 47: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
-	16, // 48: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
-	22, // 49: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
-	4,  // 50: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
-	6,  // 51: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
-	10, // 52: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
-	12, // 53: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
-	15, // 54: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
-	15, // 55: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
-	17, // 56: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
-	23, // 57: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
-	50, // [50:58] is the sub-list for method output_type
-	42, // [42:50] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	30, // 26: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
+	30, // 27: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
+	30, // 28: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
+	15, // 29: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
+	0,  // 30: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
+	20, // 31: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
+	1,  // 32: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
+	2,  // 33: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
+	28, // 34: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
+	28, // 35: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
+	21, // 36: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
+	22, // 37: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
+	30, // 38: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
+	30, // 39: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
+	23, // 40: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
+	30, // 41: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
+	30, // 42: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
+	3,  // 43: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
+	5,  // 44: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
+	9,  // 45: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
+	11, // 46: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
+	13, // 47: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
+	14, // 48: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
+	16, // 49: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
+	18, // 50: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
+	24, // 51: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
+	4,  // 52: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
+	6,  // 53: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
+	10, // 54: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
+	12, // 55: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
+	15, // 56: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
+	15, // 57: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
+	17, // 58: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
+	19, // 59: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
+	25, // 60: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
+	52, // [52:61] is the sub-list for method output_type
+	43, // [43:52] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_state_proto_init() }
@@ -2011,7 +2170,7 @@ func file_crdtmesh_v1_state_proto_init() {
 	file_crdtmesh_v1_state_proto_msgTypes[7].OneofWrappers = []any{}
 	file_crdtmesh_v1_state_proto_msgTypes[11].OneofWrappers = []any{}
 	file_crdtmesh_v1_state_proto_msgTypes[12].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[14].OneofWrappers = []any{
+	file_crdtmesh_v1_state_proto_msgTypes[16].OneofWrappers = []any{
 		(*WatchStateRequest_Key)(nil),
 		(*WatchStateRequest_Prefix)(nil),
 	}
@@ -2021,7 +2180,7 @@ func file_crdtmesh_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_state_proto_rawDesc), len(file_crdtmesh_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

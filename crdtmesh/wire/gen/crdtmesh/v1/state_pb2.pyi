@@ -197,6 +197,30 @@ class SwapResponse(_message.Message):
     token: str
     def __init__(self, applied: _Optional[bool] = ..., value: _Optional[_Union[_values_pb2.Data, _Mapping]] = ..., previous: _Optional[_Union[_values_pb2.Data, _Mapping]] = ..., version: _Optional[int] = ..., token: _Optional[str] = ...) -> None: ...
 
+class AwaitLockRequest(_message.Message):
+    __slots__ = ("system", "name", "holder", "ticket", "wait_ms", "ttl_ms")
+    SYSTEM_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    TICKET_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    system: str
+    name: str
+    holder: str
+    ticket: str
+    wait_ms: int
+    ttl_ms: int
+    def __init__(self, system: _Optional[str] = ..., name: _Optional[str] = ..., holder: _Optional[str] = ..., ticket: _Optional[str] = ..., wait_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+
+class AwaitLockResponse(_message.Message):
+    __slots__ = ("attempt", "ticket")
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    TICKET_FIELD_NUMBER: _ClassVar[int]
+    attempt: SwapResponse
+    ticket: str
+    def __init__(self, attempt: _Optional[_Union[SwapResponse, _Mapping]] = ..., ticket: _Optional[str] = ...) -> None: ...
+
 class WatchStateRequest(_message.Message):
     __slots__ = ("system", "key", "prefix", "type", "interval_ms", "resume_token", "latest")
     SYSTEM_FIELD_NUMBER: _ClassVar[int]

@@ -64,6 +64,11 @@ class StateStub:
                 request_serializer=crdtmesh_dot_v1_dot_state__pb2.SwapRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_state__pb2.SwapResponse.FromString,
                 _registered_method=True)
+        self.AwaitLock = channel.unary_unary(
+                '/crdtmesh.v1.State/AwaitLock',
+                request_serializer=crdtmesh_dot_v1_dot_state__pb2.AwaitLockRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_state__pb2.AwaitLockResponse.FromString,
+                _registered_method=True)
         self.Watch = channel.unary_stream(
                 '/crdtmesh.v1.State/Watch',
                 request_serializer=crdtmesh_dot_v1_dot_state__pb2.WatchStateRequest.SerializeToString,
@@ -128,6 +133,15 @@ class StateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AwaitLock(self, request, context):
+        """Waits in a lock's queue, and tries to acquire the lock when it is the caller's turn. Repeat the call with the
+        response's ticket until an attempt succeeds. A call that fails or is cancelled removes the ticket. Renew and
+        release the lock with CompareAndSet. Needs version 0.4.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Watch(self, request, context):
         """Streams a snapshot of the selected entries and then their changes, without gaps or duplicates. Everything that is
         sent is on this node's disk. For a slow reader, several changes of an entry are coalesced and marked as `lagged`.
@@ -176,6 +190,11 @@ def add_StateServicer_to_server(servicer, server):
                     servicer.Swap,
                     request_deserializer=crdtmesh_dot_v1_dot_state__pb2.SwapRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_state__pb2.SwapResponse.SerializeToString,
+            ),
+            'AwaitLock': grpc.unary_unary_rpc_method_handler(
+                    servicer.AwaitLock,
+                    request_deserializer=crdtmesh_dot_v1_dot_state__pb2.AwaitLockRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_state__pb2.AwaitLockResponse.SerializeToString,
             ),
             'Watch': grpc.unary_stream_rpc_method_handler(
                     servicer.Watch,
@@ -350,6 +369,33 @@ class State:
             '/crdtmesh.v1.State/Swap',
             crdtmesh_dot_v1_dot_state__pb2.SwapRequest.SerializeToString,
             crdtmesh_dot_v1_dot_state__pb2.SwapResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AwaitLock(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.State/AwaitLock',
+            crdtmesh_dot_v1_dot_state__pb2.AwaitLockRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_state__pb2.AwaitLockResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/state.proto.
  */
 export const file_crdtmesh_v1_state: GenFile = /*@__PURE__*/
-  fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJIrABCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgipQEKEEdldFN0YXRlUmVzcG9uc2USDQoFZm91bmQYASABKAgSIgoDa2V5GAIgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRINCgV0b2tlbhgEIAEoCRIaCg1leHBpcmVzX2F0X21zGAUgASgESACIAQFCEAoOX2V4cGlyZXNfYXRfbXMirgEKEExpc3RTdGF0ZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg4KBnByZWZpeBgCIAEoCRIRCglwYWdlX3NpemUYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoCRIhCgVsZXZlbBgFIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBiABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMiVgoRTGlzdFN0YXRlUmVzcG9uc2USKAoHZW50cmllcxgBIAMoCzIXLmNyZHRtZXNoLnYxLlN0YXRlRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlMKClN0YXRlRW50cnkSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSJcCgtFbnRyeVVwZGF0ZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMixgIKElVwZGF0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMSIQoFbGV2ZWwYAyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAQgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEigKBm90aGVycxgFIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5VXBkYXRlEhQKDG9wZXJhdGlvbl9pZBgGIAEoCRITCgZ0dGxfbXMYByABKARIAIgBARIVCg13aXRob3V0X3Rva2VuGAggASgIEhUKDXdpdGhvdXRfdmFsdWUYCSABKAhCCQoHX3R0bF9tcyKCAQoTVXBkYXRlU3RhdGVSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSKAoMb3RoZXJfdmFsdWVzGAMgAygLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkipAEKEkRlbGV0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgVsZXZlbBgCIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYAyABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSFQoNd2l0aG91dF90b2tlbhgEIAEoCCIzChNEZWxldGVTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEg0KBXRva2VuGAIgASgJIs4BChRDb21wYXJlQW5kU2V0UmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIjCghleHBlY3RlZBgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESIAoFdmFsdWUYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhEhMKBnR0bF9tcxgEIAEoBEgAiAEBEhQKDG9wZXJhdGlvbl9pZBgFIAEoCRIVCg13aXRob3V0X3Rva2VuGAYgASgIQgkKB190dGxfbXMioAEKC1N3YXBSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiAKBXZhbHVlGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRITCgZ0dGxfbXMYAyABKARIAIgBARIUCgxvcGVyYXRpb25faWQYBCABKAkSFQoNd2l0aG91dF90b2tlbhgFIAEoCEIJCgdfdHRsX21zIoYBCgxTd2FwUmVzcG9uc2USDwoHYXBwbGllZBgBIAEoCBIgCgV2YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESIwoIcHJldmlvdXMYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhEg8KB3ZlcnNpb24YBCABKAQSDQoFdG9rZW4YBSABKAkirwEKEVdhdGNoU3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgNrZXkYAiABKAlIABIQCgZwcmVmaXgYAyABKAlIABIMCgR0eXBlGAQgASgJEhgKC2ludGVydmFsX21zGAUgASgNSAGIAQESFAoMcmVzdW1lX3Rva2VuGAYgASgJEg4KBmxhdGVzdBgHIAEoCEILCglzZWxlY3Rpb25CDgoMX2ludGVydmFsX21zIrcBChJXYXRjaFN0YXRlUmVzcG9uc2USNAoPc25hcHNob3RfYmVnaW5zGAEgASgOMhsuY3JkdG1lc2gudjEuU25hcHNob3RSZWFzb24SKQoHY2hhbmdlcxgCIAMoCzIYLmNyZHRtZXNoLnYxLlN0YXRlQ2hhbmdlEhkKEXNuYXBzaG90X2NvbXBsZXRlGAMgASgIEhQKDHJlc3VtZV90b2tlbhgEIAEoCRIPCgd3YXJuaW5nGAUgASgJIuwCCgtTdGF0ZUNoYW5nZRIrCgRraW5kGAEgASgOMh0uY3JkdG1lc2gudjEuU3RhdGVDaGFuZ2UuS2luZBIiCgNrZXkYAiABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgV2YWx1ZRgDIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEiUKCW9sZF92YWx1ZRgEIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEicKA3NldBgFIAEoCzIaLmNyZHRtZXNoLnYxLlNldERpZmZlcmVuY2USJwoDbWFwGAYgASgLMhouY3JkdG1lc2gudjEuTWFwRGlmZmVyZW5jZRIOCgZsYWdnZWQYByABKAgSDwoHZXhwaXJlZBgIIAEoCCJPCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABILCgdQUkVTRU5UEAESCgoGQUJTRU5UEAISCwoHQ0hBTkdFRBADEgsKB0RFTEVURUQQBCJVCg1TZXREaWZmZXJlbmNlEiAKBWFkZGVkGAEgAygLMhEuY3JkdG1lc2gudjEuRGF0YRIiCgdyZW1vdmVkGAIgAygLMhEuY3JkdG1lc2gudjEuRGF0YSI5Cg1NYXBEaWZmZXJlbmNlEigKBGtleXMYASADKAsyGi5jcmR0bWVzaC52MS5LZXlEaWZmZXJlbmNlImgKDUtleURpZmZlcmVuY2USCwoDa2V5GAEgASgJEiQKCW9sZF92YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESJAoJbmV3X3ZhbHVlGAMgASgLMhEuY3JkdG1lc2gudjEuRGF0YSIpChFGbHVzaFdhdGNoUmVxdWVzdBIUCgxyZXN1bWVfdG9rZW4YASABKAkiNQoSRmx1c2hXYXRjaFJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEhAKCG1lc3NhZ2VzGAIgASgEKoQBCg5TbmFwc2hvdFJlYXNvbhIRCg1TTkFQU0hPVF9OT05FEAASEgoOU05BUFNIT1RfRklSU1QQARIXChNTTkFQU0hPVF9PVEhFUl9OT0RFEAISFAoQU05BUFNIT1RfRVhQSVJFRBADEhwKGFNOQVBTSE9UX09USEVSX1NFTEVDVElPThAEMtMECgVTdGF0ZRJCCgNHZXQSHC5jcmR0bWVzaC52MS5HZXRTdGF0ZVJlcXVlc3QaHS5jcmR0bWVzaC52MS5HZXRTdGF0ZVJlc3BvbnNlEkUKBExpc3QSHS5jcmR0bWVzaC52MS5MaXN0U3RhdGVSZXF1ZXN0Gh4uY3JkdG1lc2gudjEuTGlzdFN0YXRlUmVzcG9uc2USSwoGVXBkYXRlEh8uY3JkdG1lc2gudjEuVXBkYXRlU3RhdGVSZXF1ZXN0GiAuY3JkdG1lc2gudjEuVXBkYXRlU3RhdGVSZXNwb25zZRJLCgZEZWxldGUSHy5jcmR0bWVzaC52MS5EZWxldGVTdGF0ZVJlcXVlc3QaIC5jcmR0bWVzaC52MS5EZWxldGVTdGF0ZVJlc3BvbnNlEk0KDUNvbXBhcmVBbmRTZXQSIS5jcmR0bWVzaC52MS5Db21wYXJlQW5kU2V0UmVxdWVzdBoZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRI7CgRTd2FwEhguY3JkdG1lc2gudjEuU3dhcFJlcXVlc3QaGS5jcmR0bWVzaC52MS5Td2FwUmVzcG9uc2USSgoFV2F0Y2gSHi5jcmR0bWVzaC52MS5XYXRjaFN0YXRlUmVxdWVzdBofLmNyZHRtZXNoLnYxLldhdGNoU3RhdGVSZXNwb25zZTABEk0KCkZsdXNoV2F0Y2gSHi5jcmR0bWVzaC52MS5GbHVzaFdhdGNoUmVxdWVzdBofLmNyZHRtZXNoLnYxLkZsdXNoV2F0Y2hSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_values]);
+  fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJIrABCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgipQEKEEdldFN0YXRlUmVzcG9uc2USDQoFZm91bmQYASABKAgSIgoDa2V5GAIgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRINCgV0b2tlbhgEIAEoCRIaCg1leHBpcmVzX2F0X21zGAUgASgESACIAQFCEAoOX2V4cGlyZXNfYXRfbXMirgEKEExpc3RTdGF0ZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg4KBnByZWZpeBgCIAEoCRIRCglwYWdlX3NpemUYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoCRIhCgVsZXZlbBgFIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBiABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMiVgoRTGlzdFN0YXRlUmVzcG9uc2USKAoHZW50cmllcxgBIAMoCzIXLmNyZHRtZXNoLnYxLlN0YXRlRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlMKClN0YXRlRW50cnkSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSJcCgtFbnRyeVVwZGF0ZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMixgIKElVwZGF0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMSIQoFbGV2ZWwYAyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAQgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEigKBm90aGVycxgFIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5VXBkYXRlEhQKDG9wZXJhdGlvbl9pZBgGIAEoCRITCgZ0dGxfbXMYByABKARIAIgBARIVCg13aXRob3V0X3Rva2VuGAggASgIEhUKDXdpdGhvdXRfdmFsdWUYCSABKAhCCQoHX3R0bF9tcyKCAQoTVXBkYXRlU3RhdGVSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSKAoMb3RoZXJfdmFsdWVzGAMgAygLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkipAEKEkRlbGV0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgVsZXZlbBgCIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYAyABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSFQoNd2l0aG91dF90b2tlbhgEIAEoCCIzChNEZWxldGVTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEg0KBXRva2VuGAIgASgJIs4BChRDb21wYXJlQW5kU2V0UmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIjCghleHBlY3RlZBgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESIAoFdmFsdWUYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhEhMKBnR0bF9tcxgEIAEoBEgAiAEBEhQKDG9wZXJhdGlvbl9pZBgFIAEoCRIVCg13aXRob3V0X3Rva2VuGAYgASgIQgkKB190dGxfbXMioAEKC1N3YXBSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiAKBXZhbHVlGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRITCgZ0dGxfbXMYAyABKARIAIgBARIUCgxvcGVyYXRpb25faWQYBCABKAkSFQoNd2l0aG91dF90b2tlbhgFIAEoCEIJCgdfdHRsX21zIoYBCgxTd2FwUmVzcG9uc2USDwoHYXBwbGllZBgBIAEoCBIgCgV2YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESIwoIcHJldmlvdXMYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhEg8KB3ZlcnNpb24YBCABKAQSDQoFdG9rZW4YBSABKAkicQoQQXdhaXRMb2NrUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEbmFtZRgCIAEoCRIOCgZob2xkZXIYAyABKAkSDgoGdGlja2V0GAQgASgJEg8KB3dhaXRfbXMYBSABKA0SDgoGdHRsX21zGAYgASgEIk8KEUF3YWl0TG9ja1Jlc3BvbnNlEioKB2F0dGVtcHQYASABKAsyGS5jcmR0bWVzaC52MS5Td2FwUmVzcG9uc2USDgoGdGlja2V0GAIgASgJIq8BChFXYXRjaFN0YXRlUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoDa2V5GAIgASgJSAASEAoGcHJlZml4GAMgASgJSAASDAoEdHlwZRgEIAEoCRIYCgtpbnRlcnZhbF9tcxgFIAEoDUgBiAEBEhQKDHJlc3VtZV90b2tlbhgGIAEoCRIOCgZsYXRlc3QYByABKAhCCwoJc2VsZWN0aW9uQg4KDF9pbnRlcnZhbF9tcyK3AQoSV2F0Y2hTdGF0ZVJlc3BvbnNlEjQKD3NuYXBzaG90X2JlZ2lucxgBIAEoDjIbLmNyZHRtZXNoLnYxLlNuYXBzaG90UmVhc29uEikKB2NoYW5nZXMYAiADKAsyGC5jcmR0bWVzaC52MS5TdGF0ZUNoYW5nZRIZChFzbmFwc2hvdF9jb21wbGV0ZRgDIAEoCBIUCgxyZXN1bWVfdG9rZW4YBCABKAkSDwoHd2FybmluZxgFIAEoCSLsAgoLU3RhdGVDaGFuZ2USKwoEa2luZBgBIAEoDjIdLmNyZHRtZXNoLnYxLlN0YXRlQ2hhbmdlLktpbmQSIgoDa2V5GAIgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIlCglvbGRfdmFsdWUYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRInCgNzZXQYBSABKAsyGi5jcmR0bWVzaC52MS5TZXREaWZmZXJlbmNlEicKA21hcBgGIAEoCzIaLmNyZHRtZXNoLnYxLk1hcERpZmZlcmVuY2USDgoGbGFnZ2VkGAcgASgIEg8KB2V4cGlyZWQYCCABKAgiTwoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASCwoHUFJFU0VOVBABEgoKBkFCU0VOVBACEgsKB0NIQU5HRUQQAxILCgdERUxFVEVEEAQiVQoNU2V0RGlmZmVyZW5jZRIgCgVhZGRlZBgBIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGESIgoHcmVtb3ZlZBgCIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGEiOQoNTWFwRGlmZmVyZW5jZRIoCgRrZXlzGAEgAygLMhouY3JkdG1lc2gudjEuS2V5RGlmZmVyZW5jZSJoCg1LZXlEaWZmZXJlbmNlEgsKA2tleRgBIAEoCRIkCglvbGRfdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiQKCW5ld192YWx1ZRgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGEiKQoRRmx1c2hXYXRjaFJlcXVlc3QSFAoMcmVzdW1lX3Rva2VuGAEgASgJIjUKEkZsdXNoV2F0Y2hSZXNwb25zZRINCgVmb3VuZBgBIAEoCBIQCghtZXNzYWdlcxgCIAEoBCqEAQoOU25hcHNob3RSZWFzb24SEQoNU05BUFNIT1RfTk9ORRAAEhIKDlNOQVBTSE9UX0ZJUlNUEAESFwoTU05BUFNIT1RfT1RIRVJfTk9ERRACEhQKEFNOQVBTSE9UX0VYUElSRUQQAxIcChhTTkFQU0hPVF9PVEhFUl9TRUxFQ1RJT04QBDKfBQoFU3RhdGUSQgoDR2V0EhwuY3JkdG1lc2gudjEuR2V0U3RhdGVSZXF1ZXN0Gh0uY3JkdG1lc2gudjEuR2V0U3RhdGVSZXNwb25zZRJFCgRMaXN0Eh0uY3JkdG1lc2gudjEuTGlzdFN0YXRlUmVxdWVzdBoeLmNyZHRtZXNoLnYxLkxpc3RTdGF0ZVJlc3BvbnNlEksKBlVwZGF0ZRIfLmNyZHRtZXNoLnYxLlVwZGF0ZVN0YXRlUmVxdWVzdBogLmNyZHRtZXNoLnYxLlVwZGF0ZVN0YXRlUmVzcG9uc2USSwoGRGVsZXRlEh8uY3JkdG1lc2gudjEuRGVsZXRlU3RhdGVSZXF1ZXN0GiAuY3JkdG1lc2gudjEuRGVsZXRlU3RhdGVSZXNwb25zZRJNCg1Db21wYXJlQW5kU2V0EiEuY3JkdG1lc2gudjEuQ29tcGFyZUFuZFNldFJlcXVlc3QaGS5jcmR0bWVzaC52MS5Td2FwUmVzcG9uc2USOwoEU3dhcBIYLmNyZHRtZXNoLnYxLlN3YXBSZXF1ZXN0GhkuY3JkdG1lc2gudjEuU3dhcFJlc3BvbnNlEkoKCUF3YWl0TG9jaxIdLmNyZHRtZXNoLnYxLkF3YWl0TG9ja1JlcXVlc3QaHi5jcmR0bWVzaC52MS5Bd2FpdExvY2tSZXNwb25zZRJKCgVXYXRjaBIeLmNyZHRtZXNoLnYxLldhdGNoU3RhdGVSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuV2F0Y2hTdGF0ZVJlc3BvbnNlMAESTQoKRmx1c2hXYXRjaBIeLmNyZHRtZXNoLnYxLkZsdXNoV2F0Y2hSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuRmx1c2hXYXRjaFJlc3BvbnNlYgZwcm90bzM", [file_crdtmesh_v1_values]);
 
 /**
  * All three fields identify an entry, because the same key may exist with two types.
@@ -569,6 +569,84 @@ export const SwapResponseSchema: GenMessage<SwapResponse> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_state, 13);
 
 /**
+ * @generated from message crdtmesh.v1.AwaitLockRequest
+ */
+export type AwaitLockRequest = Message<"crdtmesh.v1.AwaitLockRequest"> & {
+  /**
+   * @generated from field: string system = 1;
+   */
+  system: string;
+
+  /**
+   * The lock's entry is `lock/NAME`.
+   *
+   * @generated from field: string name = 2;
+   */
+  name: string;
+
+  /**
+   * A unique name of at most 128 characters. It is the value and the operation id of the attempt.
+   *
+   * @generated from field: string holder = 3;
+   */
+  holder: string;
+
+  /**
+   * From the previous response, at any node. Empty to join the queue at its end.
+   *
+   * @generated from field: string ticket = 4;
+   */
+  ticket: string;
+
+  /**
+   * How long to wait. Keep it short with a `ttl_ms`, because the lease must be counted from when the call was sent.
+   *
+   * @generated from field: uint32 wait_ms = 5;
+   */
+  waitMs: number;
+
+  /**
+   * The lease time. With 0, no attempt is made, and the response comes as soon as the caller's turn is near.
+   *
+   * @generated from field: uint64 ttl_ms = 6;
+   */
+  ttlMs: bigint;
+};
+
+/**
+ * Describes the message crdtmesh.v1.AwaitLockRequest.
+ * Use `create(AwaitLockRequestSchema)` to create a new message.
+ */
+export const AwaitLockRequestSchema: GenMessage<AwaitLockRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 14);
+
+/**
+ * @generated from message crdtmesh.v1.AwaitLockResponse
+ */
+export type AwaitLockResponse = Message<"crdtmesh.v1.AwaitLockResponse"> & {
+  /**
+   * The result of the attempt; not set if none was made.
+   *
+   * @generated from field: crdtmesh.v1.SwapResponse attempt = 1;
+   */
+  attempt?: SwapResponse | undefined;
+
+  /**
+   * The caller's element of the set `lock-queue/NAME`, which it must remove if it gives up. Empty if it has none.
+   *
+   * @generated from field: string ticket = 2;
+   */
+  ticket: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.AwaitLockResponse.
+ * Use `create(AwaitLockResponseSchema)` to create a new message.
+ */
+export const AwaitLockResponseSchema: GenMessage<AwaitLockResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 15);
+
+/**
  * @generated from message crdtmesh.v1.WatchStateRequest
  */
 export type WatchStateRequest = Message<"crdtmesh.v1.WatchStateRequest"> & {
@@ -630,7 +708,7 @@ export type WatchStateRequest = Message<"crdtmesh.v1.WatchStateRequest"> & {
  * Use `create(WatchStateRequestSchema)` to create a new message.
  */
 export const WatchStateRequestSchema: GenMessage<WatchStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 14);
+  messageDesc(file_crdtmesh_v1_state, 16);
 
 /**
  * @generated from message crdtmesh.v1.WatchStateResponse
@@ -673,7 +751,7 @@ export type WatchStateResponse = Message<"crdtmesh.v1.WatchStateResponse"> & {
  * Use `create(WatchStateResponseSchema)` to create a new message.
  */
 export const WatchStateResponseSchema: GenMessage<WatchStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 15);
+  messageDesc(file_crdtmesh_v1_state, 17);
 
 /**
  * @generated from message crdtmesh.v1.StateChange
@@ -737,7 +815,7 @@ export type StateChange = Message<"crdtmesh.v1.StateChange"> & {
  * Use `create(StateChangeSchema)` to create a new message.
  */
 export const StateChangeSchema: GenMessage<StateChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 16);
+  messageDesc(file_crdtmesh_v1_state, 18);
 
 /**
  * @generated from enum crdtmesh.v1.StateChange.Kind
@@ -777,7 +855,7 @@ export enum StateChange_Kind {
  * Describes the enum crdtmesh.v1.StateChange.Kind.
  */
 export const StateChange_KindSchema: GenEnum<StateChange_Kind> = /*@__PURE__*/
-  enumDesc(file_crdtmesh_v1_state, 16, 0);
+  enumDesc(file_crdtmesh_v1_state, 18, 0);
 
 /**
  * @generated from message crdtmesh.v1.SetDifference
@@ -799,7 +877,7 @@ export type SetDifference = Message<"crdtmesh.v1.SetDifference"> & {
  * Use `create(SetDifferenceSchema)` to create a new message.
  */
 export const SetDifferenceSchema: GenMessage<SetDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 17);
+  messageDesc(file_crdtmesh_v1_state, 19);
 
 /**
  * @generated from message crdtmesh.v1.MapDifference
@@ -816,7 +894,7 @@ export type MapDifference = Message<"crdtmesh.v1.MapDifference"> & {
  * Use `create(MapDifferenceSchema)` to create a new message.
  */
 export const MapDifferenceSchema: GenMessage<MapDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 18);
+  messageDesc(file_crdtmesh_v1_state, 20);
 
 /**
  * @generated from message crdtmesh.v1.KeyDifference
@@ -847,7 +925,7 @@ export type KeyDifference = Message<"crdtmesh.v1.KeyDifference"> & {
  * Use `create(KeyDifferenceSchema)` to create a new message.
  */
 export const KeyDifferenceSchema: GenMessage<KeyDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 19);
+  messageDesc(file_crdtmesh_v1_state, 21);
 
 /**
  * @generated from message crdtmesh.v1.FlushWatchRequest
@@ -866,7 +944,7 @@ export type FlushWatchRequest = Message<"crdtmesh.v1.FlushWatchRequest"> & {
  * Use `create(FlushWatchRequestSchema)` to create a new message.
  */
 export const FlushWatchRequestSchema: GenMessage<FlushWatchRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 20);
+  messageDesc(file_crdtmesh_v1_state, 22);
 
 /**
  * @generated from message crdtmesh.v1.FlushWatchResponse
@@ -892,7 +970,7 @@ export type FlushWatchResponse = Message<"crdtmesh.v1.FlushWatchResponse"> & {
  * Use `create(FlushWatchResponseSchema)` to create a new message.
  */
 export const FlushWatchResponseSchema: GenMessage<FlushWatchResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 21);
+  messageDesc(file_crdtmesh_v1_state, 23);
 
 /**
  * Why a snapshot begins.
@@ -1008,6 +1086,18 @@ export const State: GenService<{
     methodKind: "unary";
     input: typeof SwapRequestSchema;
     output: typeof SwapResponseSchema;
+  },
+  /**
+   * Waits in a lock's queue, and tries to acquire the lock when it is the caller's turn. Repeat the call with the
+   * response's ticket until an attempt succeeds. A call that fails or is cancelled removes the ticket. Renew and
+   * release the lock with CompareAndSet. Needs version 0.4.0.
+   *
+   * @generated from rpc crdtmesh.v1.State.AwaitLock
+   */
+  awaitLock: {
+    methodKind: "unary";
+    input: typeof AwaitLockRequestSchema;
+    output: typeof AwaitLockResponseSchema;
   },
   /**
    * Streams a snapshot of the selected entries and then their changes, without gaps or duplicates. Everything that is
