@@ -303,17 +303,15 @@ class Engine:
         """Handles a finished commit for which updates without a turn may wait. Any other work gets a pass."""
         replica, runtime, now_ns = self.replica, self.runtime, self._clock_ns()
         replica.persisted(seq, now_ns=now_ns)
-        if not runtime.turnless.is_recipient_of_all(replica.pending_events):
+        if replica.has_work or not runtime.turnless.is_recipient_of_all(replica.pending_events):
             self.wake()
             return
         self._replica_events()
+        persist = self._send_all(replica.take_outgoing())
         peers: list[ToPeer] = []
         self._deliver(Outgoing([], runtime.take_replies(peers), peers, []))
-        self.persisted(seq, None)  # wakes the engine if the commit has released more, such as a push that is due
-        if not self._is_awake:
-            persist = self._send_all(replica.take_outgoing())
-            self._timer.arm_by(replica.next_deadline_ns(), now_ns=now_ns)
-            self._end_work(persist, may_wait=False)
+        self._timer.arm_by(replica.next_deadline_ns(), now_ns=now_ns)  # for a batch of pushes
+        self._end_work(persist, may_wait=False)
 
     def _offload(self, work: Callable[[], None]) -> asyncio.Future[None]:
         """Runs `work` in the worker thread, so that it does not block the loop."""
@@ -449,7 +447,7 @@ class Engine:
         runtime.seal()
         self.watches.work(now_ns)
         outputs = replica.take_outgoing()
-        persist = self._send_all(outputs)
+        persist = self._send_all(outputs) if outputs else None
         self._replica_events()
         self.watches.deliver()
         outgoing = runtime.take_outgoing()
@@ -507,6 +505,8 @@ class Engine:
         same loop iteration. The runtime must learn of the peer's value first. Otherwise it would write under its own
         ballot, which is now preempted, and wrongly assume that the value includes its own earlier write.
         """
+        if not self.replica.pending_events:
+            return
         if self._is_dispatching or self._is_closed:
             return  # a callback re-entered during delivery, or the engine is closed
         self._is_dispatching = True
@@ -554,6 +554,8 @@ class Engine:
                 self._sinks.notice(event.hosts, event.message)
 
     def _arm(self, now_ns: int) -> None:
-        watches = self.watches.watches
-        wanted = self.replica.next_deadline_ns(), self.runtime.next_deadline_ns(), watches.next_deadline_ns()
-        self._timer.arm(min([each for each in wanted if each is not None], default=None), now_ns=now_ns)
+        due_ns = self.replica.next_deadline_ns()
+        for other_ns in (self.runtime.next_deadline_ns(), self.watches.watches.next_deadline_ns()):
+            if other_ns is not None and (due_ns is None or other_ns < due_ns):
+                due_ns = other_ns
+        self._timer.arm(due_ns, now_ns=now_ns)

@@ -86,6 +86,7 @@ class Replica:
             of the voters' clocks.
         succession: decides which ended runs this run may fold into its counter totals.
         recent: the in-memory change history of all entries; see `changes`.
+        pending_events: the events that `take_events` would return now.
     """
 
     def __init__(
@@ -101,6 +102,7 @@ class Replica:
         require_replica_id(replica_id)
         clock = HybridClock(replica_id, drift_ms_max=options.drift_max_ms)
         events: list[OutputEvent] = []
+        self.pending_events: Final[Sequence[OutputEvent]] = events
         self.options: Final = options
         self._systems: Final = Systems(options, clock, events)
         self.recent: Final = self._systems.recent
@@ -814,6 +816,11 @@ class Replica:
         """Whether `take_outgoing` or `take_events` may have something to return now."""
         return self._kernel.has_news
 
+    @property
+    def has_work(self) -> bool:
+        """Whether `take_outgoing` would advance a checkpoint, a quorum or other work, besides returning payloads."""
+        return bool(self._kernel.due)
+
     def settle(self) -> None:
         """Makes the next `take_outgoing` write all records that are not on disk yet. Call it before shutting down."""
         self._event_writer.settle()
@@ -836,15 +843,8 @@ class Replica:
         group, kernel.group = kernel.group, None
         return [group, *payloads]
 
-    @property
-    def pending_events(self) -> Sequence[OutputEvent]:
-        """The events that `take_events` would return now."""
-        return self._kernel.events
-
     def take_events(self) -> list[OutputEvent]:
         """Returns the output events (results, changes, alarms and work for threads) since the last call, in order."""
-        if not self._kernel.events:  # the common case, because the engine calls this three times per iteration
-            return []
         events = self._kernel.events.copy()
         self._kernel.events.clear()
         return events

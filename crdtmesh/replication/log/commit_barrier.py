@@ -66,7 +66,7 @@ class CommitBarrier:
     @property
     def is_awaited(self) -> bool:
         """Whether a caller or message waits for a disk write in flight. Peers' pushes alone have no waiters."""
-        return any(group.tickets or group.sends for group in self._pending)
+        return bool(self._pending) and any(group.tickets or group.sends for group in self._pending)
 
     def record(self, record: Record) -> None:
         """Adds a record that the next flush must write. All later replies and messages wait for it."""

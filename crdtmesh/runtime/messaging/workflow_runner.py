@@ -81,7 +81,8 @@ class WorkflowRunner:
 
         Also handles the replies to the node's own calls and requests, whose callbacks may make further calls.
         """
-        while self._replies.awaiting_workflow or self.has_replies:
+        # `has_replies`, inlined because this runs four times in every pass
+        while self._replies.awaiting_workflow or self._caller.out is not None or self._requests.callbacks:
             turns, self._replies.awaiting_workflow = self._replies.awaiting_workflow, []
             for turn in turns:
                 self._run(turn, now_ns)
@@ -136,7 +137,7 @@ class WorkflowRunner:
     @property
     def has_replies(self) -> bool:
         """Whether the node's own calls or requests have replies that `run` has not handled yet."""
-        return self._caller.out is not None or self._requests.has_responses
+        return self._caller.out is not None or bool(self._requests.callbacks)
 
     def recall(self, number: int) -> bool:
         """Withdraws a call unless it has already reached a host or a peer.

@@ -121,6 +121,7 @@ class PeerRequests:
     Attributes:
         handlers: for each kind that is answered at once, the function that returns the response. It cannot fail.
         turn_handlers: for each kind that waits for a mailbox or the disk, the function that takes and ends its turn.
+        callbacks: those of the requests that have ended. `settle` runs them.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, router: Router, numbers: Iterator[int]) -> None:
@@ -136,7 +137,7 @@ class PeerRequests:
         self._counts: Counter[tuple[str, RequestKind]] = Counter()
         self._deadlines: KeyedHeap[int] = KeyedHeap()
         self._unsent: dict[int, CallTuple] = {}
-        self._callbacks: list[Callable[[], None]] = []
+        self.callbacks: list[Callable[[], None]] = []
 
     # --- the sender
 
@@ -176,7 +177,7 @@ class PeerRequests:
         for name in peers:
             self.ask(name, request, partial(collect, name), timeout_ms)
         if not peers:
-            self._callbacks.append(partial(done, responses))
+            self.callbacks.append(partial(done, responses))
 
     def take_messages(self) -> list[ToPeer]:
         """Removes the unsent requests, and returns them as messages. Send them after the calls of the same iteration.
@@ -225,18 +226,13 @@ class PeerRequests:
         return self._deadlines.next_due()
 
     @property
-    def has_responses(self) -> bool:
-        """Whether `settle` has callbacks to run."""
-        return bool(self._callbacks)
-
-    @property
     def is_idle(self) -> bool:
         """Whether all requests have ended, and their callbacks have run."""
-        return not (self._pending or self._callbacks)
+        return not (self._pending or self.callbacks)
 
     def settle(self) -> None:
         """Runs the callbacks of the requests that have ended since the last call."""
-        callbacks, self._callbacks = self._callbacks, []
+        callbacks, self.callbacks = self.callbacks, []
         for callback in callbacks:
             callback()
 
@@ -255,7 +251,7 @@ class PeerRequests:
         if not self._counts[peer, kind]:
             del self._counts[peer, kind]
         if done is not None:
-            self._callbacks.append(partial(done, response))
+            self.callbacks.append(partial(done, response))
 
     # --- the receiver
 

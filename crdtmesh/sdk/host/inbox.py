@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, TypeAlias
 
 from crdtmesh.sdk.transport.blocked_loop import catch_up
 from crdtmesh.sdk.transport.shortcut import ShortCall, each
@@ -22,11 +22,8 @@ BATCHES_MAX: Final = 8_192
 _CATCH_UPS_MAX: Final = 10
 
 
-class Arrival(NamedTuple):
-    """A batch, and the loop's time at which it was read."""
-
-    batch: pb.TurnBatch
-    at_s: float
+Arrival: TypeAlias = tuple[pb.TurnBatch, float]
+"""A batch, and the loop's time at which it was read. A named tuple would slow down every call."""
 
 
 class Inbox:
@@ -38,7 +35,7 @@ class Inbox:
         self._loop = asyncio.get_running_loop()
         self._arrivals: deque[Arrival] = deque()
         self._taker: asyncio.Future[None] | None = None
-        self._has_room = asyncio.Event()
+        self._has_room: asyncio.Event | None = None  # only while reading is paused
 
     def __len__(self) -> int:
         return len(self._arrivals)
@@ -54,7 +51,9 @@ class Inbox:
     async def take(self) -> Arrival:
         """Returns the next batch, and waits for one if necessary."""
         while not self._arrivals:
-            self._has_room.set()
+            if self._has_room is not None:
+                self._has_room.set()
+                self._has_room = None
             self._taker = self._loop.create_future()
             await self._taker
         return self._arrivals.popleft()
@@ -73,12 +72,12 @@ class Inbox:
 
     def _put(self, batch: pb.TurnBatch) -> Awaitable[None] | None:
         self._on_read(batch)
-        self._arrivals.append(Arrival(batch, self._loop.time()))
+        self._arrivals.append((batch, self._loop.time()))
         if self._taker is not None and not self._taker.done():
             self._taker.set_result(None)
         return None if len(self._arrivals) < BATCHES_MAX else self._room()
 
     async def _room(self) -> None:
-        self._has_room.clear()
         if self._arrivals:
+            self._has_room = asyncio.Event()
             await self._has_room.wait()

@@ -175,6 +175,19 @@ async def test_update_without_a_turn_takes_one_engine_pass(bench: Bench) -> None
     assert 1 == bench.engine.counters.calls
 
 
+async def test_push_of_an_update_without_a_turn_needs_no_further_pass(bench: Bench) -> None:
+    bench.update(5)
+    await bench.engine.flushed()
+    bench.engine.replica._kernel.outbox.up("b")  # with `peer_up`, the node would first have to catch up with the peer
+    turns = bench.engine.counters.turns
+    bench.engine.commits.finished(bench.written[-1], None)
+    await asyncio.sleep(0)
+
+    assert [(1, STATE_CHANGED, b"5")] == bench.replies
+    assert ("b", Channel.REPLICATION) in bench.sent
+    assert turns == bench.engine.counters.turns
+
+
 async def test_commit_of_an_update_without_a_turn_also_releases_its_push_and_other_waiters(bench: Bench) -> None:
     bench.engine.peer_up("b")
     bench.update(5)
