@@ -28,6 +28,7 @@ from reference.rules import rules  # noqa: E402
 from reference.services import services  # noqa: E402
 from reference.simulator import simulator  # noqa: E402
 from reference.sites import sites  # noqa: E402
+from reference.storage import storage  # noqa: E402
 from reference.value_rules import value_rules  # noqa: E402
 from reference.views import views  # noqa: E402
 from reference.warnings import warnings  # noqa: E402
@@ -51,7 +52,8 @@ def pages() -> dict[str, str]:
         "warnings.md": ("Warnings in the log", warnings),
         "metrics.md": ("Metrics", metrics),
         "overload.md": ("Overload", overload),
-        "sites.md": ("Calls between meshes", sites),
+        "storage.md": ("Rare cases of storage", storage),
+        "sites.md": ("Calls between clusters", sites),
         "rules.md": ("Protocol rules", rules),
         "../internals/simulator.md": ("Simulator faults and checks", simulator),
         "evidence.md": ("Simulation record, attacks and anomalies", evidence),

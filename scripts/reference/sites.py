@@ -1,8 +1,8 @@
 # ruff: noqa: E501 - Markdown has one line for each paragraph
-"""The page with the rare cases of calls between meshes, which the guide leaves out."""
+"""The page with the rare cases of calls between clusters, which the guide leaves out."""
 
 _TEXT = """
-The details of [calling another mesh](../operations/sites.md). A *site* is a calling mesh, which the receiver knows by the name in its token or certificate.
+The details of [calling another cluster](../operations/sites.md). A *site* is a calling cluster, which the receiver knows by the name in its token or certificate.
 
 ## Exactly once
 
@@ -13,12 +13,12 @@ A single-writer actor stores a *receipt* with its state for each durable call of
 | The site has no majority | It confirms nothing. After 1,024 calls to one actor, further calls to that actor wait. Other sites are not affected. |
 | A node of the site is partitioned | Its calls wait if the rest of the site has confirmed calls at that actor, because it may hold copies of them. |
 | A node of the site is lost | Its receipts stay until it returns, or until `crdtmesh members remove`. |
-| The site is permanently gone | Run `crdtmesh calls forget NAME` in the receiving mesh. Each actor frees the receipts with its next write. |
+| The site is permanently gone | Run `crdtmesh calls forget NAME` in the receiving cluster. Each actor frees the receipts with its next write. |
 | The site is restored from a backup | The calls that waited in the backup are sent again, and those that it had confirmed since are applied twice. New calls are not affected. Store your own ids in the actor's state if that matters. |
 | The receiver is restored from a backup | It loses the calls that it applied since. The sites do not send them again. |
 | The site's name changes, or the actor is deleted | Calls whose replies were lost can be applied twice. A rotated token keeps its name, even with another role. |
 | The site has never had a majority since `remote` was set | Its calls get no receipts until it has one. |
-| A member of either mesh runs 0.3.0 or older | Calls get no receipts and never wait for them. They are deduplicated [by operation id](../guides/errors.md#idempotent-retries) only, and the action's retry policy does not apply. |
+| A member of either cluster runs 0.3.0 or older | Calls get no receipts and never wait for them. They are deduplicated [by operation id](../guides/errors.md#idempotent-retries) only, and the action's retry policy does not apply. |
 
 Sites can share a token, but only 256 of them get receipts at one actor. If an actor's receipts exceed 1 MiB, each site may have 32.
 
@@ -36,8 +36,8 @@ A node probes the receiver every five seconds. It moves to another listed addres
 
 ## Limits
 
-- A mesh forwards its clients' calls with its own token. To keep shops from calling each other through the office, deny their `target_systems` there.
-- A node has at most 512 remote systems. Together they can hold half of its calls in flight, so a slow mesh does not block local calls.
+- A cluster forwards its clients' calls with its own token. To keep shops from calling each other through the office, deny their `target_systems` there.
+- A node has at most 512 remote systems. Together they can hold half of its calls in flight, so a slow cluster does not block local calls.
 - `remote_backlog_max` counts the stored calls that a node knows, including delayed calls. A turn or call that would exceed it fails with `limit_reached`, and changes nothing.
 - If you remove the setting `remote` from all nodes, calls that are a day overdue become dead letters.
 """
