@@ -23,6 +23,7 @@ from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.transfer.merge import Merge
 from crdtmesh.replication.update import Update, UpdateResult
 from crdtmesh.replication.updates import Updates
 from crdtmesh.replication.watch.subscription import Watch
@@ -210,6 +211,7 @@ def absorb_half_of_a_fallback(patch: Patch) -> None:
 
     original = Shard.take_over
     patch.setattr(Shard, "take_over", take_over)
+    patch.setattr(Merge, "prepare", lambda _: iter(()))  # joins that are computed ahead would bypass the bug
 
 
 def trim_above_what_is_applied(patch: Patch) -> None:

@@ -15,6 +15,7 @@ from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.log.checkpoint import Checkpoints
 from crdtmesh.replication.messages import Repair
 from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.transfer.merge import Merge
 from crdtmesh.replication.transfer.receiver import Staging, Stagings
 from crdtmesh.replication.transfer.sender import OutgoingTransfer
 from tests.property.histories import History
@@ -97,6 +98,7 @@ def take_over_without_the_known(patch: pytest.MonkeyPatch) -> None:
 
     original = Shard.take_over
     patch.setattr(Shard, "take_over", take_over)
+    patch.setattr(Merge, "prepare", lambda self: iter(()))  # joins that are computed ahead would bypass the fault
 
 
 def keep_what_the_sender_lacks(patch: pytest.MonkeyPatch) -> None:
