@@ -1,15 +1,14 @@
 #!/usr/bin/env bash
-# `make test`: the checks that need only Python, cheapest first. Installs nothing, and needs no root.
+# `make test`: the checks that need only Python. Installs nothing, and needs no root.
 source "$(dirname "$0")/test_stages.sh"
 
-# While the type checker uses one core, the other core compiles the tests, which each worker would otherwise repeat.
-background collect "${PYTEST[@]}" --collect-only tests/unit
-background computing "${PYTEST[@]}" -m "not slow" "${QUICK_SEEDED[@]}"
 stage "ruff" "$BIN/ruff" check .
 stage "ruff format" "$BIN/ruff" format --check .
-stage "mypy" "$BIN/mypy"
 stage "import contracts" "$BIN/lint-imports"
-stage "unit" pytest -n logical --dist worksteal -m "not slow" tests/unit
+# Real nodes mostly wait. Meanwhile mypy runs, and the unit tests are compiled, which each worker would otherwise repeat.
+beside mypy "$BIN/mypy"
+background collect "${PYTEST[@]}" --collect-only tests/unit
 stage "real nodes" e2e "${QUICK_E2E[@]}"
-stage "data types, simulator seeds" finish computing
+stage "mypy" finish mypy
+stage "data types, simulator seeds, unit" pytest -n logical --dist worksteal -m "not slow" "${QUICK_SEEDED[@]}" tests/unit
 passed "make test"

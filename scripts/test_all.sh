@@ -89,25 +89,28 @@ install_oldest
 build_go
 background control-plane scripts/kubernetes_programs.sh
 scripts/test.sh
+
+# The stages with real processes wait for much of their time. Pure computation fills those gaps.
 build_wheel
+background platforms scripts/check_platforms.sh
 background computing "${PYTEST[@]}" -n logical --dist worksteal tests/{simulation,property,attacks} \
     "${QUICK_SEEDED[@]/#/--ignore=}"
-stage "slow unit tests and seeds" pytest -n 3 --dist worksteal -m slow tests/unit "${QUICK_SEEDED[@]}"
+stage "slow unit tests and seeds" pytest -n 4 --dist worksteal -m slow tests/unit "${QUICK_SEEDED[@]}"
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
-stage "e2e" e2e tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
-stage "all features together" pytest tests/together
+stage "e2e" e2e tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
 stage "stores" e2e tests/stores
+beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "kubernetes" kubernetes
+stage "example shop" pytest examples/shop
+stage "oldest extras" "$PYTHON" scripts/lowest_extras.py
+stage "web UI" finish web
 stage "previous release" "$PYTHON" -m tests.previous --part sdk
 stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
-stage "example shop" pytest examples/shop
-stage "web UI" env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "editors, sdks" sdks
-stage "mypy for macOS and Windows" scripts/check_platforms.sh
 stage "oldest dependencies" oldest
-stage "oldest extras" "$PYTHON" scripts/lowest_extras.py
 stage "wheel" wheel
+stage "mypy for macOS and Windows" finish platforms
 stage "simulation, property, attacks" finish computing
 passed "make test-all"

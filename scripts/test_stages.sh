@@ -12,21 +12,25 @@ work=$(mktemp -d)
 QUICK_SEEDED=(tests/property/test_crdt_{laws,specifications}.py tests/simulation/test_seeds.py)
 QUICK_E2E=(tests/e2e/test_{crashes,levels,readme}.py)
 
-# `background NAME COMMAND...` starts a command, and `finish NAME` waits for it and prints its output. The command has
-# the lowest priority, also as a scheduler autogroup, so that it does not starve tests with timeouts.
-LOWEST_PRIORITY='
+# `beside NAME COMMAND...` starts a command, and `finish NAME` waits for it and prints its output. `background` does the
+# same at the lowest priority, also as a scheduler autogroup, so that the command does not starve tests with timeouts.
+# On a busy machine such a command barely runs, so `make test` never waits for one.
+IN_OWN_SESSION='
 import contextlib, os, sys
+niceness, *command = sys.argv[1:]
 os.setsid()
-os.nice(19)
+os.nice(int(niceness))
 with contextlib.suppress(OSError), open("/proc/self/autogroup", "w") as group:
-    group.write("19")
-os.execvp(sys.argv[1], sys.argv[1:])'
-background() {
-    local name=$1
-    shift
-    "$PYTHON" -c "$LOWEST_PRIORITY" "$@" >"$work/$name.log" 2>&1 &
+    group.write(niceness)
+os.execvp(command[0], command)'
+start() {
+    local niceness=$1 name=$2
+    shift 2
+    "$PYTHON" -c "$IN_OWN_SESSION" "$niceness" "$@" >"$work/$name.log" 2>&1 &
     echo $! >"$work/$name.pid"
 }
+beside() { start 0 "$@"; }
+background() { start 19 "$@"; }
 finish() {
     local code=0
     wait "$(cat "$work/$1.pid")" || code=$?

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import functools
 import secrets
 from collections import Counter
 from dataclasses import replace
@@ -258,6 +259,7 @@ def _sources() -> list[Path]:
     return [path for name in ("crdtmesh", "gossip") for path in sorted((ROOT / name).rglob("*.py"))]
 
 
+@functools.cache
 def _imports() -> list[tuple[Path, str]]:
     found = []
     for path in _sources():

@@ -16,7 +16,11 @@ from simulations.world.trace import Note
 SECONDS = 25.0
 
 
-@pytest.mark.parametrize("seed", range(1, 7))
+def seeds(*, quick: Sequence[int], slow: Sequence[int]) -> list[object]:
+    return [*quick, *(pytest.param(seed, marks=pytest.mark.slow) for seed in slow)]
+
+
+@pytest.mark.parametrize("seed", seeds(quick=(1, 3, 4), slow=(2, 5, 6)))
 def test_guarantees_hold_for_fixed_seeds(seed: int) -> None:
     result = simulate(seed, RunOptions(seconds=SECONDS))
     assert [] == result.failures
@@ -24,7 +28,7 @@ def test_guarantees_hold_for_fixed_seeds(seed: int) -> None:
     assert result.outcomes["ok"] > 0
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", seeds(quick=(1,), slow=(2, 3, 4)))
 def test_run_without_any_fault_has_nothing_to_report(seed: int) -> None:
     drawn = plan_of(seed, RunOptions(seconds=SECONDS))
     plan = RunPlan(seed=seed, nodes=4, faulty_ns=drawn.faulty_ns, workload=replace(drawn.workload, overload_clients=0))
