@@ -15,9 +15,8 @@ from crdtmesh.sdk import CallError, Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import hosted, linked
-from tests.interop.released import unpack
+from tests.interop.released import PREVIOUS, unpack
 
-PREVIOUS = "4a26ece9"
 MAILERS = [f"mailer-{number}" for number in range(12)]
 MAILS = 10
 

@@ -81,6 +81,7 @@ class Host:
             launcher=(*wire.launcher(number), *launcher(bug)),
             start_timeout_s=start_timeout_s,
         )
+        self._release = release
         self.node = self._make_node(environment=dict(release))
         self._tracer: asyncio.subprocess.Process | None = None
         self._clients: list[Client] = []
@@ -138,8 +139,15 @@ class Host:
 
     async def update(self) -> None:
         """Restarts the node with the current version."""
+        await self._restart_with(NO_VARIABLES)
+
+    async def roll_back(self) -> None:
+        """Restarts the node with the release that it began with."""
+        await self._restart_with(self._release)
+
+    async def _restart_with(self, variables: Mapping[str, str]) -> None:
         await self.node.stop()
-        former, self.node = self.node, self._make_node()
+        former, self.node = self.node, self._make_node(environment=dict(variables))
         self.node.grpc, self.node.gossip, self.node.links, self.node.http = (
             former.grpc, former.gossip, former.links, former.http,
         )  # fmt: skip

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.e2e.disks import SlowDisks
-from tests.interop.released import ROOT, has_release, unpack
+from tests.interop.released import PREVIOUS, ROOT, has_release, unpack
 from tests.together import checks
 from tests.together.events import EVENTS
 from tests.together.features import DERIVED, FEATURES, OUTAGE, RESTORED, Clients, template
@@ -27,7 +27,6 @@ from tests.together.nursery import Nursery
 from tests.together.readers import READERS, Readers
 from tests.together.world import Versions, World
 
-PREVIOUS = "4a26ece9"
 # A shop is replaced after this many steps, which bounds its books and the work of a reduction.
 STEPS_MAX = 30
 

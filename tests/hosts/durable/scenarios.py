@@ -16,7 +16,7 @@ from crdtmesh.sdk import CallError
 from tests.hosts.durable.load import SETTLE_S, Load, listed
 from tests.hosts.mesh import Mesh
 from tests.hosts.shape import Weather, between
-from tests.interop.released import RELEASE
+from tests.interop.released import PREVIOUS, RELEASE
 
 
 async def faults(mesh, seconds, seed, say):
@@ -103,15 +103,18 @@ def burning(count):
         yield
 
 
-async def upgrade(mesh, seconds, seed, say):
+async def upgrade(mesh, seconds, seed, say, *, rolls_back=False):
     """Replaces the nodes one by one. Delayed calls and running jobs are pending at each step."""
     load = Load(mesh.hosts, seed)
+    first = mesh.hosts[0]
+    steps = [(first.update, first), (first.roll_back, first)] if rolls_back else []
+    steps += [(host.update, host) for host in mesh.hosts]
     async with running(load):
-        for host in mesh.hosts:
+        for restart_node, host in steps:
             await asyncio.sleep(10)
-            await host.update()
+            await restart_node()
             await mesh.link()
-            say(f"{host.name} is upgraded")
+            say(f"{host.name} runs {(await host.client.status()).version}")
         await mesh.outgrow()
         await asyncio.sleep(10)
         await kill(mesh, mesh.hosts[0], 9)
@@ -162,6 +165,7 @@ SCENARIOS = {
     "faults": (faults, 3, "system", ""),
     "saturated": (saturated, 3, "system", ""),
     "upgrade": (upgrade, 3, "system", RELEASE),
+    "rollback": (partial(upgrade, rolls_back=True), 3, "system", PREVIOUS),
     "survivor": (survivor, 2, "stateless", ""),
 }
 
