@@ -15,16 +15,17 @@ from simulations.world.network import Path
 
 
 @contextlib.contextmanager
-def open_job_story(seed: int, nodes: int, hostless: int = 0) -> Iterator[tuple[Run, JobWork]]:
+def open_job_story(seed: int, nodes: int, hostless: int = 0, *, non_voters: int = 0) -> Iterator[tuple[Run, JobWork]]:
     """Yields a mesh without clients, in which all nodes are current."""
     plan = RunPlan(
         seed=seed,
         nodes=nodes,
         hostless=hostless,
+        non_voters=non_voters,
         faulty_ns=0,
         workload=WorkloadPlan(clients=0),
         jobs=JobPlan(clients=0, limit=8),
-        replication=ReplicationOptions(expected_nodes=nodes),
+        replication=ReplicationOptions(expected_nodes=nodes - non_voters),
     )
     with contextlib.closing(Run(plan)) as run:
         run.start()
@@ -74,6 +75,26 @@ def local_job_reaches_the_majority(seed: int) -> list[str]:
         stalled = [] if any(each.node == "n1" for each in job.reports) else ["the isolated node reported no outcome"]
         network.heal(_between("n1", "n2", *majority))
         run.advance(10)
+        return job_verdict(run, work, job) + stalled
+
+
+def non_voter_reports_and_fails(seed: int) -> list[str]:
+    """A non-voter accepts a job offline, which reaches the majority. It reports the outcome, and crashes for long."""
+    with open_job_story(seed, 4, non_voters=1) as (run, work):
+        network, others = run.cluster.network, ("n1", "n2", "n3")
+        network.cut(_between("n4", "n2", "n3"))
+        run.advance(3)
+        job = work.submit("n4", work_ms=2_000)
+        run.advance(1)
+        network.cut(_between("n4", "n1"))
+        work.endpoint.send(work.endpoint.result, "n4", job)
+        run.advance(2)
+        stalled = [] if job.reports else ["the isolated non-voter reported no outcome"]
+        run.cluster.crash("n4", wipe=False)
+        run.advance(25)
+        network.heal(_between("n4", *others))
+        run.cluster.restart("n4")
+        run.advance(5)
         return job_verdict(run, work, job) + stalled
 
 

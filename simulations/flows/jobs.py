@@ -19,7 +19,7 @@ from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
-from simulations.checks.connectivity import Connectivity
+from simulations.checks.connectivity import Connectivity, listed_nodes
 from simulations.clients.history import History
 from simulations.flows import job_checks
 from simulations.flows.endpoint import Nodes
@@ -97,7 +97,7 @@ class JobWork(Workload):
         # contact with each of the others.
         self._current_samples: Counter[str] = Counter()
         self._missed_ns: dict[str, list[int]] = {}
-        # When each node was last absent from the voter list of any node.
+        # When each node was last neither a voter nor a non-voter at some node.
         self._unlisted_ns: dict[str, int] = {}
         self._is_closed = False
         self.endpoint = endpoint = JobEndpoint(mesh, scheduler, trace, self._reported)
@@ -259,7 +259,7 @@ class JobWork(Workload):
             lease = node.engine.replica.lease
             if lease.state in _WITHOUT_MAJORITY or not lease.voters:
                 self._isolated_ns[node.name] = self._scheduler.now_ns
-            for other in self._mesh.nodes.keys() - lease.voters if lease.voters else ():
+            for other in self._mesh.nodes.keys() - listed_nodes(node.replica) if lease.voters else ():
                 self._unlisted_ns[other] = self._scheduler.now_ns
             if lease.state is LeaseState.SURVIVOR:
                 self._survived_ns = self._scheduler.now_ns

@@ -48,6 +48,11 @@ def cancel_the_local_jobs_of_other_nodes(patch: Patch) -> None:
     patch.setattr(Failover, "is_protected", lambda self, job: False)
 
 
+def take_over_the_local_jobs_of_non_voters(patch: Patch) -> None:
+    """Violates: an outcome that a non-voter has reported is as final as a voter's."""
+    patch.setattr(Failover, "_is_member", lambda self, node: node in self._lease.voters)
+
+
 def never_take_over_jobs(patch: Patch) -> None:
     """Violates: another node continues the jobs of an owner that stays away."""
     patch.setattr(Failover, "is_successor", lambda self, job: False)
@@ -208,5 +213,6 @@ PLANTED: Sequence[Planted] = (
     Planted(start_jobs_before_catching_up, queued_jobs_in_crashes),
     Planted(take_over_jobs_of_a_live_owner, long_jobs),
     Planted(take_over_jobs_right_after_healing, history=job_stories.isolated_node_returns_during_long_jobs),
+    Planted(take_over_the_local_jobs_of_non_voters, history=job_stories.non_voter_reports_and_fails),
 )
 """The bugs of this module."""

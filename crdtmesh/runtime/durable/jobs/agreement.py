@@ -140,7 +140,8 @@ class JobAgreement:
     def _decides_alone(self, job: Job) -> bool:
         """Whether this node may make a job's outcome final without asking the voters.
 
-        It may if no other node can give the job a different outcome.
+        It may if no other node can give the job a different outcome. A job that was accepted without a majority is
+        decided alone only while there is none, so that a connected node's outcome survives its removal or its disk.
         """
         if job.node != self._here:
             return False
@@ -149,7 +150,7 @@ class JobAgreement:
         # node accepted the job without a majority and still has none.
         if ballot is None:
             return job.is_local and self._lease.state in (LeaseState.ISOLATED, LeaseState.SURVIVOR)
-        return job.is_local or (
+        return (job.is_local and self._lease.lacks_majority) or (
             self._lease.is_indispensable and self._replica.promised(records.key_of(job.id)) <= ballot
         )
 

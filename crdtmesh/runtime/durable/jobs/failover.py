@@ -46,6 +46,7 @@ class Failover:
         self._liveness = liveness
         self._missing_since: dict[str, int] = {}
         self._voters: frozenset[str] = frozenset()
+        self._failed_members: frozenset[str] = frozenset()
         self.failed: frozenset[str] = frozenset()
         self.crashed: frozenset[str] = frozenset()
 
@@ -58,8 +59,8 @@ class Failover:
     def update(self) -> frozenset[str]:
         """Updates the set of failed job owners, and returns those whose jobs must be examined. Complexity: O(nodes).
 
-        Normally it returns the owners that have just failed. After a change of the voter list it returns all failed
-        owners, because `is_protected` and `is_successor` depend on that list.
+        Normally it returns the owners that have just failed, or that were removed from the mesh (`is_protected`). After
+        a change of the voter list it returns all failed owners, because `is_successor` depends on that list.
         """
         now_ns, voters = self._kernel.now_ns, self._lease.voters
         before: frozenset[str] = self.failed if voters == self._voters else frozenset()
@@ -69,7 +70,13 @@ class Failover:
         self.failed = frozenset(node for node in missing if self._has_failed(node))
         crashed_before = self.crashed
         self.crashed = frozenset(node for node in self._store.index.owners if self.has_crashed(node))
-        return (self.failed - before) | (self.crashed - crashed_before)
+        members_before = self._failed_members
+        self._failed_members = frozenset(node for node in self.failed if self._is_member(node))
+        removed = (self.failed & members_before) - self._failed_members
+        return (self.failed - before) | (self.crashed - crashed_before) | removed
+
+    def _is_member(self, node: str) -> bool:
+        return self._kernel.replica.succession.is_member(node)
 
     def has_crashed(self, node: str) -> bool:
         """Whether a node has crashed, and this node may act on that."""
@@ -102,12 +109,13 @@ class Failover:
     def is_protected(self, job: Job) -> bool:
         """Whether another node has accepted the job without a majority, and so may have decided its outcome alone.
 
-        Such a job must not be taken over or cancelled from here. This protection ends when that node has failed and is
-        not a voter, for example after `members remove`.
+        Such a job must not be taken over or cancelled from here, whether or not that node votes: it may report its
+        outcome at any time, also after it has reconnected. This protection ends when that node has failed and is not a
+        member, for example after `members remove`.
         """
         if not job.is_local or job.node == self._here:
             return False
-        return job.node in self._lease.voters or self._liveness.is_minority(job.node) or not self.is_orphan(job)
+        return self._is_member(job.node) or self._liveness.is_minority(job.node) or not self.is_orphan(job)
 
     def is_successor(self, job: Job) -> bool:
         """Whether this node is the one that should take over a job of a failed owner.
