@@ -25,7 +25,7 @@ A takeover or an orderly shutdown does not count as a job's crash. If a suspecte
 | One of exactly two voters is missing | The remaining voter [takes over](../concepts/majorities.md#two-nodes), and can report and cancel all jobs. It runs the missing voter's jobs only on its own hosts. If that was a partition and both nodes finished a job, the owner's outcome replaces the other. |
 | Half of three or more voters are missing | The jobs of the missing nodes wait for a majority, or for `crdtmesh members remove`. |
 
-See also [what is not guaranteed](../concepts/guarantees.md#not-guaranteed). A job that a voter accepted offline is not taken over, because that voter may already have reported its outcome.
+See also [what is not guaranteed](../concepts/guarantees.md#not-guaranteed). A job that a voter or non-voter accepted offline is not taken over until that node reaches a majority or is removed, because it may already have reported its outcome.
 
 ## One job id at two nodes
 
