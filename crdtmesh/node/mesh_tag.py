@@ -14,6 +14,7 @@ id, which is new for each run. Optional flags follow:
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import re
 from dataclasses import dataclass
@@ -107,6 +108,8 @@ def cluster_hash(cluster: str, secret: bytes = b"") -> str:
     return hashlib.blake2b(cluster.encode(), digest_size=8, key=secret).hexdigest()
 
 
+# Each change of one member makes a node read the tags of all. The cache holds the tags of the largest mesh twice.
+@functools.lru_cache(maxsize=512)
 def decode(text: str) -> MeshTag | None:
     """Parses a tag's value. Returns None if it is not a valid tag of this version. Unknown fields are ignored."""
     version, _, rest = text[:TAG_SIZE_BYTES_MAX].partition(";")

@@ -393,9 +393,10 @@ class Membership:
             self._share_expiries()
 
     def _share_missing_links(self, linked: Collection[str]) -> None:
-        """Announces the live nodes that had no link at two checks in a row, so that any node can show all links.
+        """Announces the live nodes to which this node has no link, so that any node can show all links.
 
-        The second check keeps ordinary joins and crashes from changing the tags of all nodes.
+        They must be the same at two checks in a row. While a mesh starts or is overloaded they change all the time,
+        and each new tag is gossiped to every node, which adds to the load.
         """
         reached = {self._config.name, *linked}
         unlinked = {
@@ -403,9 +404,9 @@ class Membership:
             for member, tag in self._present()
             if member.state is gossip.MemberState.ALIVE and member.name not in reached
         }
-        lasting = sorted(unlinked & self._unlinked)
+        if unlinked == self._unlinked or not unlinked:
+            self._publish_tag(dataclasses.replace(self._tag, unlinked=tuple(sorted(unlinked)[:UNLINKED_MAX])))
         self._unlinked = unlinked
-        self._publish_tag(dataclasses.replace(self._tag, unlinked=tuple(lasting[:UNLINKED_MAX])))
 
     def _share_expiries(self) -> None:
         """Lets every node warn about a certificate that can't be renewed, because an operator may watch only one."""

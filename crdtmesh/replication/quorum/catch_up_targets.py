@@ -3,9 +3,21 @@
 The targets are fixed at the time when the peer responds.
 """
 
+from typing import Final
+
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.quorum.messages import VoterStatus
 from crdtmesh.replication.state.shard import Shard
+
+EARLY_REQUESTS_MAX: Final = 32
+"""How many requests a node sends ahead of its next periodic round, because links or the voter list have changed.
+
+Each change is a reason to ask all peers again, and a mesh that starts has as many changes as nodes. Small meshes stay
+below the limit, so they wait for no round.
+"""
+
+# The longest pause before an unanswered request is repeated, in periodic rounds.
+_PAUSE_ROUNDS_MAX: Final = 8
 
 
 class CatchUpTargets:
@@ -13,21 +25,34 @@ class CatchUpTargets:
 
     `by_system` has the events that the peer has applied in each shard. Its Paxos promises come in several messages, and
     `parts` has the numbers of those that have arrived. `status` says whether the peer counts toward quorum.
+    `silent_rounds` counts the periodic rounds since the peer was first asked, or last responded.
     """
 
-    __slots__ = ("_missing", "by_system", "is_complete", "parts", "status")
+    __slots__ = ("_missing", "by_system", "is_complete", "parts", "silent_rounds", "status")
 
     def __init__(self) -> None:
         self.by_system: dict[str, list[tuple[Shard, CausalContext]]] = {}
         self.parts: set[int] = set()
         self.is_complete = False
         self.status = VoterStatus.COUNTED
+        self.silent_rounds = 0
         # The shard that was behind at the last check: its system, and its position in `by_system`.
         self._missing = ("", 0)
 
     def end(self, count: int) -> None:
         """Marks the peer's response complete if all `count` messages that list its events and promises have arrived."""
         self.is_complete = count <= len(self.by_system) + len(self.parts)
+        self.silent_rounds = 0
+
+    def take_repeat(self) -> bool:
+        """Counts a periodic round, and returns whether the request should be repeated in it.
+
+        The pauses double. A peer that does not respond is usually overloaded, and each repetition costs it a response.
+        """
+        if self.is_complete:
+            return False
+        self.silent_rounds += 1
+        return self.silent_rounds.bit_count() == 1 or self.silent_rounds % _PAUSE_ROUNDS_MAX == 0
 
     @property
     def are_awaited(self) -> bool:

@@ -6,7 +6,7 @@ that was paused would run calls that other nodes have completed meanwhile.
 
     every RENEW_NS     READ of an empty range  ──►  each linked voter
                        ◄── REFUSED, which carries the voter's wall clock (`voter_clock`)
-    after an expiry    TELL                    ──►  each linked peer
+    after an expiry    TELL                    ──►  each linked voter
                        ◄── MARK ..., TOLD: the events that it has; anti-entropy brings those that are missing
 
 Both exchanges predate the lease, so older nodes answer them. A voter answers the READ only while it counts toward
@@ -24,7 +24,7 @@ from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM
 from crdtmesh.replication.quorum import messages as quorum_wire
-from crdtmesh.replication.quorum.catch_up_targets import CatchUpTargets
+from crdtmesh.replication.quorum.catch_up_targets import EARLY_REQUESTS_MAX, CatchUpTargets
 from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.voter_clock import VoterClock
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
@@ -112,6 +112,8 @@ class Lease:
         self._is_held = self._is_suspended = False
         self._expects_voters = False
         self._wanted_until_ns = self._renew_ns = 0
+        # The requests of early renewals since the last periodic one.
+        self._early_requests = 0
         # When this node noticed that it has no majority, and when a link last went down.
         self._lost_ns = self._unlinked_ns = kernel.now_ns
         self._has_majority = False
@@ -121,7 +123,8 @@ class Lease:
         self._answered: dict[str, int] = {}
         # Catch-up rounds are numbered. `_round` is the latest round, and `_needed_round` must finish before the state
         # becomes CURRENT. For each peer, `_pulls` holds the running round and `_reached` the last finished round.
-        self._round = self._needed_round = 0
+        # `_wide_round` is the latest round that includes the non-voters.
+        self._round = self._needed_round = self._wide_round = 0
         self._pulls: dict[str, tuple[int, CatchUpTargets]] = {}
         self._reached: dict[str, int] = {}
 
@@ -175,6 +178,7 @@ class Lease:
         The fetch runs only while the lease is being renewed (`want`, `hold`).
         """
         self._round += 1
+        self._wide_round = self._round
         self._kernel.due.add(FlushStep.LEASE)
         self._kernel.timers.arm_by((Timer.LEASE, None), self._kernel.now_ns)
         return self._round
@@ -222,9 +226,10 @@ class Lease:
         if (targets := self._targets(peer, told.number)) is not None:
             targets.end(told.marks)
 
-    def peer_up(self) -> None:
-        """Renews the lease at once, because the new link may complete a majority."""
-        self._renew_ns = 0
+    def peer_up(self, peer: str) -> None:
+        """Renews the lease early if the peer is a voter, because the new link may complete a majority."""
+        if peer in self.voters:
+            self._renew_early()
         self._kernel.due.add(FlushStep.LEASE)
 
     def peer_down(self, peer: str, *, now_ns: int) -> None:
@@ -276,7 +281,8 @@ class Lease:
         voters = self._lists.of(MESH_SYSTEM)
         self.majority = needed_of(MAJORITY, voters, self._kernel)
         if voters != self.voters:
-            self.voters, self._renew_ns = voters, 0
+            self.voters = voters
+            self._renew_early()
             self._answered = {peer: at_ns for peer, at_ns in self._answered.items() if peer in voters}
         is_linked_to_all = not voters.difference(self._kernel.outbox.peers, (self._kernel.node,))
         self.whole_ns = min(self.whole_ns, self._kernel.now_ns) if is_linked_to_all else NEVER_NS
@@ -316,8 +322,15 @@ class Lease:
         is_one_of_two = len(self.voters) == 2 and self._kernel.node in self.voters
         return LeaseState.SURVIVOR if is_one_of_two else LeaseState.ISOLATED
 
+    def _renew_early(self) -> None:
+        if self._renew_ns and self._early_requests < EARLY_REQUESTS_MAX:
+            self._early_requests += len(self.voters)
+            self._renew_ns = 0
+
     def _renew(self) -> None:
         now_ns = self._kernel.now_ns
+        if self._renew_ns:
+            self._early_requests = 0
         self._renew_ns = now_ns + RENEW_NS
         peers = [peer for peer in self._kernel.outbox.peers if peer in self.voters]
         if not peers:
@@ -339,10 +352,12 @@ class Lease:
                 del self._pulls[peer]
                 self._reached[peer] = number
                 self.version += 1
-            elif is_repeat and not targets.is_complete:
+            elif is_repeat and targets.take_repeat():
                 self._ask_for_marks(peer, number)
         for peer in self._kernel.outbox.peers:
-            if peer not in self._pulls and self._reached.get(peer, 0) < self._round and self.may_be_asked(peer):
+            # Only voters decide whether this node is current. An overloaded node often loses and regains its lease.
+            wanted_round = self._round if peer in self.voters else self._wide_round
+            if peer not in self._pulls and self._reached.get(peer, 0) < wanted_round and self.may_be_asked(peer):
                 self._pulls[peer] = self._round, CatchUpTargets()
                 self._ask_for_marks(peer, self._round)
         if self._pulls:

@@ -197,7 +197,7 @@ class Quorum:
         self.recovery.peer_up(peer)
         self._handoff.peer_up(peer)
         self.coordinator.peer_up(peer)
-        self.lease.peer_up()
+        self.lease.peer_up(peer)
 
     def peer_down(self, peer: str) -> None:
         """Notifies all parts that the link to a peer is down."""

@@ -42,7 +42,7 @@ from crdtmesh.replication.log.checkpoint import PeersRow
 from crdtmesh.replication.outputs import Reconciled
 from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.catch_up_responses import send_marks, send_promises, send_told
-from crdtmesh.replication.quorum.catch_up_targets import CatchUpTargets
+from crdtmesh.replication.quorum.catch_up_targets import EARLY_REQUESTS_MAX, CatchUpTargets
 from crdtmesh.replication.quorum.unknown_voters import UnknownVoters
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
 from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations, register
@@ -108,6 +108,8 @@ class Recovery:
         # Whether this node has fetched all events of one peer, which it must do before it registers as a voter.
         self._has_met = False
         self._times_registered = 0
+        # The requests that `_ask_all` has sent since the last periodic round.
+        self._early_requests = 0
         # The responses to the current catch-up request. `_targets` holds, by peer, the events that are still being
         # fetched. Once they are applied, the peer moves to `_reached` if it counts toward quorum, and otherwise to
         # `_uncounted`. `_new` holds the peers that reported that they have never counted toward quorum.
@@ -321,7 +323,10 @@ class Recovery:
     # --- requesting catch-up targets
 
     def _ask_all(self) -> None:
-        """Asks all peers again which events they have, and discards earlier responses, which miss newer events."""
+        """Asks all peers again which events they have, and discards earlier responses, which miss newer events.
+
+        After many changes in a row, the requests are left to the next periodic round (`ask_again`).
+        """
         self._counter += 1
         needs_same_list = self._is_catching_up
         self._number = (
@@ -332,8 +337,10 @@ class Recovery:
         for peers in (self._targets, self._reached, self._uncounted, self._new):
             peers.clear()
         self._has_met_complete_peer = False
-        for peer in self._kernel.outbox.peers:
-            self._ask(peer)
+        if self._early_requests < EARLY_REQUESTS_MAX:
+            self._early_requests += len(self._kernel.outbox)
+            for peer in self._kernel.outbox.peers:
+                self._ask(peer)
 
     def _ask(self, peer: str) -> None:
         if not self._is_reconciled and peer not in self._reached:
@@ -358,7 +365,10 @@ class Recovery:
         self._ask_unknown_voter(peer)
 
     def _ask_unknown_voter(self, peer: str) -> None:
-        if not self._has_history and self._smallest_majority > 1:
+        if self._has_history or self._smallest_majority == 1:
+            return
+        # A non-voter never gets a history, and would ask all peers in every round.
+        if self._registrations.is_listed or self._kernel.node not in self._voters.non_voters():
             self._unknown_voters.ask(peer)
 
     def peer_down(self, peer: str) -> None:
@@ -390,6 +400,7 @@ class Recovery:
             return
         if quorum_wire.configuration_id_of(told.number) is not None and not told.marks:
             self._new.add(peer)
+            targets.silent_rounds = 0
         else:
             targets.end(told.marks)
             targets.status = told.status
@@ -444,12 +455,14 @@ class Recovery:
 
         Also asks the other peers again about their voter lists, because they may have joined a mesh meanwhile.
         """
+        self._early_requests = 0
         if self._is_reconciled:
             return
         for peer in self._kernel.outbox.peers:
-            if peer not in self._targets or not self._targets[peer].is_complete:
+            targets = self._targets.get(peer)
+            if targets is None or targets.take_repeat():
                 self.peer_up(peer)
-            else:
+            elif targets.is_complete:
                 self._ask_unknown_voter(peer)
 
     # --- responding to peers

@@ -37,7 +37,8 @@ class VoterLists:
 
     def non_voters(self) -> frozenset[str]:
         """Returns the non-voters: nodes that replicate all state but never vote."""
-        return _names(self._kernel.systems.read(NON_VOTERS_KEY))
+        view = self._kernel.systems.read(NON_VOTERS_KEY)
+        return frozenset() if view is None else self._list(view)
 
     def everyone(self) -> frozenset[str]:
         """All voters of all systems. Complexity: O(systems); only lists that have changed are read."""

@@ -1,8 +1,10 @@
 """Quorum failure detector: finds the nodes that a majority has lost, seconds before gossip declares them dead.
 
-A node *misses* a peer whose port refuses connections, or that has been silent for `SILENT_NS`. It then polls its other
-peers for the nodes that they miss. The reports yield the verdicts *lost*, *expired* and *crashed*, which the
-package's docstring describes. A refusal alone does not prove a crash, because a firewall refuses connections too.
+A node *misses* a peer whose port refuses connections, or that has been silent for `SILENT_NS`. It then polls the voters
+for the nodes that they miss. The reports yield the verdicts *lost*, *expired* and *crashed*, which the package's
+docstring describes. A refusal alone does not prove a crash, because a firewall refuses connections too.
+
+Only the reports of voters count. A voter also polls the non-voters, because that makes them poll it in turn.
 
 The detector waits for the `FeatureGate`, because a node of version 0.2.0 would decline the calls of a moved actor.
 """
@@ -109,7 +111,7 @@ class FailureDetector:
         The request itself is no evidence, because it may have waited in a partition for any length of time.
         """
         known = self._reports[peer].since_ns if peer in self._reports else {}
-        if decode_silences(request).keys() != known.keys():
+        if peer in self._kernel.replica.lease.voters and decode_silences(request).keys() != known.keys():
             self._poll(peer)
         return with_prefix(RequestKind.SILENCE_POLL, self._own_report())
 
@@ -121,8 +123,10 @@ class FailureDetector:
         is_news = set(missed) != self._missed_at_poll
         if is_news or self._poll_ns <= now_ns:
             self._poll_ns, self._missed_at_poll = now_ns + POLL_NS, set(missed)
+            voters = self._kernel.replica.lease.voters
             for peer in sorted(self._routes.reachable if missed or is_news else self._reports):
-                self._poll(peer)
+                if peer in voters or self._kernel.placement.node in voters:
+                    self._poll(peer)
         return self._judge({**self._reports, self._kernel.placement.node: _Report(missed, now_ns)})
 
     def next_ns(self) -> int | None:
@@ -170,7 +174,7 @@ class FailureDetector:
         self._polled.discard(peer)
         silences = decode_silences(without_prefix(RequestKind.SILENCE_POLL, response.payload))
         since_ns = {node: self._kernel.now_ns - silent_ms * MS_NS for node, silent_ms in silences.items()}
-        if since_ns:
+        if since_ns and peer in self._kernel.replica.lease.voters:
             self._reports[peer] = _Report(since_ns, asked_ns)
         else:
             self._reports.pop(peer, None)

@@ -6,7 +6,8 @@ have a link to the owner. If a majority has no link, the owner cannot renew its 
 a voter.
 
 A node asks only about nodes to which it has no link, so a request is also a report. That is how a node that still has a
-link to the owner learns that the others have none.
+link to the owner learns that the others have none. Non-voters are told so only once the owner lacks a majority, because
+many links are missing for a moment while a mesh starts.
 """
 
 from collections.abc import Callable
@@ -54,8 +55,11 @@ class Witnesses:
 
     def lacks_majority(self, node: str) -> bool:
         """Whether so many voters have no link to a node that the rest are no majority. Asks like `is_missing`."""
+        return self._leaves_no_majority(self._count_unlinked(node))
+
+    def _leaves_no_majority(self, unlinked_count: int) -> bool:
         lease = self._kernel.replica.lease
-        return self._count_unlinked(node) > max(0, len(lease.voters) - lease.majority)
+        return unlinked_count > max(0, len(lease.voters) - lease.majority)
 
     def has_majority(self, node: str) -> bool:
         """Whether a node to which this node has no link was recently reported to be linked to a majority."""
@@ -81,12 +85,14 @@ class Witnesses:
         count = sum([reports.get(voter, 0) > kernel.now_ns for voter in voters])
         if node in self._routes.reachable:
             return count
+        is_voter = kernel.placement.node in voters
+        count += is_voter or not voters
         if node not in self._asked_ns or self._asked_ns[node] + ASK_NS <= kernel.now_ns:
             self._asked_ns[node] = kernel.now_ns
             for peer in sorted(self._routes.reachable):
-                if peer in voters or kernel.placement.node in voters:
+                if peer in voters or (is_voter and self._leaves_no_majority(count)):
                     self._ask(peer, node)
-        return count + (kernel.placement.node in voters or not voters)
+        return count
 
     def _ask(self, voter: str, node: str) -> None:
         until_ns = self._kernel.now_ns + VALID_NS

@@ -5,6 +5,7 @@ import dataclasses
 import resource
 import time
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -178,3 +179,18 @@ async def test_mdns_is_retried_if_its_restart_at_a_new_address_failed(
         assert [] == node.warnings((), linked=())
     finally:
         await node.aclose()
+
+
+async def test_missing_links_are_announced_only_once_they_stop_changing(tmp_path: Path) -> None:
+    config = NodeConfig(name="a", identity_dir=tmp_path, data_dir=tmp_path, gossip_port=0, discovery="none")
+    node = Membership(config, TAG, NodeSecurity(config), on_change=lambda: None)
+    await node.start()
+    tags = {name: dataclasses.replace(TAG, start_id=name.encode() * 16) for name in "bcde"}
+    present = [(SimpleNamespace(name=name, state=gossip.MemberState.ALIVE), tag) for name, tag in tags.items()]
+    node._present = lambda: iter(present)
+    announced = []
+    for linked in ("", "b", "bc", "bcd", "bcd", "bcde"):
+        node._share_missing_links(linked)
+        announced.append(node._tag.unlinked)
+    await node.aclose()
+    assert [(), (), (), (), (tags["e"].short_id,), ()] == announced
