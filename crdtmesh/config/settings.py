@@ -141,6 +141,9 @@ class NodeConfig:
         expected_nodes: planned cluster size, or 0 if unknown. A majority needs more than half of this number.
         votes: whether the node is a voter. Set it to false for a node that is often offline, such as a laptop. A
             non-voter still stores and serves all state.
+        voters_max: how many voters the cluster keeps. It chooses them itself, and moves the vote of a node that stops
+            or fails to a running node. Default: every node votes.
+        voter_preferred: with `voters_max`, choose this node before others. Set it on machines that are always on.
         activations_max: maximum number of actors in memory. Above it idle actors are evicted, and if none is idle,
             calls are rejected.
         memory_mb_max: memory use of the node's process above which idle actors are evicted; 0 means half of the
@@ -226,6 +229,8 @@ class NodeConfig:
     remote: tuple[str, ...] = ()
     remote_dir: Path | None = None
     remote_backlog_max: int = 0
+    voters_max: int | None = None
+    voter_preferred: bool = False
 
     def __post_init__(self) -> None:
         for key in ("name", "cluster", "system"):
@@ -248,6 +253,7 @@ class NodeConfig:
                 raise ConfigError(
                     f"{key}: expected {least} to {most}, got {getattr(self, key)}; set it by {how_to_set(key)}"
                 )
+        self._check_voting()
         if not 0 <= self.drain_timeout_s <= 600:
             raise ConfigError(f"drain_timeout_s: expected 0 to 600 seconds, got {self.drain_timeout_s}")
         _check_actors(self.actors, is_reloaded=self.reload)
@@ -282,6 +288,22 @@ class NodeConfig:
             raise ConfigError(
                 f"discovery: dns needs 1 to {DNS_NAMES_MAX} names in join, got {len(self.join)}; "
                 f"set them by {how_to_set('join')}"
+            )
+
+    def _check_voting(self) -> None:
+        if self.voter_preferred and not self.votes:
+            raise ConfigError("voter_preferred: a node with votes = false is never a voter; remove one of the two")
+        if self.voters_max is None:
+            return
+        if not 1 <= self.voters_max <= EXPECTED_NODES_MAX:
+            raise ConfigError(
+                f"voters_max: expected 1 to {EXPECTED_NODES_MAX}, got {self.voters_max}; a cluster needs a voter, and "
+                f"without the setting every node votes; set it by {how_to_set('voters_max')}"
+            )
+        if self.expected_nodes > self.voters_max:
+            raise ConfigError(
+                f"voters_max: {self.voters_max} contradicts expected_nodes = {self.expected_nodes}, which requires a "
+                f"majority of {self.expected_nodes} voters; set expected_nodes to at most {self.voters_max}"
             )
 
     def require_sockets(self) -> None:

@@ -309,7 +309,7 @@ _WORDS: Final[Mapping[str, bool]] = {
 }
 _BOOLEANS: Final = (
     *("insecure", "reload", "votes", "document_gc", "store_claim", "certificate_renewal"),
-    "disk_never_copied",
+    *("disk_never_copied", "voter_preferred"),
 )
 
 _CONVERTERS: Final[Mapping[str, Any]] = {
@@ -324,7 +324,7 @@ _CONVERTERS: Final[Mapping[str, Any]] = {
         _PATHS,
         lambda value: Path(value if isinstance(value, Path) else _text(value)).expanduser(),
     ),
-    **dict.fromkeys(COUNTS, _integer),
+    **dict.fromkeys((*COUNTS, "voters_max"), _integer),
     **dict.fromkeys(("join", "callback_allow", "gossip_allow", "origin_allow"), _addresses),
     **dict.fromkeys(("ttl", "durability", "types"), _rules),
     "remote": _remotes,
@@ -350,7 +350,7 @@ _EXPECTED: Final[Mapping[str, str]] = {
     "api_auth": f"expected one of {', '.join(get_args(ApiAuth))}",
     **dict.fromkeys(_BOOLEANS, "expected true or false"),
     "api_loopback": "expected true or false",
-    "expected_nodes": "expected a number of nodes",
+    **dict.fromkeys(("expected_nodes", "voters_max"), "expected a number of nodes"),
     "activations_max": "expected a number of actors",
     "remote_backlog_max": "expected a number of calls",
     **dict.fromkeys(("memory_mb_max", "document_mb_max"), "expected a number of megabytes"),

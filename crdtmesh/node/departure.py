@@ -205,6 +205,8 @@ async def depart_together(removals: Removals, pool: Collection[str], linked: Lin
         return voters.node in listed.voters and len(reachable) + 1 >= listed.majority and not reachable.isdisjoint(pool)
 
     if not can_leave():
+        if voters.node not in voters.of(MESH_SYSTEM):
+            voters.leave()  # the pool deletes the store of a node without a vote, so it does not stay a member
         return
     voters.leave()
     try:
@@ -231,7 +233,7 @@ async def remove_member(removals: Removals, membership: Membership, name: str, *
         raise MajorityMissing(views.removal_refused(name, majority)) from None
     membership.remove(name)
     if not membership.is_present(name):
-        _clear_announcement(engine, name)
+        _forget(removals, name)
     await engine.committed()
     return systems
 
@@ -242,19 +244,20 @@ def remove_revoked(removals: Removals, is_revoked: Callable[[str], bool]) -> Non
     A backup from before a revocation lists the node as a member. No majority could remove it again, because nodes that
     were all restored wait for every voter.
     """
-    engine, voters = removals.engine, removals.voters
-    if engine.replica.bootstrap.has_first_state:
+    voters = removals.voters
+    if removals.engine.replica.bootstrap.has_first_state:
         return
     revoked = sorted(filter(is_revoked, voters.enrolled()))
     if revoked and voters.everyone().difference(revoked) == {voters.node}:
         voters.succeed(revoked)  # no peer is left to catch up with, which a restored voter does before it registers
     for name in revoked:
         voters.replace(name)
-        _clear_announcement(engine, name)
+        _forget(removals, name)
         logs.event(_LOG, logging.INFO, "voters.removed", node=name)
 
 
-def _clear_announcement(engine: Engine, name: str) -> None:
-    """Clears a removed node's version record, so that no feature waits for its upgrade."""
+def _forget(removals: Removals, name: str) -> None:
+    """Clears a removed node's version and settings, so that neither a feature nor a new `voters_max` waits for it."""
+    removals.voters.candidates.record(name, None)
     with contextlib.suppress(ReplicationError):
-        engine.replica.update(entry_key(name), [Operation("clear")], ticket=None, wall_ms=wall_clock_ms())
+        removals.engine.replica.update(entry_key(name), [Operation("clear")], ticket=None, wall_ms=wall_clock_ms())

@@ -60,6 +60,9 @@ from crdtmesh.node.shutdown import GracePeriod
 from crdtmesh.node.store_outages import Fitness, Health
 from crdtmesh.node.store_pool import StorePool, finish_restore
 from crdtmesh.node.voting.bootstrapper import Bootstrapper, search_s
+from crdtmesh.node.voting.candidates import Candidate
+from crdtmesh.node.voting.choice import rank_of
+from crdtmesh.node.voting.chooser import Chooser
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters
@@ -178,7 +181,8 @@ class Node:
             await self.drain(will_return=self.config.votes and not self._storage.goes_with_node)
         if self._phase is Phase.DRAINING and not self.failure:
             peers, lacking = self._membership.peers(), self._membership.lacking
-            if not self.config.votes:
+            is_standby = self._voters.is_limited and self.name not in self._voters.of(MESH_SYSTEM)
+            if is_standby or not self.config.votes:
                 await handed_over(lacking, heirs(self._voters, peers), linked=self._linked)
             if self._storage.goes_with_node:
                 await depart(self._removals, peers, lacking=lacking)
@@ -190,9 +194,10 @@ class Node:
     async def drain(self, *, will_return: bool = False) -> None:
         """Lets running jobs finish, then refuses new calls and waits for those in flight; see `GracePeriod`.
 
-        Afterwards it transfers the rights of bounded counters to a peer, unless the node has failed. A voter that
-        `will_return` with its store may keep them.
+        Afterwards it hands over its vote (`voters_max`) and the rights of bounded counters, unless the node has failed.
+        A voter that `will_return` with its store may keep the rights.
         """
+        self._chooser.begin_stop()
         await self._endpoints.grpc.set_serving(serving=False)
         if not self.failure:
             await self._grace.wait_for_jobs(self._engine)
@@ -203,6 +208,7 @@ class Node:
         if not await self._grace.wait_for_calls(self._engine):
             self._endpoints.pending.give_up()
         if not self.failure:
+            await self._chooser.hand_over()  # first, because the voters that stay decide where the rights go
             staying = heirs(self._voters, self._membership.peers())
             await counter_rights.transfer_rights(
                 self._engine, staying, wall_ms=wall_clock_ms(), will_return=will_return
@@ -265,6 +271,7 @@ class Node:
         counters = engine.counters
         majority = views.majority_view(engine.replica, views.reached(engine, self.name))
         majority.votes, majority.expected_nodes = self.config.votes, self.config.expected_nodes
+        majority.voters_max = self._voters.candidates.limit
         majority.is_lost = self._voter_gauges().spare < 0
         work = work_of(engine.runtime, wall_ms=wall_clock_ms())
         return StatusResponse(
@@ -290,6 +297,7 @@ class Node:
                 *self._noted.shown(),
                 *self._storage.warnings(),
                 *views.expected_nodes_warnings(majority),
+                *self._chooser.warnings(),
                 *self._admitted.warnings(),
                 *self._pool.warnings(),
                 *self._stranded.warnings(),
@@ -305,6 +313,7 @@ class Node:
                     bootstrapper=self._bootstrapper,
                 ),
             ],
+            hints=self._chooser.hints(),
             work=[WorkStatus(**row._asdict()) for row in work.rows],
             consumer_lags=[SourceLag(**row._asdict()) for row in work.consumers],
             projection_lags=[SourceLag(**row._asdict()) for row in work.projections],
@@ -417,7 +426,14 @@ class Node:
 
     def _prepare_voting(self, replica: Replica) -> None:
         config, storage = self.config, self._storage
-        self._voters = Voters(config.name, replica, wall_ms=wall_clock_ms, votes=config.votes)
+        gate = self._engine.runtime.gate_0_4
+        self._voters = Voters(
+            config.name,
+            replica,
+            wall_ms=wall_clock_ms,
+            votes=config.votes,
+            wants_limit=lambda: config.voters_max is not None and not gate.older,
+        )
         self._bootstrapper = Bootstrapper(
             self._engine,
             config.name,
@@ -430,6 +446,10 @@ class Node:
         self._closing.callback(self._bootstrapper.close)
         self._removals = Removals(self._engine, self._voters, wall_ms=wall_clock_ms)
         self._closing.callback(self._removals.close)
+        rank = rank_of(votes=config.votes, is_preferred=config.voter_preferred)
+        self._chooser = Chooser(self._removals, Candidate(rank, config.voters_max or 0, config.expected_nodes))
+        self._closing.callback(self._chooser.close)
+        self._chooser.start()
 
     def _prepare_rights(self, earlier: Sequence[str]) -> OwnRights:
         engine, config = self._engine, self.config
@@ -619,6 +639,7 @@ class Node:
         self._voters.entry_changed(key)
         if key.system == MESH_SYSTEM:
             self._announcer.entry_changed(key)
+            self._chooser.entry_changed(key)
         self._rights.changed(key)
         self._stranded.changed(key)
 

@@ -233,6 +233,10 @@ voters.not_departed
     The node left, or stopped and lost its data, and could not reach a majority to remove it from the voter list.
   > Run `crdtmesh members remove NAME` on another node.
 
+voters.not_handed_over
+    The node stopped before the cluster had moved its vote to another node (`voters_max`). It remains a voter.
+  > Nothing, while a majority is running: it replaces the node after three minutes.
+
 rights.stranded rights.not_handed_on
     The node stopped with [rights of bounded counters](reference/types/counter_bounded.md) that no peer accepted.
   > Start the node again; it reclaims the rights.

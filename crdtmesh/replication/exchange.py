@@ -17,6 +17,7 @@ from crdtmesh.replication.anti_entropy.repair import Repairer
 from crdtmesh.replication.ended_runs import push_order
 from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.offloaded_messages import OffloadedMessages
 from crdtmesh.replication.pacing import RANGES_PER_ENTRY
 from crdtmesh.replication.push.recent_frames import describe_run
@@ -160,7 +161,7 @@ class Exchange:
                 shard.entries.make(part.name, part.data_type)
         if self._event_writer.relay.is_on:
             self._event_writer.add_to_relay(system.name, push.sections, len(frame.message), source)
-        if not fresh:
+        if not fresh or (system.name == MESH_SYSTEM and self._skips_early_demotion(source, fresh)):
             return
         may_be_early = self._systems.is_compacting and push_order.has_gap(fresh)
         if may_be_early and self._skips_early(source, system, push.clock, fresh):
@@ -247,6 +248,14 @@ class Exchange:
         for shard, event in early:
             self._repairer.request_soon(source, shard, event.dots)
         return bool(early)
+
+    def _skips_early_demotion(self, source: str, events: Sequence[tuple[Shard, Event]]) -> bool:
+        """If a push demotes a voter from a list that this node lacks, leaves it to anti-entropy and returns True."""
+        if not any(self._quorum.registrations.is_early(event) for _, event in events):
+            return False
+        for shard, event in events:
+            self._repairer.request_soon(source, shard, event.dots)
+        return True
 
     def _apply_part(self, system: System, clock: int, events: Sequence[tuple[Shard, Event]]) -> None:
         """Logs and applies some events of a push. They are encoded again, so that a replay skips the others too."""

@@ -3,8 +3,8 @@
 `local` waits for this node's disk. `to(n)`, `majority` and `all` wait until that many voters have applied an update and
 have it on disk. The voter list is replicated state: an add-wins set of node names in the system `_mesh`. A node adds
 itself once it has caught up. It is removed when it leaves or an operator removes it; removals need a majority and
-happen one at a time (`REMOVAL_KEY`). The failure detector *never* changes the list, because if both sides of a
-partition shrank their lists, each side would be a majority.
+happen one at a time (`REMOVAL_KEY`). The failure detector alone *never* changes the list, because if both sides of a
+partition shrank their lists, each side would be a majority. With `voters_max`, a majority decides on additions too.
 """
 
 from functools import lru_cache
@@ -23,6 +23,7 @@ from crdtmesh.common.levels import (
 from crdtmesh.replication.outputs import EntryKey
 
 __all__ = [
+    "CANDIDATES_KEY",
     "FOUNDED_KEY",
     "LOCAL",
     "MAJORITY",
@@ -30,6 +31,7 @@ __all__ = [
     "NON_VOTERS_KEY",
     "READ_LEVEL_METADATA",
     "REMOVAL_KEY",
+    "REMOVED_FROM_KEY",
     "VOTERS_PREFIX",
     "VOTERS_TYPE",
     "WRITE_LEVEL_METADATA",
@@ -45,10 +47,22 @@ VOTERS_PREFIX: Final = "voters/"
 VOTERS_TYPE: Final = "ORSet"
 
 NON_VOTERS_KEY: Final = EntryKey(MESH_SYSTEM, "abstaining\x1f", VOTERS_TYPE)
-"""The entry that lists the non-voters: nodes that replicate all state but never vote."""
+"""The entry that lists the members which need not be voters. Under `voters_max` it lists the voters too."""
+
+CANDIDATES_KEY: Final = EntryKey(MESH_SYSTEM, NON_VOTERS_KEY.key, "LWWMap")
+"""The entry with the mesh's `voters_max` and each node's settings for it.
+
+It shares the shard of the non-voter list, so that a new node receives both together.
+"""
 
 REMOVAL_KEY: Final = EntryKey(MESH_SYSTEM, "removal\x1f", "LWWRegister")
 """The entry in which a majority records which node is removed from the voter lists next."""
+
+REMOVED_FROM_KEY: Final = EntryKey(MESH_SYSTEM, "{voters/_mesh}\x1f", "LWWRegister")
+"""The entry that names the voter list from which a node was last removed under `voters_max`.
+
+It is written atomically with the removal, so it shares the list's shard. See `VoterRegistrations.is_early`.
+"""
 
 FOUNDED_KEY: Final = EntryKey(MESH_SYSTEM, "founded\x1f", "LWWRegister")
 """The entry that records which node created the mesh, and how long that node was the only voter.

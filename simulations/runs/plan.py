@@ -78,6 +78,8 @@ class FaultPlan:
         list_changes: number of nodes that join, leave or are removed from the voter list during each takeover.
         additions: number of nodes that start with an empty disk, either new or after a disk loss.
         disk_losses: share of the crashes that lose a disk.
+        disk_losses_max: the most disks that are lost or damaged; None for no limit.
+        has_evenings: whether machines are stopped and switched off in turn (`voters.choice`).
         all_at_once: share of the crashes that hit all nodes.
         kills: number of crashes between two closely spaced commits, such as the commits of one turn.
         vanishings: number of machines that power off without closing their connections.
@@ -95,6 +97,8 @@ class FaultPlan:
     additions: int = 0
     crashes: int = 0
     disk_losses: float = 0.15
+    disk_losses_max: int | None = None
+    has_evenings: bool = False
     all_at_once: float = 0.05
     down_ns_max: int = 15 * SECOND_NS
     kills: int = 0
@@ -413,6 +417,8 @@ class RunPlan:
         window_max: turns of one actor that may be in flight.
         hostile: the deliberate misbehaviour of one peer; None for none.
         non_voters: number of nodes, the last in the list, that do not vote.
+        voters_max: the setting of all nodes; 0 for none.
+        preferred: number of nodes, the last that may vote, with the setting `voter_preferred`.
         fold_lag: the starts after which nodes fold a run; 0 if they do not claim their earlier runs.
         old_disk: `image`, `snapshot` or `original`, for a node that starts on an old disk (`world.old_disks`).
         stays_down: one node stays down after the heal, until all others have noticed.
@@ -440,6 +446,8 @@ class RunPlan:
     window_max: int = 64
     hostile: HostilePlan | None = None
     non_voters: int = 0
+    voters_max: int = 0
+    preferred: int = 0
     fold_lag: int = 0
     old_disk: str = ""
     stays_down: bool = False
@@ -469,6 +477,8 @@ class RunPlan:
     def describe(self) -> str:
         """Returns one line for each group of parameters, without the parameters that are off."""
         lines = [f"seed {self.seed}: {self.nodes} nodes, {self.faulty_ns / SECOND_NS:g} s of faults"]
+        if self.voters_max:
+            lines[0] += f", voters_max={self.voters_max}, preferred={self.preferred}"
         for name in _GROUPS:
             part = getattr(self, name)
             if part is not None:

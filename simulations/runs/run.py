@@ -44,6 +44,7 @@ from simulations.runs.drawing import draw_plan
 from simulations.runs.marks import watching
 from simulations.runs.plan import RunPlan, WorkloadPlan
 from simulations.tasks.workload import TaskWork
+from simulations.voters.choice import VoterChoice, await_formation
 from simulations.world.cluster import Cluster
 from simulations.world.inspection import all_reports, digests, final_states, have_applied_the_same, member_tables
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
@@ -180,6 +181,8 @@ class Run:
             found.append(BlackBoxWork(plan.blackbox, self.cluster, **shared))
         if plan.faults.hanging_disks:
             found.append(HangingDisks(plan, self.cluster, self._streams.stream("hanging disks")))
+        if plan.voters_max:
+            found.append(VoterChoice(plan, self.cluster, self._streams.stream("voters")))
         if plan.has_burst:
             found.append(BurstWork(plan, self.cluster, scheduler=self.scheduler, streams=self._streams))
         return found
@@ -247,6 +250,8 @@ class Run:
         """Starts nodes and clients."""
         for name in self.cluster.names:
             self.cluster.restart(name)
+        if self.plan.voters_max:
+            await_formation(self.cluster)
         for client in self.clients:
             client.start()
         for reader in self.readers:

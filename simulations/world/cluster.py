@@ -60,6 +60,7 @@ class Cluster:
         off: for each machine that is switched off, the network paths that are blocked.
         counts: faults that happened, by kind.
         guests: nodes that were added to change the voter list.
+        older: the nodes that announce the previous release when they start, and do not choose voters.
         inviters: for each node that joined by invitation, the node that admitted it.
         reports: what cores reported, by kind.
         breakages: uncaught exceptions of production code.
@@ -90,6 +91,11 @@ class Cluster:
         self.replica_ids: dict[str, list[bytes]] = {}
         self.inviters: dict[str, str] = {}
         self.non_voters = frozenset(self.names[plan.nodes - plan.non_voters :])
+        self.voters_max = plan.voters_max
+        self.preferred = frozenset(
+            [name for name in reversed(self.names) if name not in self.non_voters][: plan.preferred]
+        )
+        self.older: set[str] = set()
         self.fold_lag = plan.fold_lag
         self.reports: Counter[str] = Counter()
         self.breakages: list[str] = []
@@ -238,6 +244,7 @@ class Cluster:
             return False
 
         async def drain() -> None:
+            node.chooser.begin_stop()
             await node.engine.finish_jobs()
             node.engine.woken().drain()
 

@@ -151,6 +151,7 @@ class FaultInjector:
         self._counts = counts
         self._trace = trace
         self._is_healed = False
+        self._disks_lost = 0
         # For each node that is to be killed, the number of commit groups that it submits first.
         self._last_commits: dict[str, int] = {}
         self._cuts: list[list[Path]] = []
@@ -307,13 +308,17 @@ class FaultInjector:
             self._crash_now(name, wipe=wipe)
 
     def _crash_now(self, name: str, *, wipe: bool) -> None:
+        may_lose_disk = self._disks_lost != self._plan.disk_losses_max
+        wipe = wipe and may_lose_disk
         if self._is_healed or not self._target.crash(name, wipe=wipe):
             return
+        self._disks_lost += wipe
         self._happened("crash_disk_lost" if wipe else "crash", name)
         rng = self._rng
-        if not wipe and rng.random() < DISK_DAMAGES:
+        if may_lose_disk and not wipe and rng.random() < DISK_DAMAGES:
             kind = rng.choice(DAMAGES)
             if self._target.damage(name, kind):
+                self._disks_lost += 1
                 self._happened(kind, name)
         if rng.random() < NAMES_MOVED and self._target.move(name):
             self._happened("name_moved", name)

@@ -7,6 +7,7 @@ Everything runs on the loop of the node's process. The network, disk, clocks and
 import contextlib
 import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -24,6 +25,9 @@ from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
 from crdtmesh.node.rights.own_rights import RUNS_MAX
 from crdtmesh.node.store_outages import Fitness, Health
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
+from crdtmesh.node.voting.candidates import Candidate
+from crdtmesh.node.voting.choice import rank_of
+from crdtmesh.node.voting.chooser import Chooser
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters
@@ -32,6 +36,7 @@ from crdtmesh.persistence.errors import StorageError
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import UpdateResult
+from crdtmesh.runtime.abilities import Ability
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.messages import HostId, TurnEffects
 from crdtmesh.runtime.options import RuntimeOptions
@@ -56,6 +61,9 @@ CLUSTER: Final = "simulated"
 LINK_PORT: Final = 7947
 GRPC_PORT: Final = 9980
 
+# Far below the production value, so that short runs replace unreachable voters too.
+REPLACE_AFTER_S: Final = 6.0
+
 
 class World(Neighbourhood, Protocol):
     """What the nodes of one run share."""
@@ -70,6 +78,9 @@ class World(Neighbourhood, Protocol):
     hostile: Hostile | None
     inviters: dict[str, str]
     non_voters: frozenset[str]
+    voters_max: int
+    preferred: frozenset[str]
+    older: set[str]
     fold_lag: int
     replica_ids: dict[str, list[bytes]]
 
@@ -135,6 +146,8 @@ class SimulatedNode:
         engine: drives replica and runtime.
         gossip: the membership.
         links: the connections to peers.
+        voters: maintains the node's place on the voter lists.
+        chooser: promotes and demotes voters under `voters_max`.
         store: the process's handle on its disk.
         fitness: how the node treats its callers; it changes only after `watch_store`.
     """
@@ -177,6 +190,9 @@ class SimulatedNode:
             self.replica.succession.begin(disk.runs, lag=world.fold_lag)
         disk.runs = (*disk.runs, self.replica.replica_id)[-RUNS_MAX:]
         tag = MeshTag(cluster=cluster_hash(CLUSTER), start_id=self.start_id, link_port=LINK_PORT, grpc_port=GRPC_PORT)
+        self._is_older = name in world.older
+        if self._is_older:
+            tag = replace(tag, abilities=tag.abilities - {Ability.RELEASE_0_4})
         self.gossip = SimulatedGossip(
             name, world=world, loop=self.loop, clock=clock, rng=rng, tag=tag, changed=self._members_changed
         )
@@ -233,11 +249,11 @@ class SimulatedNode:
 
     def all_voters(self) -> frozenset[str]:
         """Returns the voters of all systems, which the warning about absent voters considers."""
-        return frozenset(self._voters.everyone())
+        return frozenset(self.voters.everyone())
 
     def remove_voter(self, name: str) -> None:
         """Removes another node from the voter lists by force, without a majority."""
-        self.loop.call_soon(self._voters.remove, name)
+        self.loop.call_soon(self.voters.remove, name)
 
     async def _remove(self, name: str) -> None:
         with contextlib.suppress(LevelUnreached, CommitLost):
@@ -247,6 +263,7 @@ class SimulatedNode:
         self.loop.create_task(self._depart())
 
     async def _depart(self) -> None:
+        await self.chooser.hand_over()
         await leave(self._removals, self.gossip.present().keys() - {self.name})
         self.gossip.leave()
 
@@ -283,7 +300,15 @@ class SimulatedNode:
         self._announcer = Announcer(
             self.name, self.start_id, self.engine, wall_ms=clock.wall_ms, refused=self._not_announced
         )
-        self._voters = Voters(self.name, self.replica, wall_ms=clock.wall_ms, votes=self.votes)
+        rank = rank_of(votes=self.votes, is_preferred=self.name in world.preferred)
+        own = Candidate(rank, world.voters_max, world.replication_options.expected_nodes)
+        self.voters = Voters(
+            self.name,
+            self.replica,
+            wall_ms=clock.wall_ms,
+            votes=self.votes,
+            wants_limit=lambda: own.voters_max > 0 and not runtime.gate_0_4.older,
+        )
         invitation = Invitation()
         invitation.by = world.inviters.get(self.name, "")
         self._bootstrapper = Bootstrapper(
@@ -293,11 +318,12 @@ class SimulatedNode:
             invitation=invitation,
             needs_peers=not self.votes,
         )
-        self._removals = Removals(self.engine, self._voters, wall_ms=clock.wall_ms)
+        self._removals = Removals(self.engine, self.voters, wall_ms=clock.wall_ms)
+        self.chooser = Chooser(self._removals, own, replace_after_s=REPLACE_AFTER_S)
         hooks = self.engine.hooks
         hooks.changed = self._entry_changed
-        hooks.caught_up = self._voters.caught_up
-        hooks.reconciled = partial(self._voters.caught_up, MESH_SYSTEM)
+        hooks.caught_up = self.voters.caught_up
+        hooks.reconciled = partial(self.voters.caught_up, MESH_SYSTEM)
         hooks.offers_changed = self._announcer.announce
         hooks.read_only = lambda reason: world.disk_failed(self.name)
         hooks.identity_needed = self._renew_replica_id
@@ -329,6 +355,9 @@ class SimulatedNode:
         self.gossip.start()
         self._members_changed()
         self._bootstrapper.begin(self._peers)
+        self.chooser.start()
+        if self._is_older:
+            self.chooser.close()
         self.engine.wake()
         self._is_ready = True
         ready, self._ready = self._ready, []
@@ -458,8 +487,9 @@ class SimulatedNode:
         self._announcer.members_changed(starts, abilities, self.gossip.read_only())
 
     def _entry_changed(self, key: EntryKey) -> None:
-        self._voters.entry_changed(key)
+        self.voters.entry_changed(key)
         self._announcer.entry_changed(key)
+        self.chooser.entry_changed(key)
 
     def _not_announced(self, reason: str) -> None:
         self._world.reported(self.name, "directory.not_announced", reason)

@@ -101,6 +101,8 @@ def node(context: click.Context) -> None:
     from crdtmesh.controller import sidecar
 
     os.environ.update(sidecar.settings(os.environ))
+    for variable in ("CRDTMESH_VOTERS_MAX", "CRDTMESH_VOTER_PREFERRED"):  # the controller chooses the voters
+        os.environ.pop(variable, None)
     sidecar.prepare_protos(os.environ)
     with up.command.make_context("up", [], parent=context) as inner:
         up.command.invoke(inner)

@@ -12,7 +12,7 @@ _OTHERS: Final = "Other options"
 GROUPS: Final[Mapping[str, tuple[str, ...]]] = {
     "Options": ("name", "cluster", "data_dir", "file", "log_level", "output", "help"),
     "Actors": ("actors", "reload", "system", "types", "activations_max", "memory_mb_max", "drain_timeout_s"),
-    "Finding other nodes": ("join", "discovery", "expected_nodes", "votes"),
+    "Finding other nodes": ("join", "discovery", "expected_nodes", "votes", "voters_max", "voter_preferred"),
     "Other meshes": ("remote", "remote_dir", "remote_backlog_max"),
     "Addresses": (
         *("bind", "advertise", "gossip_port", "link_port", "join_port"),

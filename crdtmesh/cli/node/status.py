@@ -45,6 +45,8 @@ def _show(status: NodeStatus) -> None:
     echo(f"hosts {status.hosts}, calls {status.calls}, of which failed {status.calls_failed}")
     for warning in status.warnings:
         echo(f"warning: {warning}")
+    for hint in status.hints:
+        echo(f"hint: {hint}")
     if status.peers:
         click.echo()
         echo_table(
@@ -120,7 +122,8 @@ def _show_work(status: NodeStatus) -> None:
 def _majority(majority: MajorityStatus) -> str:
     away = f"voters {len(majority.voters)}, of which may be away {majority.may_be_away}"
     missing = f", missing {', '.join(majority.missing)}" if majority.missing else ""
-    return f"{away}{missing}, list {majority.list}"
+    limit = f", voters_max {majority.voters_max}" if majority.voters_max else ""
+    return f"{away}{missing}{limit}, list {majority.list}"
 
 
 def _security(security: SecurityStatus) -> str:

@@ -6,9 +6,12 @@ under a ballot. Operators can override that order. `replication.quorum` holds th
 
 Invariants:
 
-- Failure detection never changes a voter list.
+- Failure detection never changes a voter list without the agreement of a majority.
 - The last voter is never removed without a replacement.
 - A single-node mesh yields before it exchanges any state with the mesh that it joins.
+
+With `voters_max`, nodes do not add themselves. The mesh promotes and demotes them through the same register: `choice`
+decides from the `candidates`, and `chooser` acts.
 
 Read `voters` first, then `removals` and `bootstrapper`.
 """

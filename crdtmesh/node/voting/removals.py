@@ -9,7 +9,11 @@ A removal is therefore first recorded in one mesh-wide register, under a ballot 
 that finds an unfinished removal there completes it before its own. The record includes the voter's registration, so it
 does not apply to a node that has returned with another disk.
 
-`tests/property/voter_removal_model.py` shows what fails without each rule.
+Under `voters_max`, a demotion is such a removal from the list, and a promotion is recorded in the same register. Only
+the promoted node can complete it, because a registration must come from its own disk. Other nodes wait for that, but
+not forever: a late addition is as safe as that of any new node.
+
+`voter_removal_model.py` and `voter_choice_model.py` in `tests/property` show what fails without each rule.
 """
 
 from __future__ import annotations
@@ -49,7 +53,12 @@ _PAUSE_S_MIN: Final = 0.01
 _WITHDRAWAL_PAUSE_S: Final = 5.0
 
 _REMOVAL_URL: Final = "crdtmesh/removal"
+_PROMOTION_URL: Final = "crdtmesh/promotion"
 _FIRST_WRITE: Final = bytes(8)
+
+# How long a change waits for another node's recorded promotion, and how often it checks the list meanwhile.
+_PROMOTION_WAIT_S: Final = 3.0
+_POLL_S: Final = 0.05
 
 
 class Removals:
@@ -60,6 +69,7 @@ class Removals:
         self.voters = voters
         self._wall_ms = wall_ms
         self._withdrawal: asyncio.Task[None] | None = None
+        self._awaited_promotion = b""
         voters.withdraw = self.withdraw
 
     async def remove(self, node: str) -> list[str]:
@@ -78,17 +88,40 @@ class Removals:
                 return []
             if node not in voters.registrations:
                 return self.voters.remove(node)
-            ballot, target = await self._record_removal(node, voters)
+            ballot, target = await self._record(node, voters)
             if target:
-                self.voters.remove(target)
-                self.engine.wake()
-                logs.event(_LOG, logging.INFO, "voters.removed", node=target)
+                self._complete(target, "voters.removed")
             if target == node:
                 return systems
             if not target:
                 longest_s = (clock() - began_s + _PAUSE_S_MIN) * 2 ** min(attempt, _DOUBLINGS_MAX)
                 await asyncio.sleep(_part(ballot) * longest_s)
         raise LevelUnreached(0, voters.majority, is_preempted=True)
+
+    async def demote(self, node: str, voters: VoterList, is_due: Callable[[], bool]) -> None:
+        """Makes one attempt to take a node off exactly this list. The node stays a member. Raises as `remove`.
+
+        `is_due` is called after this node has caught up with a majority, and may call the change off.
+        """
+        self.voters.enrol(node)
+        _, target = await self._record(node, voters, is_due)
+        if target:
+            self._complete(target, "voters.demoted" if target == node else "voters.removed")
+
+    async def promote(self, voters: VoterList, is_due: Callable[[], bool]) -> None:
+        """Makes one attempt to add this node to exactly this list; see `demote`."""
+        _, target = await self._record(self.voters.node, voters, is_due)
+        if target in voters.registrations:
+            self._complete(target, "voters.removed")
+        elif target and is_due():
+            self.voters.promote()
+            self.engine.wake()
+            logs.event(_LOG, logging.INFO, "voters.promoted", node=target)
+
+    def _complete(self, target: str, event: str) -> None:
+        self.voters.remove(target)
+        self.engine.wake()
+        logs.event(_LOG, logging.INFO, event, node=target)
 
     async def remove_lost(self, node: str) -> list[str]:
         """Removes a node that an operator has declared gone; see `remove`.
@@ -126,10 +159,12 @@ class Removals:
         except LevelUnreached:
             return
 
-    async def _record_removal(self, node: str, voters: VoterList) -> tuple[Ballot | None, str]:
-        """Records a voter's removal at a majority of `voters`.
+    async def _record(
+        self, node: str, voters: VoterList, is_due: Callable[[], bool] = lambda: True
+    ) -> tuple[Ballot | None, str]:
+        """Records at a majority of `voters` the removal of a listed node, or the promotion of an unlisted one.
 
-        Returns the ballot and the node to remove, or "" to retry.
+        Returns the ballot and the node to remove or promote, or "" to retry.
 
         If the register holds an unfinished removal, that removal is recorded and returned instead of `node`.
         """
@@ -137,12 +172,15 @@ class Removals:
         ballot = None
         try:
             ballot = await engine.requests.prepare(REMOVAL_KEY, timeout_ns=REQUEST_TIMEOUT_NS)
+            if await self._wait_for_promotion(voters):
+                return ballot, ""
             target = self._unfinished(voters) or node
             await engine.requests.take_over(timeout_ns=REQUEST_TIMEOUT_NS)
-            if not self._is_list(voters):
+            if not (self._is_list(voters) and is_due()):
                 return ballot, ""
             tags: dict[str, PlainValue] = {STAMPS_TAG: ballot.encode() + _FIRST_WRITE}
-            value: PlainValue = [_REMOVAL_URL, voters.registrations[target] + target.encode(), tags]
+            url = _REMOVAL_URL if target in voters.registrations else _PROMOTION_URL
+            value: PlainValue = [url, voters.registrations.get(target, _id_of(voters)) + target.encode(), tags]
             removal = Update(REMOVAL_KEY, [Operation("set", (value,))], is_linearizable=True)
             written = engine.replica.apply(removal, wall_ms=self._wall_ms())
             assert written.event is not None
@@ -159,12 +197,33 @@ class Removals:
 
     def _unfinished(self, voters: VoterList) -> str:
         """Returns the node whose removal is recorded but was not completed, or "" if there is none."""
+        data = self._recorded(_REMOVAL_URL)
+        node = data[CONFIGURATION_ID_BYTES:].decode()
+        return node if voters.registrations.get(node) == data[:CONFIGURATION_ID_BYTES] else ""
+
+    async def _wait_for_promotion(self, voters: VoterList) -> bool:
+        """Gives another node's unfinished promotion one chance to complete. Returns True if there was one."""
+        data, list_id = self._recorded(_PROMOTION_URL), _id_of(voters)
+        if not data.startswith(list_id) or data in (self._awaited_promotion, list_id + self.voters.node.encode()):
+            return False
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_PROMOTION_WAIT_S):
+                while self._is_list(voters):  # noqa: ASYNC110 - too rare for an event
+                    await asyncio.sleep(_POLL_S)
+        self._awaited_promotion = data
+        return True
+
+    def _recorded(self, url: str) -> bytes:
+        """Returns the data of the register's record if it is of this kind, and otherwise no bytes."""
         entry = self.engine.replica.read(REMOVAL_KEY)
         match None if entry is None else current(entry.store):
-            case [str(url), bytes(data), *_] if url == _REMOVAL_URL:
-                node = data[CONFIGURATION_ID_BYTES:].decode()
-                return node if voters.registrations.get(node) == data[:CONFIGURATION_ID_BYTES] else ""
-        return ""
+            case [str(kind), bytes(data), *_] if kind == url:
+                return data
+        return b""
+
+
+def _id_of(voters: VoterList) -> bytes:
+    return voters.configuration_id.to_bytes(CONFIGURATION_ID_BYTES, "big")
 
 
 def _part(ballot: Ballot | None) -> float:

@@ -10,6 +10,9 @@ Stopping a node does not remove it either: it restarts with its data and is stil
 
 A node, such as a laptop, may be configured as a non-voter. It then appears on a separate list, so that other nodes do
 not mistake it for a node that is about to become a voter.
+
+Under `voters_max` a node waits for its promotion (`chooser`). It stays on the non-voter list even while it votes. The
+two lists replicate independently, so a demoted node would otherwise be on neither for a moment, and count as removed.
 """
 
 from __future__ import annotations
@@ -19,16 +22,25 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.node.voting.candidates import Candidates
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.levels import MESH_SYSTEM, NON_VOTERS_KEY, VOTERS_PREFIX, voters_key
+from crdtmesh.replication.levels import (
+    CANDIDATES_KEY,
+    MESH_SYSTEM,
+    NON_VOTERS_KEY,
+    REMOVED_FROM_KEY,
+    VOTERS_PREFIX,
+    voters_key,
+)
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.announcements import entry_key
 
 _LOG: Final = logging.getLogger(__name__)
 
-_MESH_LISTS: Final = (voters_key(MESH_SYSTEM), NON_VOTERS_KEY)
+_MESH_LISTS: Final = (voters_key(MESH_SYSTEM), NON_VOTERS_KEY, CANDIDATES_KEY)
 
 
 class Voters:
@@ -38,8 +50,11 @@ class Voters:
         replica: stores the lists.
         wall_ms: wall-clock time, for the hybrid clock.
         votes: whether this node should be a voter. If not, it still stays on the lists while it is the only voter.
+        wants_limit: returns whether this node has the setting `voters_max`, and all members support it.
 
     Attributes:
+        candidates: the mesh's `voters_max`, and the nodes that may be promoted.
+        has_left: whether this node is leaving permanently.
         withdraw: removes this node from the lists. Called if it should be a non-voter and other voters exist.
     """
 
@@ -50,8 +65,11 @@ class Voters:
         *,
         wall_ms: Callable[[], int],
         votes: bool = True,
+        wants_limit: Callable[[], bool] = bool,
     ) -> None:
         self._votes = votes
+        self._wants_limit = wants_limit
+        self.candidates = Candidates(replica, wall_ms=wall_ms)
         self.withdraw: Callable[[], object] = lambda: self.remove(self.node)
         self.node = node
         self._replica = replica
@@ -61,7 +79,19 @@ class Voters:
         # was a voter.
         self._versions = (0, 0)
         self._is_listed = False
-        self._has_left = False
+        self._was_limited = False
+        self.has_left = False
+
+    @property
+    def is_limited(self) -> bool:
+        """Whether the mesh chooses its voters, or will do so because of this node's setting."""
+        return self.candidates.limit > 0 or self._wants_limit()
+
+    def _is_bootstrapping(self) -> bool:
+        """Whether the list is shorter than `expected_nodes`, so that there may be no majority to promote a node."""
+        count = len(self.of(MESH_SYSTEM))
+        awaits_list = not count and self.candidates.limit > 0
+        return count < self._replica.options.expected_nodes and not awaits_list
 
     def of(self, system: str) -> list[str]:
         """The voters of a system, sorted."""
@@ -85,11 +115,20 @@ class Voters:
 
     def _update_non_voters(self) -> None:
         """Updates the non-voter list to match `votes`, and withdraws a non-voter if other voters exist."""
+        if self._votes and self.is_limited:
+            if not (self.has_left or self._is_bootstrapping()):
+                self.enrol(self.node)
+            return
         is_non_voter = self.node in self._non_voters()
         if is_non_voter == self._votes:
             self._update(NON_VOTERS_KEY, "remove" if self._votes else "add", self.node)
         if not self._votes and set(self.of(MESH_SYSTEM)) > {self.node}:
             self.withdraw()
+
+    def enrol(self, node: str) -> None:
+        """Puts a node on the non-voter list, so that it is a member with or without a vote."""
+        if node not in self._non_voters():
+            self._update(NON_VOTERS_KEY, "add", node)
 
     def everyone(self) -> set[str]:
         """Returns the nodes on any voter list, and the peers that may be voters on a list that is unknown here."""
@@ -123,14 +162,33 @@ class Voters:
         self._seen.add(system)
         if system == MESH_SYSTEM:
             self._update_non_voters()
-        if self._votes and self.node not in self.of(system) and not self._has_left:
+        may_add = not self.is_limited or (system == MESH_SYSTEM and self._is_bootstrapping())
+        if may_add and self._votes and self.node not in self.of(system) and not self.has_left:
             self._update(voters_key(system), "add", self.node)
         if system == MESH_SYSTEM:
             self._follow()
 
     def leave(self) -> None:
         """Stops this node from adding itself to voter lists, because it is leaving permanently."""
-        self._has_left = True
+        self.has_left = True
+        if self._votes and self.is_limited:
+            self._update(NON_VOTERS_KEY, "remove", self.node)
+        self.candidates.record(self.node, None)
+
+    def promote(self) -> None:
+        """Adds this node to the mesh's list. It counts toward quorum once it has caught up under the new list."""
+        self._replica.reconcile()  # an earlier vote proves nothing about the writes since its demotion
+        self._update(voters_key(MESH_SYSTEM), "add", self.node)
+
+    def clear_system_lists(self) -> None:
+        """Empties all lists but the mesh's, whose voters vote in every system.
+
+        A node that adds itself to a system's list while it is being demoted would otherwise keep its vote there.
+        """
+        for system in self._systems():
+            if system != MESH_SYSTEM:
+                for node in self.of(system):
+                    self._update(voters_key(system), "remove", node)
 
     def without_disk(self) -> list[str]:
         """Returns the voters whose lost disks prevent a majority, as far as this node knows."""
@@ -179,16 +237,18 @@ class Voters:
 
     def _follow(self) -> None:
         versions = self._version_of(voters_key(MESH_SYSTEM)), self._version_of(NON_VOTERS_KEY)
-        if versions == self._versions:
+        is_limited = self.is_limited
+        if versions == self._versions and is_limited == self._was_limited:
             return
+        was_limited, self._was_limited = self._was_limited, is_limited
         was_listed, self._versions = self._is_listed, versions
         self._is_listed = self.node in self.of(MESH_SYSTEM)
         if self._is_listed and not was_listed:
             for system in self._replica.systems():  # a system may have had entries before there were voters
                 self.changed(system)
-        if self._is_listed or not self._votes:
+        if self._is_listed or is_limited or not self._votes:
             self._update_non_voters()
-        elif was_listed and not self._is_listed and not self._has_left:
+        elif (was_listed or was_limited) and not self.has_left:
             self._replica.reconcile()
 
     def _version_of(self, key: EntryKey) -> int:
@@ -196,7 +256,10 @@ class Voters:
         return 0 if view is None else view.version
 
     def _update(self, key: EntryKey, operation: str, node: str) -> None:
+        others: list[Part] = []
+        if operation == "remove" and key == voters_key(MESH_SYSTEM) and self.candidates.limit:
+            others.append((REMOVED_FROM_KEY, [Operation("set", (self._replica.voter_list().configuration_id,))]))
         try:
-            self._replica.update(key, [Operation(operation, (node,))], ticket=None, wall_ms=self._wall_ms())
+            self._replica.apply(Update(key, [Operation(operation, (node,))], others), wall_ms=self._wall_ms())
         except ReplicationError as error:
             logs.event(_LOG, logging.ERROR, "voters.not_changed", list=key.key, reason=str(error))

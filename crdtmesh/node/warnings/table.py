@@ -316,6 +316,17 @@ class Condition(Enum):
         "expected_nodes = {expected} requires {needed} voters for a majority, and this node reaches {reached}: start "
         "more nodes, or if the cluster has shrunk permanently, restart each node with a lower expected_nodes",
     )
+    VOTERS_MAX_EVEN = _Row(
+        "voters_max = {own} is even, and tolerates no more failures than {odd}; use an odd number",
+    )
+    VOTERS_MAX_DIFFERS = _Row(
+        "this node has voters_max = {own}, but the cluster keeps {limit} voters for as long as {names} have that "
+        "value; give all nodes the same value",
+    )
+    VOTERS_MAX_BELOW_EXPECTED = _Row(
+        "the cluster keeps {expected} voters instead of voters_max = {limit}, because this node has expected_nodes = "
+        "{expected}; restart it with at most {limit}",
+    )
     STATE_AWAITED = _Row(
         "this node is not ready, because it started empty and has not received its cluster's state; start the other "
         "nodes, and check discovery and --join",

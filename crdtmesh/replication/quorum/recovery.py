@@ -299,6 +299,9 @@ class Recovery:
         if self._registrations.is_listed and not was_listed and not self._has_history:
             self._is_new = not self._times_registered
             self._store()
+        if self._is_new and was_listed and not self._registrations.is_listed:
+            self._is_new = False  # a node that stayed new could not hand a majority's state to the voters
+            self._store()
         if self._was_alone and self._others():
             self._is_reconciled = False
         if self._is_catching_up or not (self._registrations.is_listed or self._has_met):

@@ -21,8 +21,10 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.stores import dots_of
+from crdtmesh.replication.agreement.registers import current
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
+from crdtmesh.replication.levels import MESH_SYSTEM, REMOVED_FROM_KEY, voters_key
+from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.keyspace import shard_number
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.update import Update
@@ -116,6 +118,19 @@ class VoterRegistrations:
         if not self.is_foreign:
             self._own = own
         return self.configuration_id != before
+
+    def is_early(self, event: Event) -> bool:
+        """Returns whether a pushed event demotes a voter from another list than this node's. Complexity: O(length).
+
+        Pushes of different nodes arrive in any order. Such an event is left to anti-entropy, which sends the whole
+        list. Otherwise a node could be a majority of a list that never existed:
+
+            n3 and n4 replace n0 and n1. n2 receives both demotions before the promotions, and is the only voter.
+        """
+        for part in event.parts:
+            if part.name == REMOVED_FROM_KEY[1:]:
+                return bool(current(part.delta.store) != _configuration_id(self._registrations()))
+        return False
 
     def by_name(self) -> dict[str, bytes]:
         """Returns, for each voter, a hash of the dots that added its name to the list. Complexity: O(length)."""

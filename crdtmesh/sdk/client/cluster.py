@@ -192,6 +192,7 @@ class MajorityStatus:
         may_be_away: how many voters may be unavailable at once, including the missing ones, without losing the
             majority.
         is_lost: too few voters can confirm writes.
+        voters_max: how many voters the cluster keeps; 0 if every node votes.
     """
 
     list: str = ""
@@ -199,6 +200,7 @@ class MajorityStatus:
     missing: tuple[str, ...] = ()
     may_be_away: int = 0
     is_lost: bool = False
+    voters_max: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -326,6 +328,7 @@ class NodeStatus:
         work: the jobs, durable calls, durable messages and dead letters of the whole mesh.
         consumer_lags, projection_lags: how far consumer groups and projections are behind.
         remotes: the actor systems in other meshes.
+        hints: recommendations, which do not indicate a problem.
     """
 
     name: str
@@ -351,6 +354,7 @@ class NodeStatus:
     consumer_lags: tuple[SourceLag, ...] = ()
     projection_lags: tuple[SourceLag, ...] = ()
     remotes: tuple[RemoteStatus, ...] = ()
+    hints: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

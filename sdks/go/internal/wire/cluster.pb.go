@@ -338,8 +338,10 @@ type StatusResponse struct {
 	ConsumerLags   []*SourceLag    `protobuf:"bytes,31,rep,name=consumer_lags,json=consumerLags,proto3" json:"consumer_lags,omitempty"`
 	ProjectionLags []*SourceLag    `protobuf:"bytes,32,rep,name=projection_lags,json=projectionLags,proto3" json:"projection_lags,omitempty"`
 	Remotes        []*RemoteStatus `protobuf:"bytes,40,rep,name=remotes,proto3" json:"remotes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Recommendations. Unlike warnings, they do not indicate a problem.
+	Hints         []string `protobuf:"bytes,41,rep,name=hints,proto3" json:"hints,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -529,6 +531,13 @@ func (x *StatusResponse) GetProjectionLags() []*SourceLag {
 func (x *StatusResponse) GetRemotes() []*RemoteStatus {
 	if x != nil {
 		return x.Remotes
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetHints() []string {
+	if x != nil {
+		return x.Hints
 	}
 	return nil
 }
@@ -852,7 +861,9 @@ type MajorityStatus struct {
 	Votes         bool   `protobuf:"varint,5,opt,name=votes,proto3" json:"votes,omitempty"`
 	ExpectedNodes uint32 `protobuf:"varint,6,opt,name=expected_nodes,json=expectedNodes,proto3" json:"expected_nodes,omitempty"`
 	// Too few voters can confirm writes, because they are unreachable, read-only or have not caught up.
-	IsLost        bool `protobuf:"varint,7,opt,name=is_lost,json=isLost,proto3" json:"is_lost,omitempty"`
+	IsLost bool `protobuf:"varint,7,opt,name=is_lost,json=isLost,proto3" json:"is_lost,omitempty"`
+	// How many voters the cluster keeps; 0 if every node votes.
+	VotersMax     uint32 `protobuf:"varint,8,opt,name=voters_max,json=votersMax,proto3" json:"voters_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -934,6 +945,13 @@ func (x *MajorityStatus) GetIsLost() bool {
 		return x.IsLost
 	}
 	return false
+}
+
+func (x *MajorityStatus) GetVotersMax() uint32 {
+	if x != nil {
+		return x.VotersMax
+	}
+	return 0
 }
 
 type SecurityStatus struct {
@@ -2492,7 +2510,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
 	"\rStatusRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x01(\bR\adigests\"\xe3\a\n" +
+	"\adigests\x18\x01 \x01(\bR\adigests\"\xf9\a\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
@@ -2517,7 +2535,8 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x04work\x18\x1e \x03(\v2\x17.crdtmesh.v1.WorkStatusR\x04work\x12;\n" +
 	"\rconsumer_lags\x18\x1f \x03(\v2\x16.crdtmesh.v1.SourceLagR\fconsumerLags\x12?\n" +
 	"\x0fprojection_lags\x18  \x03(\v2\x16.crdtmesh.v1.SourceLagR\x0eprojectionLags\x123\n" +
-	"\aremotes\x18( \x03(\v2\x19.crdtmesh.v1.RemoteStatusR\aremotes\x1a;\n" +
+	"\aremotes\x18( \x03(\v2\x19.crdtmesh.v1.RemoteStatusR\aremotes\x12\x14\n" +
+	"\x05hints\x18) \x03(\tR\x05hints\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa9\x01\n" +
@@ -2542,7 +2561,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\aPeerLag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06events\x18\x02 \x01(\x04R\x06events\x12\x0e\n" +
-	"\x02ms\x18\x03 \x01(\x04R\x02ms\"\xcc\x01\n" +
+	"\x02ms\x18\x03 \x01(\x04R\x02ms\"\xeb\x01\n" +
 	"\x0eMajorityStatus\x12\x12\n" +
 	"\x04list\x18\x01 \x01(\tR\x04list\x12\x16\n" +
 	"\x06voters\x18\x02 \x03(\tR\x06voters\x12\x18\n" +
@@ -2550,7 +2569,9 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\vmay_be_away\x18\x04 \x01(\rR\tmayBeAway\x12\x14\n" +
 	"\x05votes\x18\x05 \x01(\bR\x05votes\x12%\n" +
 	"\x0eexpected_nodes\x18\x06 \x01(\rR\rexpectedNodes\x12\x17\n" +
-	"\ais_lost\x18\a \x01(\bR\x06isLost\"\xb4\x01\n" +
+	"\ais_lost\x18\a \x01(\bR\x06isLost\x12\x1d\n" +
+	"\n" +
+	"voters_max\x18\b \x01(\rR\tvotersMax\"\xb4\x01\n" +
 	"\x0eSecurityStatus\x12'\n" +
 	"\x0flinks_encrypted\x18\x01 \x01(\bR\x0elinksEncrypted\x12)\n" +
 	"\x10gossip_encrypted\x18\x02 \x01(\bR\x0fgossipEncrypted\x12 \n" +

@@ -64,7 +64,7 @@ class StatusRequest(_message.Message):
     def __init__(self, digests: _Optional[bool] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes")
+    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes", "hints")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -95,6 +95,7 @@ class StatusResponse(_message.Message):
     CONSUMER_LAGS_FIELD_NUMBER: _ClassVar[int]
     PROJECTION_LAGS_FIELD_NUMBER: _ClassVar[int]
     REMOTES_FIELD_NUMBER: _ClassVar[int]
+    HINTS_FIELD_NUMBER: _ClassVar[int]
     name: str
     cluster: str
     version: str
@@ -118,7 +119,8 @@ class StatusResponse(_message.Message):
     consumer_lags: _containers.RepeatedCompositeFieldContainer[SourceLag]
     projection_lags: _containers.RepeatedCompositeFieldContainer[SourceLag]
     remotes: _containers.RepeatedCompositeFieldContainer[RemoteStatus]
-    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ...) -> None: ...
+    hints: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ..., hints: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RemoteStatus(_message.Message):
     __slots__ = ("system", "connected", "route", "problem", "backlog", "oldest_s")
@@ -173,7 +175,7 @@ class PeerLag(_message.Message):
     def __init__(self, name: _Optional[str] = ..., events: _Optional[int] = ..., ms: _Optional[int] = ...) -> None: ...
 
 class MajorityStatus(_message.Message):
-    __slots__ = ("list", "voters", "missing", "may_be_away", "votes", "expected_nodes", "is_lost")
+    __slots__ = ("list", "voters", "missing", "may_be_away", "votes", "expected_nodes", "is_lost", "voters_max")
     LIST_FIELD_NUMBER: _ClassVar[int]
     VOTERS_FIELD_NUMBER: _ClassVar[int]
     MISSING_FIELD_NUMBER: _ClassVar[int]
@@ -181,6 +183,7 @@ class MajorityStatus(_message.Message):
     VOTES_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_NODES_FIELD_NUMBER: _ClassVar[int]
     IS_LOST_FIELD_NUMBER: _ClassVar[int]
+    VOTERS_MAX_FIELD_NUMBER: _ClassVar[int]
     list: str
     voters: _containers.RepeatedScalarFieldContainer[str]
     missing: _containers.RepeatedScalarFieldContainer[str]
@@ -188,7 +191,8 @@ class MajorityStatus(_message.Message):
     votes: bool
     expected_nodes: int
     is_lost: bool
-    def __init__(self, list: _Optional[str] = ..., voters: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., may_be_away: _Optional[int] = ..., votes: _Optional[bool] = ..., expected_nodes: _Optional[int] = ..., is_lost: _Optional[bool] = ...) -> None: ...
+    voters_max: int
+    def __init__(self, list: _Optional[str] = ..., voters: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., may_be_away: _Optional[int] = ..., votes: _Optional[bool] = ..., expected_nodes: _Optional[int] = ..., is_lost: _Optional[bool] = ..., voters_max: _Optional[int] = ...) -> None: ...
 
 class SecurityStatus(_message.Message):
     __slots__ = ("links_encrypted", "gossip_encrypted", "certificate", "certificate_ends_s")

@@ -1,0 +1,1 @@
+"""Runs with `voters_max`: their plans, their stops and outages, and the checks of the voter list."""
