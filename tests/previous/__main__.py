@@ -49,23 +49,30 @@ def unpack(folder: Path) -> None:
         packed.extractall(folder, members, filter="data")
     for package in PACKAGES:
         (folder / package).symlink_to(ROOT / package)
-    shutil.copy(HERE / "planted_check.py", folder)
+    for plugin in ("moved_names.py", "planted_check.py"):
+        shutil.copy(HERE / plugin, folder)
 
 
-def outcomes(folder: Path, arguments: list[str]) -> dict[Test, bool]:
-    """Runs pytest. Returns whether each test passed."""
-    report = folder / "report.xml"
-    options = ["-q", "--tb=short", "--continue-on-collection-errors", "-o", "junit_family=xunit1"]
+def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:
+    """Runs pytest. Returns the failure of each test that was not skipped, which is empty if the test passed.
+
+    The output of pytest is not shown, because it reports the listed differences as failures too.
+    """
+    report, log = folder / "report.xml", folder / "pytest.log"
+    options = ["-q", "--tb=short", "--continue-on-collection-errors", "-o", "junit_family=xunit1", "-p", "moved_names"]
     command = [sys.executable, "-m", "pytest", *options, f"--junitxml={report}", f"--basetemp={folder / 't'}"]
     environment = {**os.environ, "PYTHONPATH": str(folder)}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
-    code = subprocess.run([*command, *arguments], cwd=folder, env=environment, check=False).returncode
-    if code not in (0, 1):
-        sys.exit(f"pytest ended with code {code}")
-    found: dict[Test, bool] = {}
+    with log.open("w") as output:
+        ran = subprocess.run([*command, *arguments], cwd=folder, env=environment, stdout=output, check=False)
+    if ran.returncode not in (0, 1) or not report.exists():
+        sys.exit(f"{log.read_text()}pytest ended with code {ran.returncode}")
+    found: dict[Test, str] = {}
     for case in ET.parse(report).iter("testcase"):
         test = Test(case.attrib["file"], case.attrib["name"] if case.attrib["classname"] else "*")
-        found[test] = found.get(test, True) and case.find("failure") is None and case.find("error") is None
+        failures = [f"{each.text or each.attrib}\n" for each in case if each.tag in ("failure", "error")]
+        if failures or case.find("skipped") is None:
+            found[test] = found.get(test, "") + "".join(failures)
     return found
 
 
@@ -75,11 +82,11 @@ def listed(kind: str) -> dict[Test, str]:
     return {Test(file, name): value for file, tests in files.items() for name, value in tests.items()}
 
 
-def problems(folder: Path, passed: dict[Test, bool]) -> list[str]:
+def problems(folder: Path, failures: dict[Test, str]) -> list[str]:
     """Returns the failures that `differences.toml` does not explain."""
     corrected, internal = listed("corrected"), listed("internal")
-    failed = [test for test, has_passed in passed.items() if not has_passed]
-    found = [f"{test} fails" for test in failed if test not in corrected and test not in internal]
+    unexplained = [test for test in failures if test not in corrected and test not in internal]
+    found = [f"FAILED {test}\n{failures[test]}" for test in unexplained]
     manual = "".join(page.read_text() for page in (folder / "docs").glob("reference/python*.md"))
     for test, name in internal.items():
         if name in manual or not any(name in file.read_text() for file in _with_helpers(folder / test.file)):
@@ -96,23 +103,28 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.previous", description=__doc__)
     parser.add_argument("--part", choices=PARTS, help="only the tests without real nodes (sdk), or only the others")
     parser.add_argument("--planted", action="store_true", help="plant a stricter check; succeed if it is caught")
-    parser.add_argument("paths", nargs="*", help="run only these files or folders of the release")
+    parser.add_argument("--workers", default="3", help="the number of pytest processes (default: 3)")
+    parser.add_argument("paths", nargs="*", help="run only these folders, files or tests (FILE::NAME) of the release")
     given = parser.parse_args()
     paths = given.paths or [path for part, paths in PARTS.items() if given.part in (None, part) for path in paths]
-    arguments = ["-n", "3", "--dist", "worksteal", *paths]
+    arguments = ["-n", given.workers, "--dist", "worksteal", *paths]
     if given.planted:
-        arguments = ["-p", "planted_check", "--tb=no", "-rN", "--no-summary", "-q", *PLANTED_PATHS]
+        arguments = ["-p", "planted_check", *PLANTED_PATHS]
+    print(f"running tests of {RELEASE} on today's code", flush=True)
     # The folder is short, because the path of a Unix socket is limited to 107 bytes.
     with tempfile.TemporaryDirectory(prefix="p", dir="/tmp") as temporary:
         folder = Path(temporary)
         unpack(folder)
-        passed = outcomes(folder, arguments)
-        found = problems(folder, passed)
+        results = outcomes(folder, arguments)
+        failures = {test: failure for test, failure in results.items() if failure}
+        found = problems(folder, failures)
     if given.planted:
-        print(f"the planted check was caught by {len(found)} of {len(passed)} tests")
-        return 0 if 0 < len(found) < len(passed) else 1
-    print(*found, sep="\n")
-    print(f"{len(passed)} tests of {RELEASE} ran, with {len(found)} unexplained results")
+        print(f"the planted check was caught by {len(found)} of {len(results)} tests")
+        return 0 if 0 < len(found) < len(results) else 1
+    for problem in found:
+        print(problem)
+    differing = len(failures.keys() & (listed("corrected") | listed("internal")).keys())
+    print(f"{len(results) - len(failures)} passed, {differing} differ as listed, {len(found)} unexplained")
     return 1 if found else 0
 
 
