@@ -95,10 +95,10 @@ func mayInherit(old, next *record) bool {
 		return true // a struct of counters may well change in all its fields
 	}
 	kept, changed := compareScalars(old, next)
-	if hasKey && keyOf(old) == keyOf(next) {
+	if changed > 2 && hasKey && keyOf(old) == keyOf(next) {
 		kept-- // the first string may be a currency or a status, which unrelated records share
 	}
-	return changed <= 1 || kept > changed && isInPlace
+	return changed <= 1 || kept > 0 && isInPlace
 }
 
 // compareScalars counts the strings, numbers and booleans of old that next has kept and changed, except for empty ones.

@@ -88,7 +88,7 @@ func TestReplacementDoesNotInheritUnknownFields(t *testing.T) {
 	}
 }
 
-func TestReplacementWithFewEqualValuesIsRefusedAndAGuessWarnsOnce(t *testing.T) {
+func TestReplacementThatSharesOnlyItsFirstStringIsRefusedAndAGuessWarnsOnce(t *testing.T) {
 	type payment struct {
 		Currency, Method string
 		Cents, Receipt   int
@@ -98,13 +98,14 @@ func TestReplacementWithFewEqualValuesIsRefusedAndAGuessWarnsOnce(t *testing.T) 
 	var logged strings.Builder
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged)
-	_, err := runTurn(jsonType, stored, func(s *till) { s.Last = payment{"EUR", "card", 9, 2} })
+	_, err := runTurn(jsonType, stored, func(s *till) { s.Last = payment{"EUR", "cash", 9, 2} })
 	if !strings.Contains(fmt.Sprint(err), "actors migrate --drop") {
 		t.Errorf("expected a refusal, got %v", err)
 	}
-	for range 2 {
-		if found, err := runTurn(jsonType, stored, func(s *till) { s.Last.Cents++ }); !strings.Contains(found, "Refunded") {
-			t.Errorf("got %s, %v", found, err)
+	for _, before := range []string{stored, strings.Replace(stored, "card", "", 1)} {
+		found, err := runTurn(jsonType, before, func(s *till) { s.Last.Cents, s.Last.Receipt = 9, 2 })
+		if !strings.Contains(found, "Refunded") {
+			t.Errorf("an edit of two fields: got %s, %v", found, err)
 		}
 	}
 	if strings.Count(logged.String(), "give it an id field") != 1 {

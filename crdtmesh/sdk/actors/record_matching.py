@@ -39,14 +39,16 @@ def is_edited_copy(old: dict[str, Any], new: dict[str, Any], *, has_moved: bool)
     """Whether the fields of a new object show that it is an edited copy of an earlier one, and not a replacement.
 
     It must keep the first string. Of the other scalars that were not empty, it may change one. It may change more if
-    it keeps its place and most of them. The first string does not count there, as it may be a currency or a status.
+    it keeps its place and some value. From the third change on, that value must not be the first string, which may be a
+    currency or a status. A stricter rule would refuse ordinary edits, such as a new count and price of a line.
     """
     key = next((name for name, item in old.items() if type(item) is str), None)
     if key is not None and old[key] and old[key] != new.get(key):
         return False
-    others = [name for name, item in old.items() if name != key and item and isinstance(item, str | int | float)]
-    changed = sum(old[name] != new.get(name) for name in others)
-    return changed <= 1 or (len(others) - changed > changed and not has_moved)
+    scalars = {name for name, item in old.items() if item and isinstance(item, str | int | float)}
+    kept = {name for name in scalars if old[name] == new.get(name)}
+    changed = len(scalars - kept)
+    return changed <= 1 or (bool(kept if changed == 2 else kept - {key}) and not has_moved)
 
 
 def warn_of_guess(class_name: str) -> None:

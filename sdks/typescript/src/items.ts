@@ -116,14 +116,18 @@ function mayInherit(old: Item, item: Item): boolean {
   return unplaced(old).every(([, value]) => isEmpty(value)) || isEditedCopy(old, item)
 }
 
-/** An edited copy keeps its first string. It differs in one other field, or keeps its place and most of them. */
+/**
+ * An edited copy keeps its first string. It differs in one field, or keeps its place and some value. From the third
+ * change on, that value must not be the first string, which may be a currency or a status.
+ */
 function isEditedCopy(old: Item, item: Item): boolean {
   const key = firstString(old)
   if (key?.[1] && item.json[key[0]] !== key[1]) return false
-  const values = scalarsOf(old).filter(([name, value]) => value && name !== key?.[0])
-  const kept = values.filter(([name, value]) => item.json[name] === value).length
-  const changed = values.length - kept
-  return changed <= 1 || (kept > changed && `${old.path}` === `${item.path}`)
+  const values = scalarsOf(old).filter(([, value]) => value)
+  const kept = values.filter(([name, value]) => item.json[name] === value)
+  const changed = values.length - kept.length
+  const hasKept = kept.some(([name]) => changed === 2 || name !== key?.[0])
+  return changed <= 1 || (hasKept && `${old.path}` === `${item.path}`)
 }
 
 /** Indexes the unmatched items by type and fact. A fact that several items share maps to `undefined`. */

@@ -255,14 +255,16 @@ test('a release drops its own field that only a helper function uses as a proper
   assert.deepEqual(read(turn(Untyped, stored, handlers.reset, handlers)), { lines: [] })
 })
 
-test('a replacement that shares only a few values does not inherit, and a guess warns once', (t) => {
+test('a replacement that shares only its first string does not inherit, and a guess warns once', (t) => {
   const warn = t.mock.method(process, 'emitWarning', () => {})
   const last = { currency: 'EUR', method: 'card', cents: 100, receipt: 1 }
   const properties = Object.fromEntries(Object.keys(last).map((name) => [name, {}]))
   const Till = opaque(() => ({}), { schema: { properties: { last: { properties } } } })
   const pay = (change) => read(turn(Till, plain({ last: { ...last, refunded: true } }), () => ({ last: change })))
-  assert.throws(() => pay({ ...last, cents: 9, receipt: 2 }), /actors migrate --drop refunded/)
-  for (const cents of [8, 9]) assert.equal(pay({ ...last, cents }).last.refunded, true)
+  assert.throws(() => pay({ ...last, method: 'cash', cents: 9, receipt: 2 }), /actors migrate --drop refunded/)
+  assert.equal(pay({ ...last, cents: 9, receipt: 2 }).last.refunded, true)
+  const short = plain({ last: { currency: 'EUR', cents: 100, receipt: 1, refunded: true } })
+  assert.equal(read(turn(Till, short, () => ({ last: { currency: 'EUR', cents: 9, receipt: 2 } }))).last.refunded, true)
   assert.equal(warn.mock.callCount(), 1)
   assert.match(warn.mock.calls[0].arguments[0], /field refunded; give it an id/)
 })

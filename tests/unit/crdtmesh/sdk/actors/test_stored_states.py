@@ -1,7 +1,7 @@
 """A state that another release has stored keeps its unknown fields, and passes each migration once."""
 
 import json
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, make_dataclass, replace
 from typing import Generic, NamedTuple, TypeVar
 
 import pydantic
@@ -152,10 +152,24 @@ class Payment:
 REFUNDED = encode({"last": {"currency": "EUR", "method": "card", "cents": 100, "receipt": 1, "refunded": True}})
 
 
-@pytest.mark.parametrize("method", ["cash", "card"])
-def test_replacement_that_shares_a_few_values_does_not_inherit(method):
+def test_replacement_that_shares_only_its_first_string_does_not_inherit():
     with pytest.raises(StateUnreadable, match=r"last\.refunded"):
-        after_turns(dict[str, Payment], REFUNDED, lambda _: {"last": Payment("EUR", method, 9, 2)})
+        after_turns(dict[str, Payment], REFUNDED, lambda _: {"last": Payment("EUR", "cash", 9, 2)})
+
+
+@pytest.mark.parametrize(
+    ("before", "changes"),
+    [
+        ({"item": "tea", "count": 1, "price": 2}, {"count": 5, "price": 6}),
+        ({"item": "tea", "count": 1, "price": 2, "tax": 3}, {"count": 5, "price": 6}),
+        ({"item": "tea", "count": 1, "price": 2, "tax": 3, "total": 4}, {"count": 5, "price": 6, "total": 7}),
+    ],
+)
+def test_copy_with_several_edited_fields_keeps_its_unknown_fields(before, changes):
+    kind = make_dataclass("Edited", [(name, type(value)) for name, value in before.items()])
+    stored = encode({"a": before | {"note": "green"}})
+    after = after_turns(dict[str, kind], stored, lambda lines: {"a": replace(lines["a"], **changes)})
+    assert {"a": before | changes | {"note": "green"}} == decode(*after)
 
 
 def test_host_warns_once_if_it_guesses_and_not_for_a_change_in_place(caplog):
