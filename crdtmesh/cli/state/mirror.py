@@ -29,9 +29,10 @@ if TYPE_CHECKING:
 @click.option("--events", is_flag=True, help="Add the table `events` with the histories of all actors.")
 @click.option("--calls", is_flag=True, help="Add the table `calls` with what `crdtmesh calls` lists.")
 @click.option("--follow", is_flag=True, help="Keep the file up to date until interrupted.")
+@click.option("--by-value", is_flag=True, help="Store decimals as numbers of 15 digits, and times in UTC.")
 @client_command
 async def command(
-    client: Client, *, output: str, prefix: str, file: Path, events: bool, calls: bool, follow: bool
+    client: Client, *, output: str, prefix: str, file: Path, events: bool, calls: bool, follow: bool, by_value: bool
 ) -> None:
     """Copy a system's state into an SQLite file.
 
@@ -61,7 +62,7 @@ async def command(
     def start() -> Mirror:
         require_mirror(database)
         database.execute("PRAGMA journal_mode = WAL")  # readers and the writer do not wait for each other
-        return mirror_of(client, prefix, database, journals)
+        return mirror_of(client, prefix, database, journals, converts=by_value)
 
     journals = [name for name, is_wanted in ((EVENTS, events), (CALLS, calls)) if is_wanted]
     try:
@@ -93,10 +94,12 @@ def _tell(found: Mirror, output: str, file: Path) -> None:
         echo(f"{found.entries} entries in {file}: {', '.join(names)}")
 
 
-def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journals: Collection[str]) -> Mirror:
+def mirror_of(
+    client: Client, prefix: str, database: sqlite3.Connection, journals: Collection[str], *, converts: bool = False
+) -> Mirror:
     """Empties the mirror's tables, and returns an unstarted mirror of `[SYSTEM/][PREFIX]`.
 
-    `journals` selects tables from `tables.JOURNALS`.
+    `journals` and `converts` are as for `Tables`.
 
     Raises:
         NoMirror, sqlite3.Error: as for `Tables`.
@@ -128,4 +131,4 @@ def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journal
         except DecodeError:
             return None
 
-    return Mirror(client, *split_prefix(prefix), Tables(database, journals), decoded=decoded)
+    return Mirror(client, *split_prefix(prefix), Tables(database, journals, converts=converts), decoded=decoded)

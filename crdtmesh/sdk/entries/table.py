@@ -29,11 +29,13 @@ _SHAPES_MAX: Final = 100
 OWN: Final = "/* crdtmesh mirror */"
 """Marks the definitions of the mirror's own tables and views."""
 
-# The types of columns by `Shape.kind`. In memory, a decimal or a time keeps its text, and a collation compares it.
-# Other programs lack the collations, so a file has decimals as numbers and times in UTC.
-_MEMORY_TYPES: Final = {DECIMAL: f" TEXT {DECIMAL_COLLATION}", TIME: f" TEXT {TIME_COLLATION}"}
-_FILE_TYPES: Final = {DECIMAL: " NUMERIC"}
-_ANY_TYPE: Final = "|".join(map(re.escape, (*_MEMORY_TYPES.values(), *_FILE_TYPES.values())))
+COLLATED_TYPES: Final = {DECIMAL: f" TEXT {DECIMAL_COLLATION}", TIME: f" TEXT {TIME_COLLATION}"}
+"""Types of columns by `Shape.kind`: a decimal or a time keeps its text, and a collation compares it."""
+
+CONVERTED_TYPES: Final = {DECIMAL: " NUMERIC"}
+"""The types for programs that lack the collations: decimals become numbers, and times are converted to UTC."""
+
+_ANY_TYPE: Final = "|".join(map(re.escape, (*COLLATED_TYPES.values(), *CONVERTED_TYPES.values())))
 
 
 class Table:
@@ -44,10 +46,12 @@ class Table:
         formats: the formats that give the columns their types. The first that knows a field's type decides.
     """
 
-    def __init__(self, database: sqlite3.Connection, name: str, keys: tuple[str, ...], *, is_file: bool) -> None:
+    def __init__(
+        self, database: sqlite3.Connection, name: str, keys: tuple[str, ...], types: Mapping[str, str]
+    ) -> None:
         self.name = name
         self.formats: Sequence[StateFormat] = ()
-        self._is_file = is_file
+        self._types = types
         self._message_type: Any = None
         self._timestamps: set[str] = set()
         self._kinds: dict[str, str] = {}
@@ -76,7 +80,6 @@ class Table:
 
     def _retype(self) -> None:
         """Recreates the table if a column needs another type, which SQLite cannot alter. Readers' indexes stay."""
-        types = _FILE_TYPES if self._is_file else _MEMORY_TYPES
         query = (
             "SELECT sql FROM sqlite_schema WHERE tbl_name = ? COLLATE NOCASE AND sql NOTNULL ORDER BY type != 'table'"
         )
@@ -84,7 +87,7 @@ class Table:
         after = before
         for field, kind in self._kinds.items():
             column = f"(, {re.escape(quoted(self.columns[field]))})(?:{_ANY_TYPE})?(?=[,)])"
-            after = re.sub(column, r"\g<1>" + types.get(kind, ""), after, count=1, flags=re.IGNORECASE)
+            after = re.sub(column, r"\g<1>" + self._types.get(kind, ""), after, count=1, flags=re.IGNORECASE)
         if after == before:
             return
         found = self._database.execute("SELECT name FROM pragma_table_info(?)", (self.name,)).fetchall()
@@ -106,7 +109,7 @@ class Table:
             self._message_type = descriptor
             self._timestamps = set(filter(None, map(_timestamp_name, descriptor.fields)))
             self.set_formats(self.formats)
-        if self._is_file and self.formats:
+        if self._types is CONVERTED_TYPES and self.formats:
             fields = {name: _in_utc(item) if self._kind_of(name) == TIME else item for name, item in fields.items()}
         known = self._statements.get(tuple(fields))
         if known is not None:
@@ -153,7 +156,7 @@ class Table:
             self.columns[field] = column
             self._taken.add(column.casefold())
             self._kinds[field] = self._kind_of(field)
-            if self._kinds[field] in _MEMORY_TYPES:
+            if self._kinds[field] in COLLATED_TYPES:
                 self._retype()
         return self.columns.get(field, "")
 

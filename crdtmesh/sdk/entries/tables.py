@@ -18,7 +18,7 @@ from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.common.sqlite_collations import add_value_collations
 from crdtmesh.common.sqlite_values import quoted, scalar_cell
 from crdtmesh.common.state_formats import StateFormat
-from crdtmesh.sdk.entries.table import OWN, Table, free_name
+from crdtmesh.sdk.entries.table import COLLATED_TYPES, CONVERTED_TYPES, OWN, Table, free_name
 
 APPLICATION_ID: Final = 0x6D657368
 """Marks a file as a mirror, so that another program's database is never overwritten."""
@@ -78,6 +78,8 @@ class Tables:
         database: empty, or the mirror of an earlier run, whose rows are replaced.
         journals: the names from JOURNALS that are wanted.
         own_format: the format of the reader's own class. It types the columns of all tables.
+        converts: use `CONVERTED_TYPES`. Otherwise a file has the stored texts, because a conversion loses digits and
+            time zones that its readers may need.
 
     Raises:
         NoMirror: the database belongs to another program, or a reader has taken the name of `entries` or a journal.
@@ -85,10 +87,16 @@ class Tables:
     """
 
     def __init__(
-        self, database: sqlite3.Connection, journals: Collection[str] = (), own_format: StateFormat | None = None
+        self,
+        database: sqlite3.Connection,
+        journals: Collection[str] = (),
+        own_format: StateFormat | None = None,
+        *,
+        converts: bool = False,
     ) -> None:
         self._database = database
-        self._is_file = any(path for _, _, path in database.execute("PRAGMA database_list"))
+        is_file = any(path for _, _, path in database.execute("PRAGMA database_list"))
+        self._types = CONVERTED_TYPES if converts else {} if is_file else COLLATED_TYPES
         self._own_formats = [] if own_format is None else [own_format]
         add_value_collations(database)
         self.journals = journals
@@ -229,7 +237,7 @@ class Tables:
         return table
 
     def _new_table(self, name: str, keys: tuple[str, ...]) -> Table:
-        table = Table(self._database, name, keys, is_file=self._is_file)
+        table = Table(self._database, name, keys, self._types)
         table.formats = self._own_formats
         return table
 

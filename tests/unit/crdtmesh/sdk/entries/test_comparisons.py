@@ -88,19 +88,24 @@ def test_results_in_memory_keep_their_text_and_their_column_names(ask):
     assert [expected] == ask("SELECT max(total), min(at), sum(total) > 1 FROM bill")
 
 
+def write_mirror(path, declared, values, *, converts):
+    """Runs a mirror once. A reader then adds an index, so that the next run keeps the table."""
+    with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as database:
+        tables = Tables(database, converts=converts)
+        tables.declare("bill", (), declared, ["basket"])
+        for row, value in values.items():
+            tables.put(row.entry, value)
+        database.execute("CREATE INDEX IF NOT EXISTS own ON bill (cents)")
+        assert "own" in str(database.execute("PRAGMA index_list(bill)").fetchall())
+        tables.commit()
+
+
 @pytest.fixture(scope="module")
 def file(tmp_path_factory):
-    """A mirror that has learned the types in its second run, after a reader had added an index."""
+    """A mirror with `--by-value` that has learned the types in its second run."""
     path = tmp_path_factory.mktemp("mirror") / "shop.sqlite"
     for declared in (None, FORMAT, FORMAT):
-        with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as database:
-            tables = Tables(database)
-            tables.declare("bill", (), declared, ["basket"])
-            for row, value in rows().items():
-                tables.put(row.entry, value)
-            database.execute("CREATE INDEX IF NOT EXISTS own ON bill (cents)")
-            assert "own" in str(database.execute("PRAGMA index_list(bill)").fetchall())
-            tables.commit()
+        write_mirror(path, declared, rows(), converts=True)
     with contextlib.closing(sqlite3.connect(path)) as reader:
         yield reader
 
@@ -108,3 +113,12 @@ def file(tmp_path_factory):
 @pytest.mark.parametrize(("query", "names"), ON_COLUMNS)
 def test_other_program_compares_a_mirror_by_value(file, query, names):
     assert names == "".join(name for (name,) in file.execute(query))
+
+
+@pytest.mark.parametrize("was_converted", [False, True])
+def test_mirror_file_has_the_stored_texts_by_default(tmp_path, was_converted):
+    bill = BILLS["a"] | {"total": "12345678901234567.80", "at": "2027-01-01T00:30:00+02:00"}
+    for converts in (was_converted, False):
+        write_mirror(tmp_path / "shop.sqlite", FORMAT, {next(iter(rows())): bill}, converts=converts)
+    with contextlib.closing(sqlite3.connect(tmp_path / "shop.sqlite")) as reader:
+        assert [(bill["total"], bill["at"])] == reader.execute("SELECT total, at FROM bill").fetchall()
