@@ -9,9 +9,11 @@ from types import SimpleNamespace
 import pytest
 
 from crdtmesh.cli.state.mirror import mirror_of
+from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.mirror import mirror
 from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.errors import LimitReached, NotConnected
+from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ActorInfo
 
 
@@ -165,3 +167,22 @@ async def test_type_is_not_remembered_as_unknown_because_of_an_outage(tmp_path):
     client = SimpleNamespace(address=f"unix:{tmp_path}/none", timeout=0.05)
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as database, pytest.raises(NotConnected):
         await mirror_of(client, "shop/", database, ())._decoded("types/shop.Cart", b"")
+
+
+async def test_losing_siblings_do_not_take_the_place_of_a_state():
+    siblings = {"stamp": [*payloads.encode({"total": 5}), {}]}
+
+    async def watch(*_, **__):
+        yield SimpleNamespace(kind="snapshot")
+        for type_name, value in (("LWWRegister", {"total": 7}), ("LWWMap", siblings)):
+            yield SimpleNamespace(kind="present", key=entry_key("ann", "cart"), type_name=type_name, value=value)
+        yield SimpleNamespace(kind="complete")
+        await asyncio.Event().wait()
+
+    node = Node([], [])
+    node.watch = watch
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
+        made = mirror.Mirror(node, "shop", "", Tables(database), decoded=None)
+        await made.fill()
+        assert [("ann", 7)] == database.execute("SELECT * FROM cart").fetchall()
+        assert 1 == made.entries
