@@ -95,6 +95,7 @@ func TestReplacementThatSharesOnlyItsFirstStringIsRefusedAndAGuessWarnsOnce(t *t
 	}
 	type till struct{ Last payment }
 	const stored = `{"Last":{"Currency":"EUR","Method":"card","Cents":100,"Receipt":1,"Refunded":true}}`
+	guessedTypes.Delete(reflect.TypeFor[payment]()) // the warning is once for each process
 	var logged strings.Builder
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged)
