@@ -31,9 +31,11 @@ TypeScript refuses to send a `bigint` beyond 2<sup>53</sup>, or to rewrite a sta
 A nested object keeps its unknown fields if it is the same object after the turn, has the same `id`, or has the same content. Otherwise the host has to guess, and warns once. A new object counts as a copy of an earlier one if their first string fields are equal, and one of these holds:
 
 - At most one of the other strings, numbers and booleans has changed. Those that were empty, zero or false are not counted.
-- It is in the same place, and has kept more of those values than it has changed.
+- It is in the same place, and two of those values have changed, or it has kept one of them.
 
-It also counts as a copy if it takes the place of an object whose unknown fields are all empty, zero or false.
+So a replacement that looks like an edit gets the earlier object's unknown fields. Objects with different `id`s never do.
+
+A new object also counts as a copy if it takes the place of an object whose unknown fields are all empty, zero or false.
 
 A Go struct has no identity unless it is behind a pointer, so these rules also apply if it is changed in place. Outside a list, its first string may be the one changed value. A struct without a first string may change all its values if it stays in its place.
 
