@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from crdtmesh.crdts.core.operations import Operation
     from crdtmesh.sdk.actors.applies import applies
-    from crdtmesh.sdk.actors.context import Context
     from crdtmesh.sdk.actors.decorators import action, follows, listens, timer
     from crdtmesh.sdk.actors.evolution import evolves
     from crdtmesh.sdk.actors.retry import Retry
@@ -99,6 +98,7 @@ if TYPE_CHECKING:
         VoteHandle,
         YDocumentHandle,
     )
+    from crdtmesh.sdk.host.context import Context
     from crdtmesh.sdk.host.host import Host
     from crdtmesh.sdk.live.counters import BoundedCounter, ExactCounter, GCounter, PNCounter, Vote
     from crdtmesh.sdk.live.json_document import JsonDocument, JsonList, JsonObject
@@ -248,7 +248,7 @@ __all__ = [
 _MODULES: Final = {
     "applies": "actors.applies",
     "ActorRef": "actors.context",
-    "Context": "actors.context",
+    "Context": "host.context",
     "action": "actors.decorators",
     "evolves": "actors.evolution",
     "follows": "actors.decorators",
@@ -344,7 +344,6 @@ _MODULES: Final = {
     "JsonDocument": "live.json_document",
     "JsonList": "live.json_document",
     "JsonObject": "live.json_document",
-    "LWWMap": "live.maps",
     "ORMultiMap": "live.maps",
     "PNCounterMap": "live.maps",
     "ORMap": "live.mixed_maps",
@@ -352,9 +351,6 @@ _MODULES: Final = {
     "UWMap": "live.mixed_maps",
     "DWFlag": "live.registers",
     "EWFlag": "live.registers",
-    "FWWRegister": "live.registers",
-    "LWWRegister": "live.registers",
-    "MVRegister": "live.registers",
     "MaxRegister": "live.registers",
     "MinRegister": "live.registers",
     "GSet": "live.sets",
@@ -363,6 +359,8 @@ _MODULES: Final = {
     "TwoPhaseSet": "live.sets",
     "Text": "live.text",
     "YDocument": "live.y_document",
+    # These come through the module that makes `LWWMap[Product]()` hold objects.
+    **dict.fromkeys(("LWWMap", "FWWRegister", "LWWRegister", "MVRegister"), "actors.object_states"),
     "Awaited": "modes",
     "Blocking": "modes",
     "EntryUpdate": "state",

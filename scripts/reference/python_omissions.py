@@ -9,7 +9,7 @@ _INTERNAL: Final = {
     "ActorTestKit": {"call"},
     "ChannelMessage": {"kept"},
     "Client": {"unary"},
-    "Context": {"asks", "calls", "journal", "response", "steps"},
+    "Context": {"asks", "calls", "journal", "response", "steps", "surroundings"},
     "Lock": {"__init__"},
     "Refused": {"refusal"},
     "Session": {"saw"},

@@ -117,3 +117,10 @@ def blocking(client: sync.Client) -> None:
     client.submit(Cashier.chrage, 5)  # mistake
     client.submit(Cashier.charge, None)  # mistake
     len(client.submit(Cashier.charge, 5).result())  # mistake
+
+
+async def in_a_handler(ctx: Context[Receipt]) -> None:
+    assert_type(ctx.state, Receipt)
+    assert_type(ctx.client, Client)
+    assert_type(ctx.blocking_client, sync.Client)
+    await ctx.client.instanses("shop")  # mistake

@@ -1,4 +1,4 @@
-"""There are no import cycles, not even for type annotations, with two exceptions."""
+"""There are no import cycles, not even for type annotations."""
 
 import grimp
 import pytest
@@ -9,10 +9,6 @@ def test_no_module_imports_itself_through_others() -> None:
     graph = grimp.build_graph("crdtmesh", "gossip", "simulations", "benchmarks", cache_dir=None)
     # `sdk.host` imports itself when it runs as a program, so that its classes are the same ones that users import.
     imports = {module: graph.find_modules_directly_imported_by(module) - {module} for module in graph.modules}
-    # A handler's context names the two clients, for the type checker alone.
-    imports["crdtmesh.sdk.actors.context"] -= {"crdtmesh.sdk.client.client", "crdtmesh.sdk.sync"}
-    # `LWWMap[Product]()` imports the classes of typed states when it is called.
-    imports["crdtmesh.sdk.live.snapshot"] -= {"crdtmesh.sdk.actors.object_states"}
     while free := {module for module, imported in imports.items() if not imported & imports.keys()}:
         imports = {module: imported for module, imported in imports.items() if module not in free}
 

@@ -31,9 +31,7 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.actors.progress import Progress
     from crdtmesh.sdk.actors.responses import Response
     from crdtmesh.sdk.actors.typed_actions import Callee
-    from crdtmesh.sdk.client.client import Client
     from crdtmesh.sdk.errors import CallError
-    from crdtmesh.sdk.sync import Client as BlockingClient
 
 T = TypeVar("T")
 
@@ -53,32 +51,18 @@ def utc_now() -> datetime:
     return datetime.now(UTC)
 
 
-class _Surroundings(Protocol):
-    """The clock and the clients of a host."""
-
+class _Clock(Protocol):
     def now(self) -> datetime: ...
-    def client(self) -> Client: ...
-    def blocking_client(self) -> BlockingClient: ...
 
 
 class Context(Generic[StateT]):
-    """The context of a turn, which is one execution of an action.
+    """The part of a turn's context that needs no client. Handlers get the subclass in `sdk.host.context`.
 
     Attributes:
-        state: the actor's state at the start of the turn; None for a stateless actor. It is a CRDT object or, for
-            opaque state, an object of the declared class, which may be changed in place or replaced. It is valid until
-            the handler returns. Its changes are committed atomically if the handler returns, and discarded if it
-            raises.
-        tags: strings that are stored and committed with an opaque state; empty for other actors.
-        ref: the actor that is running, which matters if one class declares several actors.
-        action: name of the action.
-        metadata: the metadata that the caller sent.
-        caller: the calling actor; None if the caller is not an actor.
         asks: used by the host: the effects, broadcast, pipe or forward that the turn requested.
         response: used by the host: the headers and trailers of the response.
         calls: used by the host: makes calls to other actors; None if the action cannot await them.
         steps: used by the host: receives the reports of `progress`; None unless the call is a job.
-        shutdown: set when the host or its node begins to shut down; None outside of a host.
         journal: used by the host: the events that the turn emits; None for an actor without a history.
         surroundings: used by the host: provides `now` and the clients; None outside of a host.
     """
@@ -129,7 +113,7 @@ class Context(Generic[StateT]):
         self.journal: Journal | None = None
         self.steps: Progress | None = None
         self.shutdown: Event | None = None
-        self.surroundings: _Surroundings | None = None
+        self.surroundings: _Clock | None = None
 
     @property
     def now(self) -> datetime:
@@ -140,36 +124,6 @@ class Context(Generic[StateT]):
         if self._now is not None:
             return self._now.astimezone(UTC)
         return utc_now() if self.surroundings is None else self.surroundings.now()
-
-    @property
-    def client(self) -> Client:
-        """A client of this host's node, for an `async` action: `await ctx.client.instances("shop", parent="order")`.
-
-        All handlers share it, and the host closes it. Its calls are not part of the turn: they take effect at once,
-        are repeated by a retry, and are not checked for deadlocks. So call other actors through `actor` or `effect`.
-
-        Raises:
-            RuntimeError: the action is not `async`, or runs in a test without a node.
-        """
-        surroundings = self._of_host()
-        if self.calls is None:
-            advice = "declare it by `async def`, or use ctx.blocking_client in a synchronous job"
-            raise RuntimeError(f"action {self.action}: only an async action can use ctx.client; {advice}")
-        return surroundings.client()
-
-    @property
-    def blocking_client(self) -> BlockingClient:
-        """Like `client`, with methods that block. It is for a synchronous job, or another thread of a handler.
-
-        Raises:
-            RuntimeError: the action runs in a test without a node. A call raises it on the host's event loop.
-        """
-        return self._of_host().blocking_client()
-
-    def _of_host(self) -> _Surroundings:
-        if self.surroundings is None:
-            raise RuntimeError("a handler's client needs a node; in a test, use ActorTestKit.running")
-        return self.surroundings
 
     @property
     def headers(self) -> Mapping[str, str]:

@@ -17,7 +17,7 @@ def contradiction(method: Callable[..., Any], state: Any) -> str:
     """Returns how an action's annotation contradicts the declared state. Empty unless the contradiction is certain."""
     _, parameter, *_ = signature_of(method).parameters
     context = bare(hints_of(method).get(parameter))
-    if get_origin(context) is not Context:
+    if Context not in getattr(get_origin(context), "__mro__", ()):
         return ""
     (annotated,) = get_args(context)
     if state is get_origin(annotated) and holds_objects(annotated):

@@ -21,7 +21,7 @@ from crdtmesh.sdk.actors.unknown_fields import UnknownFields
 from crdtmesh.sdk.live.base import FixedDict, LiveState, identify
 from crdtmesh.sdk.live.maps import LWWMap
 from crdtmesh.sdk.live.registers import FWWRegister, LWWRegister, MVRegister
-from crdtmesh.sdk.live.snapshot import Snapshot
+from crdtmesh.sdk.live.snapshot import OBJECT_STATES, Snapshot
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import is_model
 
@@ -217,8 +217,11 @@ def object_state(state: Any) -> type[LiveState]:
     return type(base.type_name, (base,), {"of": OpaqueType(of)})
 
 
-def new_state(state: Any, initial: tuple[Any, ...], named: dict[str, Any]) -> Any:
+def _new_state(state: Any, initial: tuple[Any, ...], named: dict[str, Any]) -> Any:
     """Returns the result of a call such as `LWWMap[Product]({"tea": Product()})`, which a test of a handler makes."""
     if holds_objects(state):
         return object_state(state)(*json_value(initial), **json_value(named))
     return state.__origin__(*initial, **named)
+
+
+OBJECT_STATES.update(dict.fromkeys(_CLASSES, _new_state))

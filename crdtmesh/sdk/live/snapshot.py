@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from types import GenericAlias
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, get_origin
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, get_origin
 
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.live.base import LiveState
@@ -12,14 +13,17 @@ from crdtmesh.wire.model_notes import sent_fields
 K = TypeVar("K")
 V = TypeVar("V")
 
+OBJECT_STATES: Final[dict[Any, Callable[..., Any]]] = {}
+"""For each class that can hold objects, what a call of its annotation runs. `actors.object_states` registers them."""
+
 
 class _OfObjects(GenericAlias):
     """An annotation such as `LWWMap[Product]`. Calling it creates the state that a host gives to a handler."""
 
     def __call__(self, *initial: Any, **named: Any) -> Any:
-        from crdtmesh.sdk.actors.object_states import new_state  # that module builds on this one
-
-        return new_state(self, initial, named)
+        plain: Any = self.__origin__
+        create = OBJECT_STATES.get(plain)
+        return plain(*initial, **named) if create is None else create(self, initial, named)
 
 
 class Snapshot(LiveState, Generic[V]):

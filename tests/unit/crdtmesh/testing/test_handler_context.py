@@ -1,5 +1,7 @@
 """The clock and the clients of a handler, in both test kits and in a context that a test creates."""
 
+import subprocess
+import sys
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 
@@ -117,3 +119,14 @@ def test_typed_registers_of_a_test_hold_objects():
     assert Bill(1) == FWWRegister[Bill](Bill(1)).value
     assert (Bill(1), Bill(2)) == MVRegister[Bill]([Bill(1), Bill(2)]).value
     assert LWWRegister[Bill]().value is None
+
+
+@pytest.mark.slow
+def test_typed_map_holds_objects_in_a_program_that_imports_nothing_else():
+    program = """
+import dataclasses
+from crdtmesh.sdk import LWWMap
+Bill = dataclasses.make_dataclass("Bill", [("cents", int)])
+assert Bill(1) == LWWMap[Bill]({"ann": Bill(1)})["ann"]
+"""
+    assert 0 == subprocess.run([sys.executable, "-c", program], check=False).returncode
