@@ -70,3 +70,22 @@ func TestCancelledJobThatKeepsRunningDelaysAShutdownOnlyByTheDrainTimeout(t *tes
 	confirmLeaving(t, stream)
 	wait()
 }
+
+func TestJobThatArrivesAfterTheDrainTimeoutDoesNotPreventAShutdown(t *testing.T) {
+	begun := make(chan struct{})
+	work := NewActor("work", Stateless).Handle("do", func(context.Context, *None) error {
+		close(begun)
+		<-t.Context().Done()
+		return nil
+	})
+	host, stream := newFakeNode(t).serve(t, work)
+	wait := inBackground(t, "Leave", func() { _ = host.drain(context.Background(), 0) })
+	<-host.jobsOverdue.closed
+	settle()
+	extras := []*wire.TurnExtra{{Turn: 1, Metadata: map[string]string{jobMetadata: "j"}}}
+	_ = stream.Send(&wire.TurnBatch{Turn: []uint64{1}, Actor: []uint32{1}, Action: []uint32{1}, Extras: extras})
+	<-begun
+	_ = stream.Send(&wire.TurnBatch{Cancelled: []uint64{1}})
+	confirmLeaving(t, stream)
+	wait()
+}

@@ -77,7 +77,7 @@ func (t *turns) run(batch *wire.TurnBatch) error {
 func (t *turns) write() {
 	leaving := t.host.leaving.closed
 	var overdue <-chan struct{} // not nil during the drain timeout
-	isOverdue, isFinishing, hasSentLeaving := false, false, false
+	isOverdue, isFinishing, hasSentLeaving, isStopping := false, false, false, false
 	for {
 		// Decided before the answers are sent: on `leaving` the node restarts jobs whose answer it lacks.
 		isDraining := leaving == nil && !hasSentLeaving
@@ -104,13 +104,14 @@ func (t *turns) write() {
 			t.shutdown.close()
 		case <-overdue:
 			overdue, isOverdue = nil, true
-			// All jobs that still run were cancelled earlier, or the node cancels them now. A handler that ignores this
-			// does not delay the host's shutdown.
-			if t.hasJobHandlers() {
-				time.AfterFunc(returnTime, t.host.stop)
-			}
 		case <-t.life.Done():
 			return
+		}
+		// All jobs that still run were cancelled earlier, or the node cancels them now. A handler that ignores this
+		// does not delay the host's shutdown. This is checked again, because a job may still have been in flight.
+		if isOverdue && !isStopping && t.hasJobHandlers() {
+			isStopping = true
+			time.AfterFunc(returnTime, t.host.stop)
 		}
 	}
 }
