@@ -68,7 +68,8 @@ class RepairSession:
         wants_back: True if the peer has events that this replica lacks. The last chunk then requests them.
         only: the shard-local numbers of the entries to send; entries changed atomically with them are added. If None,
             all entries for which the peer lacks one of `events` are sent.
-        events: the events that the peer is to get; all applied events if None.
+        events: the events that the peer is to get; all applied events if None. With `only`, they must be all known dots
+            that the peer lacks of the entries to send, and save a walk through the dots of the other entries.
         options: define which entries are large, and how many fit a step. If None, all chunks are encoded on the loop,
             and only their size is limited.
 
@@ -122,7 +123,7 @@ class RepairSession:
         self._wants_back = wants_back
         self._options: Final = options
         self._base = CausalContext(shard.table)
-        self._seen = theirs
+        self._seen = theirs if only is None or events is None else shard.known.difference(events)
         self._dots: dict[int, Runs] = {}
         self._sent: set[int] = set()
         self._next_chunk = 0

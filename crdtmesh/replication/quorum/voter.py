@@ -20,7 +20,7 @@ from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises
-from crdtmesh.replication.anti_entropy.read_repair import entry_messages, owners_of, requested_entries
+from crdtmesh.replication.anti_entropy.read_repair import can_repair, entry_messages, owners_of, requested_entries
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import REMOVAL_KEY
@@ -230,10 +230,10 @@ class Voter:
     def _send_entry(self, peer: str, shard: Shard, read: quorum_wire.Read) -> None:
         """Sends the entry's events that the requester lacks, followed by the set of events applied here (HAS).
 
-        Sends nothing if the requester is so far behind that the shard no longer records which entries its missing
-        events touched. Anti-entropy then transfers the whole shard.
+        Sends nothing if the requester is too far behind (`can_repair`). It repeats its request while anti-entropy
+        repairs or transfers the shard.
         """
-        if not shard.reaches(read.applied):
+        if not can_repair(shard, read.name, read.applied):
             return
         numbers = requested_entries(shard, read.name, shard.applied.difference(read.applied))
         messages: list[bytes] = []

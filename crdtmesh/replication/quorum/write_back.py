@@ -1,7 +1,7 @@
 """Write-back phase of a quorum read: finds the responding voters that lack events of the entry that was read."""
 
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.replication.anti_entropy.read_repair import events_of, requested_entries
+from crdtmesh.replication.anti_entropy.read_repair import can_repair, events_of, requested_entries
 from crdtmesh.replication.quorum.requests import QuorumRead
 from crdtmesh.replication.state.shard import Shard
 
@@ -15,12 +15,13 @@ def stale_peers(read: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext
     for peer in read.responses:
         theirs = applied_at(read, peer, shard)
         missing = shard.applied.difference(theirs)
-        numbers = requested_entries(shard, read.key[1:], missing)
+        is_near = can_repair(shard, read.key[1:], theirs)
+        numbers = requested_entries(shard, read.key[1:], missing) if is_near or read.key.type_name else []
         if read.key.type_name and not numbers:
             continue
         # If a peer lacks old events whose entries are no longer indexed, it is unknown whether they touched this entry.
-        # The peer must then confirm all events that it lacks in the shard.
-        events = events_of(shard, missing, numbers) if shard.reaches(theirs) else missing
+        # The peer must then confirm all events that it lacks in the shard, as it must if they are too many to check.
+        events = events_of(shard, missing, numbers) if is_near else missing
         if events:
             stale[peer] = events, numbers
     return stale

@@ -93,6 +93,20 @@ class DotIndex:
         for position in range(low, high):
             yield max(first, firsts[position]), min(last, lasts[position]), numbers[position]
 
+    def runs_of(self, number: int, replica: int, first: int, last: int) -> Iterator[Run]:
+        """Like `runs`, but only for one entry. It skips the ranges of other entries in native code."""
+        origin = self._origins.get(replica)
+        if origin is None:
+            return
+        position, high = bisect_left(origin.lasts, first), bisect_right(origin.firsts, last)
+        while position < high:
+            try:
+                position = origin.numbers.index(number, position, high)
+            except ValueError:
+                return
+            yield max(first, origin.firsts[position]), min(last, origin.lasts[position]), number
+            position += 1
+
     def last_of(self, number: int, *, runs_max: int) -> dict[int, int]:
         """Returns an entry's last indexed dot number for each replica.
 

@@ -8,9 +8,12 @@ import pytest
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication import messages
+from crdtmesh.replication.anti_entropy import read_repair
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.levels import parse_level, voters_key
+from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Committed, EntryKey, Event, LevelTimeout, ReadAt, Reconciled, SendTo
+from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.untouched_entries import UNTOUCHED_MAX
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import (
@@ -473,3 +476,54 @@ def test_reads_of_unknown_systems_leave_no_state_behind() -> None:
     assert 100 == len(mesh["a"].of(ReadAt))
     assert len(quorum.coordinator._choice._tracked) < 20
     assert ["_mesh"] == list(quorum.voters._cached)
+
+
+ITEMS = [EntryKey("shop", f"item-{number:02}", "ORSet") for number in range(40)]
+
+
+def lagging() -> Mesh:
+    """Returns two voters with one shard, in which "b" lacks an event of each item."""
+    mesh = Mesh("ab", options=ReplicationOptions(shards=1))
+    mesh.connect_all()
+    mesh.enlist("a", "b")
+    for key in ITEMS:
+        mesh.update("a", key, add("milk"))
+    lose_pushes(mesh, "a")
+    return mesh
+
+
+@pytest.mark.stand_in
+@pytest.mark.parametrize("reader", "ab")
+def test_read_repair_of_one_entry_visits_only_it_and_the_entries_tied_to_it(reader, monkeypatch) -> None:
+    mesh, visited = lagging(), set()
+    for first, second in itertools.pairwise(ITEMS[:3]):
+        mesh["a"].replica.apply(Update(first, [add("tea")], [(second, [add("tea")])]), wall_ms=mesh.wall_ms)
+    lose_pushes(mesh, "a")
+    owners_within = Shard.owners_within
+
+    def recorded(shard, first, last):
+        for run in owners_within(shard, first, last):
+            visited.add(shard.entries.name_of(run[2])[0])
+            yield run
+
+    monkeypatch.setattr(Shard, "owners_within", recorded)
+    mesh.read_at(reader, ITEMS[0], level="all", ticket="read")
+    mesh.drain()
+    assert {"milk", "tea"} == set(read_of(mesh, reader, "read").view.value())
+    assert [key.key for key in ITEMS[:3]] == listed(mesh, "b", "")
+    assert {key.key for key in ITEMS[:3]} == visited
+
+
+@pytest.mark.stand_in
+@pytest.mark.parametrize("reader", "ab")
+@pytest.mark.parametrize(("limit", "sent"), [("ENTRIES_MAX", 8), ("PREFIX_RANGES_MAX", 0)])
+def test_range_read_leaves_a_large_repair_to_anti_entropy(reader, limit, sent, monkeypatch) -> None:
+    monkeypatch.setattr(read_repair, limit, 8)
+    mesh = lagging()
+    assert [] == range_read(mesh, reader, "item-", level="all")
+    assert sent == len(listed(mesh, "b", ""))
+    for _ in range(9):
+        mesh.advance(0.5)
+        mesh.drain()
+    assert [Committed("range 0")] == told(mesh, reader, "range 0")
+    assert len(ITEMS) == len(listed(mesh, "b", ""))
