@@ -1,7 +1,8 @@
 """The latency of jobs at a fixed 100 a second for a minute, beside a node that writes no checkpoints.
 
-Each side is one node with its host. A minute of jobs includes two checkpoints. A latency lasts from the time at which
-the job was due until its result has arrived. The ratio is the baseline's p99 divided by the node's.
+Each side is one node with its host, and runs for thirty times `--seconds`. A minute of jobs includes two checkpoints. A
+latency lasts from the time at which the job was due until its result has arrived. The ratio is the baseline's p99
+divided by the node's.
 """
 
 import functools
@@ -20,7 +21,6 @@ from crdtmesh.sdk import Client
 CASES: Final = ("jobs",)
 
 JOBS_PER_S: Final = 100
-SECONDS: Final = 60
 _IN_FLIGHT_MAX: Final = 256
 
 
@@ -49,13 +49,14 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 
 
 def _latencies_ms(options: Options, module: str) -> list[float]:
-    progress(f"checkpoints: {SECONDS} s of jobs at {module}")
+    seconds = 30 * options.seconds
+    progress(f"checkpoints: {seconds:.0f} s of jobs at {module}")
     with Children(options.scratch_parent) as children:
         node = start_node(children, "jobs", actors="benchmarks.actors:system", module=module)
-        return sorted(1e3 * latency_s for latency_s in run_loop(_run_jobs(str(node.ready["grpc"]))))
+        return sorted(1e3 * latency_s for latency_s in run_loop(_run_jobs(str(node.ready["grpc"]), seconds)))
 
 
-async def _run_jobs(address: str) -> list[float]:
+async def _run_jobs(address: str, seconds: float) -> list[float]:
     async with Client(address) as mesh:
         await host_ready(functools.partial(mesh.invoke, SYSTEM_NAME, ECHOES[0], "echo", ""))
 
@@ -64,4 +65,4 @@ async def _run_jobs(address: str) -> list[float]:
             verify("text", await submitted.result())
 
         await run_job()  # the first job waits for the node's lease
-        return await paced(run_job, JOBS_PER_S, Job(concurrency=_IN_FLIGHT_MAX, seconds=SECONDS))
+        return await paced(run_job, JOBS_PER_S, Job(concurrency=_IN_FLIGHT_MAX, seconds=seconds))

@@ -8,6 +8,8 @@ rate is the changed keys per second of both sides' steps together.
 - `hours`: it has trimmed half of them, so it transfers whole shards.
 - `hours_expiring`: the same, and each key has a ttl.
 - `minute_hot`: the same number of updates goes to a thousandth of the keys.
+
+A run with fewer `--keys` has fewer shards too, because the longest step depends on the size of a shard.
 """
 
 import gc
@@ -130,9 +132,10 @@ def returned(case: str, count: int, options: ReplicationOptions) -> SteppedMesh:
 def run(children: Children, options: Options) -> Iterator[Line]:
     """Yields a line for each case and node."""
     count = min(options.keys, KEYS_MAX)
+    shards = max(1, ReplicationOptions().shards * count // KEYS_MAX)
     for case in filter(options.wants, CASES):
         progress(f"returning {case}: writing {count:,} keys twice")
-        mesh = returned(case, count, ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN))
+        mesh = returned(case, count, ReplicationOptions(shards=shards, offload_bytes_min=OFFLOAD_BYTES_MIN))
         for name, role in (("a", "stayed"), ("b", "returned")):
             yield Line(
                 bench="returning",
