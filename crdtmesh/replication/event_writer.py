@@ -6,7 +6,7 @@ module.
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -30,6 +30,7 @@ from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.operation_ids import EXPIRY_MARK, IDS_MARK, SEPARATOR
+from crdtmesh.replication.state.prepared_joins import ExpiryTimes
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
@@ -197,29 +198,38 @@ class EventWriter:
         """Emits `Changed` for each entry that a message of `size_bytes` changed."""
         if not changes:
             return
-        self._record_changes(changes, size_bytes)
+        self._record_changes(changes, (), size_bytes)
         self._kernel.events.extend([Changed(entry.key, touched, False, entry.version) for entry, touched in changes])
         if changes[0][0].key.system == MESH_SYSTEM:
             self._kernel.recheck_voter_lists()
 
-    def _record_changes(self, changes: Sequence[Change], size_bytes: int) -> None:
+    def _record_changes(self, changes: Sequence[Change], scheduled: Container[int], size_bytes: int) -> None:
         """Updates each entry's expiry schedule, the disk format that it needs, and its size estimate.
 
-        The estimate grows by an equal share of the message's size.
+        The estimate grows by an equal share of the message's size. `scheduled` has the numbers of the entries whose
+        expiry times are already in the schedule.
         """
         for entry, _ in changes:
             entry.size_bytes += size_bytes // len(changes)
-            self._expiry.on_changed(entry)
+            if entry.number not in scheduled:
+                self._expiry.on_changed(entry)
             self.formats.check(entry.name, entry.store)
 
-    def announce_transfer(self, shard: Shard, changes: Sequence[Change], rows: NamedRows, size_bytes: int) -> None:
+    def announce_transfer(
+        self, shard: Shard, changes: Sequence[Change], rows: NamedRows, times: ExpiryTimes, size_bytes: int
+    ) -> None:
         """Emits `Changed` for the entries of a shard transfer: at once, or in steps if there are many.
 
         Changes of `_mesh` and of durable work are never delayed, because they decide who votes and what work is left.
 
         Args:
             rows: further entries, which arrived as encoded rows.
+            times: the new expiry times that are already decoded.
         """
+        events = self._kernel.events
+        first = len(events)
+        for key, expires_ms in times.values():
+            self._expiry.schedule(key, expires_ms)
         self.formats.check_rows(shard, rows)
         if shard.system == MESH_SYSTEM or len(changes) + len(rows) <= ANNOUNCED_PER_STEP:
             self.announce(changes, size_bytes)
@@ -227,13 +237,15 @@ class EventWriter:
             if shard.system == MESH_SYSTEM:
                 self._kernel.recheck_voter_lists()
             return
-        self._record_changes(changes, size_bytes)
+        self._record_changes(changes, times, size_bytes)
         versions: dict[EntryKey, int] = {}
         for entry, touched in changes:
             if _may_be_delayed(entry.key.key):
                 versions[entry.key] = entry.version
             else:
                 self._kernel.emit(Changed(entry.key, touched, False, entry.version))
+        # The schedule has reported each expired entry that is visible again. After a long absence that may be all.
+        events[first:] = [each for each in events[first:] if not (isinstance(each, Changed) and each.key in versions)]
         self._kernel.emit(ChangesDelayed(shard.system, partial(_version_in, versions, rows)))
         self._delayed.append(_changes_of(shard.system, versions, rows))
         self.announce_delayed()

@@ -24,7 +24,7 @@ wall clock cannot make a retry unsafe.
 """
 
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core import values
@@ -65,6 +65,12 @@ NEVER_DUE_MS: Final = 1 << 62
 def expiry_key(key: EntryKey) -> EntryKey:
     """Returns the key of the hidden entry that stores an entry's expiry time."""
     return EntryKey(key.system, f"{key.key}{EXPIRY_MARK}{key.type_name}", EXPIRY_TYPE)
+
+
+def expiring_key(companion: EntryKey) -> EntryKey | None:
+    """The inverse of `expiry_key`. Returns None if the entry stores no expiry time."""
+    name, mark, type_name = companion.key.partition(EXPIRY_MARK)
+    return EntryKey(companion.system, name, type_name) if mark and companion.type_name == EXPIRY_TYPE else None
 
 
 def checked_ttl(key: EntryKey, ttl_ms: int) -> int:
@@ -123,6 +129,8 @@ class Expiry:
         self._queue: KeyedHeap[EntryKey] = KeyedHeap()
         # For each hidden entry that holds operation ids, the monotonic time of its last change.
         self._ids: dict[EntryKey, int] = {}
+        # The entries that `hide` has hidden. Without it, each new expiry time would have to look up its entry.
+        self._hidden: set[EntryKey] = set()
         self.wall_ms, self.now_ns = wall_ms, now_ns
         self.due_ms = NEVER_DUE_MS
 
@@ -168,23 +176,22 @@ class Expiry:
         """
         if SEPARATOR not in companion.name.key and not companion.is_hidden:
             return
-        name, mark, type_name = companion.name.key.partition(EXPIRY_MARK)
-        if not mark:
-            if name.endswith(IDS_MARK):
-                self._track_ids(companion)
-            elif companion.is_hidden:
-                self._refresh(companion.key)
-            return
-        is_expiry = companion.name.type_name == EXPIRY_TYPE
-        self._refresh(EntryKey(companion.key.system, name, type_name), companion if is_expiry else None)
+        key = companion.key
+        if (expiring := expiring_key(key)) is not None:
+            self.schedule(expiring, expires_ms(companion))
+        elif key.key.endswith(IDS_MARK):
+            self._track_ids(companion)
+        elif companion.is_hidden:
+            self.schedule(key, expires_ms(self._systems.entry(expiry_key(key))))
 
-    def _refresh(self, key: EntryKey, companion: Entry | None = None) -> None:
-        """Rereads an entry's expiry time, and queues the entry for that time.
+    def schedule(self, key: EntryKey, separate_ms: int | None) -> None:
+        """Queues an entry for its expiry time. `separate_ms` is the time that its hidden entry stores now, if any.
 
         A register that is marked as deleted is hidden at once. Any other entry becomes visible again if its time has
-        changed. `companion` is the hidden entry that stores the time; passing it saves a lookup.
+        changed.
         """
-        before_ms, expires_ms = self._due.pop(key, None), self._stated_ms(key, companion)
+        before_ms, embedded_ms = self._due.pop(key, None), self._embedded_ms(key)
+        expires_ms = separate_ms if embedded_ms is None else embedded_ms
         is_gone = expires_ms == GONE_MS
         if is_gone:
             expires_ms = self.wall_ms  # the value was deleted, so treat it as expiring now, which starts its removal
@@ -198,11 +205,14 @@ class Expiry:
         elif expires_ms != before_ms:
             self._show(key)
 
-    def _stated_ms(self, key: EntryKey, companion: Entry | None = None) -> int | None:
+    def _stated_ms(self, key: EntryKey) -> int | None:
         """Returns an entry's expiry time, or None. A time embedded in the value overrides one stored separately."""
+        embedded_ms = self._embedded_ms(key)
+        return expires_ms(self._systems.entry(expiry_key(key))) if embedded_ms is None else embedded_ms
+
+    def _embedded_ms(self, key: EntryKey) -> int | None:
         entry = self._systems.entry(key) if key.type_name == REGISTER_TYPE else None
-        until_ms = None if entry is None else until_in(entry.store)
-        return expires_ms(companion or self._systems.entry(expiry_key(key))) if until_ms is None else until_ms
+        return None if entry is None else until_in(entry.store)
 
     def _track_ids(self, entry: Entry) -> None:
         if entry.is_bottom:
@@ -293,6 +303,7 @@ class Expiry:
         entry = self._systems.entry(key)
         if entry is not None and not entry.is_hidden and not entry.is_bottom:
             entry.is_hidden = True
+            self._hidden.add(key)
             entry.version += 1
             self._changed(Changed(key, WHOLE, False, entry.version, is_expired=is_expired))
 
@@ -303,6 +314,9 @@ class Expiry:
 
     def _show(self, key: EntryKey) -> None:
         """Unhides an entry. If its new expiry time has passed too, it is hidden again when it is dequeued."""
+        if key not in self._hidden:
+            return
+        self._hidden.remove(key)
         entry = self._systems.entry(key)
         if entry is not None and entry.is_hidden:
             entry.is_hidden = False
@@ -312,10 +326,13 @@ class Expiry:
 
 def expires_ms(companion: EntryView | None) -> int | None:
     """Returns the latest of the concurrent times in an entry that stores an expiry time, or None if it has none."""
-    if companion is None:
-        return None
+    return None if companion is None else latest_ms(companion.store)
+
+
+def latest_ms(store: Any) -> int | None:
+    """Like `expires_ms`, for the CRDT state of such an entry."""
     latest: int | None = None
-    for canonical in companion.store.values():
+    for canonical in store.values():
         time = values.decode(canonical)
         if isinstance(time, int) and time != INSIDE_MS and (latest is None or time > latest):
             latest = time

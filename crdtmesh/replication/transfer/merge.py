@@ -19,8 +19,9 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot
 from crdtmesh.replication.pacing import RANGES_PER_ENTRY
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.events import EntryName, EntryState, Offered
+from crdtmesh.replication.state.expiry import expiring_key, latest_ms
 from crdtmesh.replication.state.named_rows import NamedRows
-from crdtmesh.replication.state.prepared_joins import PreparedJoins
+from crdtmesh.replication.state.prepared_joins import ExpiryTimes, PreparedJoins
 from crdtmesh.replication.state.rows import read_row
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.transfer import lost_parts
@@ -37,11 +38,13 @@ class Taken(NamedTuple):
         changes: the entries that changed, excluding those in `cold`.
         cold: the entries that were added in their disk format, without decoding.
         lost: the names of the entries whose lost parts were restored (`lost_parts`).
+        expiry_times: the new expiry times that were decoded ahead of the commit.
     """
 
     changes: list[Change]
     cold: NamedRows
     lost: list[EntryName]
+    expiry_times: ExpiryTimes
 
 
 class Merge:
@@ -127,7 +130,7 @@ class Merge:
             if found.whole:
                 return 1
             store = found.states[0].store
-        prepared.stores[entry.number] = self._joined(entry, store)
+        self._prepare_join(prepared, entry, store)
         self._prepared_states[entry.number] = self._states.pop(state.name)
         new = state.context.difference(takeover.low).difference(shard.known)
         for first, last in new.intervals():
@@ -144,14 +147,15 @@ class Merge:
             entry = shard.entries.numbered(number)
             if entry is not None and entry.name not in self._states and not self._rows.has(*entry.name):
                 self._pin(entry)
-                prepared.stores[number] = self._joined(entry, entry.data_type.bottom())
+                self._prepare_join(prepared, entry, entry.data_type.bottom())
                 yield 1 + entry.size_bytes // _ENTRY_BYTES
 
-    def _joined(self, entry: Entry, theirs: Any) -> Any:
-        """Returns the join of an entry with the sender's state, or None if it equals the entry's state."""
+    def _prepare_join(self, prepared: PreparedJoins, entry: Entry, theirs: Any) -> None:
         ours = entry.data_type.copy(entry.store)
         store, touched = entry.data_type.absorb(ours, self._shard.known, Delta(theirs, self.takeover.known))
-        return store if touched else None
+        prepared.stores[entry.number] = store if touched else None
+        if touched and (expiring := expiring_key(entry.key)) is not None:
+            prepared.expiry_times[entry.number] = expiring, latest_ms(store)
 
     def _pin(self, entry: Entry) -> None:
         self._shard.pin(entry)
@@ -170,6 +174,7 @@ class Merge:
         arrived = shard.known.difference(self._known_before).intersection(self.takeover.known)
         self.takeover = takeover = self.takeover._replace(late=self.takeover.late.union(arrived))
         detects_losses = lost_parts.can_detect(shard, takeover.low)
+        expiry_times = {} if shard.prepared is None else shard.prepared.expiry_times
         if shard.prepared is not None:
             self._take_back(shard.prepared, is_all=detects_losses != self._detects_losses)
         for name in self._rows_to_join():
@@ -187,12 +192,13 @@ class Merge:
         changes = shard.take_over(offered, found.states, buckets=buckets, rows=self._rows)
         changes += map(shard.put_back, found.whole)
         self._add_spans(len(self._spans))
-        return Taken(changes, self._rows, [state.name for state in found.whole])
+        return Taken(changes, self._rows, [state.name for state in found.whole], expiry_times)
 
     def _take_back(self, prepared: PreparedJoins, *, is_all: bool) -> None:
         """Leaves the entries to `commit` that have changed since their join, or all if the rules have changed."""
         if is_all:
             prepared.stores.clear()
+            prepared.expiry_times.clear()
         numbers: Sequence[int] = list(self._prepared_states) if is_all else sorted(prepared.changed)
         for number in numbers:
             if number not in prepared.stores and (state := self._prepared_states.get(number)) is not None:

@@ -237,7 +237,8 @@ class Transfer:
             event_writer.log(message)
         body = body_of(shard.table, shard_wire.TAKEOVER.write, merge.takeover)
         event_writer.log(wire.header(wire.Kind.TAKEOVER, kernel.systems.shards, shard.system) + body)
-        event_writer.announce_transfer(shard, taken.changes, taken.cold, sum(map(len, complete.messages)))
+        size_bytes = sum(map(len, complete.messages))
+        event_writer.announce_transfer(shard, taken.changes, taken.cold, taken.expiry_times, size_bytes)
         if taken.lost:
             kernel.alarm("entry_restored", self.auditor.record_restored(taken.lost, shard.system, source))
         took_ns = kernel.now_ns - complete.began_ns

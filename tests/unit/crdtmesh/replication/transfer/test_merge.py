@@ -2,9 +2,12 @@
 
 import pytest
 
+from crdtmesh.replication import event_writer
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey, ShardTaken
+from crdtmesh.replication.state import expiry
 from crdtmesh.replication.state.prepared_joins import PreparedJoins
+from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import Mesh, add, remove
 
 KEYS = [EntryKey("shop", f"list-{number}", "ORSet") for number in range(24)]
@@ -27,10 +30,15 @@ def merging():
     for key in EXTENDED:
         mesh.update("a", key, add("new"))
     mesh.drain()
+    return prepared(mesh, len(KEYS))
+
+
+def prepared(mesh, count):
+    """Links "a" and "b", and drives them until "b" has computed `count` joins."""
     mesh.connect("a", "b")
     b, shard = mesh["b"], mesh.shard("b", REPLACED)
     b.events.clear()
-    while shard.prepared is None or len(shard.prepared.stores) < len(KEYS):
+    while shard.prepared is None or len(shard.prepared.stores) < count:
         mesh.advance(0.01)
         mesh["a"].sync()
         for message in mesh.take_sent("a"):
@@ -99,3 +107,53 @@ def test_merged_node_can_repair_a_peer_from_its_index():
 
     assert len(EXTENDED) == len(owners(ours))
     assert owners(theirs) == owners(ours)
+
+
+def write(mesh, name, key, ttl_s):
+    mesh[name].replica.apply(Update(key, [add(ttl_s)], ttl_ms=1_000 * ttl_s), wall_ms=mesh.wall_ms)
+
+
+def merging_expiry_times(first_ttl_s):
+    """Like `merging`, for a transfer that extends the ttl of every key."""
+    mesh = Mesh("ab", options=ReplicationOptions(shards=1, step_entries=4))
+    mesh.connect_all()
+    for key in KEYS:
+        write(mesh, "a", key, first_ttl_s)
+    mesh.settle()
+    mesh.disconnect("a", "b")
+    for key in KEYS:
+        write(mesh, "a", key, 9_000)
+    mesh["a"].sync()
+    mesh.forget_all("a")
+    mesh.advance(1.5)
+    return prepared(mesh, 2 * len(KEYS))
+
+
+@pytest.mark.stand_in
+def test_commit_schedules_expiry_times_without_decoding_them(monkeypatch):
+    mesh = merging_expiry_times(600)
+    assert mesh["b"].replica.expires_ms(REPLACED) < mesh["a"].replica.expires_ms(REPLACED)
+    monkeypatch.setattr(event_writer, "ANNOUNCED_PER_STEP", 4)
+    monkeypatch.setattr(expiry, "latest_ms", pytest.fail)
+    mesh["b"].sync()
+    assert [*map(mesh["a"].replica.expires_ms, KEYS)] == [*map(mesh["b"].replica.expires_ms, KEYS)]
+
+
+def test_ttl_that_is_extended_between_the_steps_wins_over_the_transferred_one():
+    mesh = merging_expiry_times(600)
+    write(mesh, "b", REPLACED, 20_000)
+    extended_ms = mesh["b"].replica.expires_ms(REPLACED)
+    mesh["b"].sync()
+    assert 1 == len(mesh["b"].of(ShardTaken))
+    assert extended_ms == mesh["b"].replica.expires_ms(REPLACED)
+
+
+@pytest.mark.stand_in
+def test_expired_entries_whose_ttl_was_extended_show_at_once_and_are_announced_in_steps(monkeypatch):
+    mesh = merging_expiry_times(1)
+    assert not any(map(mesh["b"].replica.read, KEYS))
+    monkeypatch.setattr(event_writer, "ANNOUNCED_PER_STEP", 4)
+    mesh["b"].events.clear()
+    mesh["b"].sync()
+    assert all(map(mesh["b"].replica.read, KEYS))
+    assert 4 == len(mesh["b"].of(Changed))
