@@ -11,7 +11,7 @@ majority then has a node that kept its rights.
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from crdtmesh.common.entry_keys import key_text
@@ -41,6 +41,9 @@ _ASK_TIMEOUT_NS: Final = 1_000_000_000
 AT_ONCE: Final = 16
 """Counters to handle before yielding to the event loop. That takes about 30 ms if each has a hundred unfolded rows."""
 
+RightsIn = Callable[[Replica, Sequence[EntryKey], Sequence[str]], Mapping[str, Mapping[EntryKey, int]]]
+"""Finds the rights of the given runs in the given counters, as `held_in` and `reclaimable` do."""
+
 
 async def transfer_rights(engine: Engine, peers: Collection[str], *, wall_ms: int, will_return: bool = False) -> int:
     """Transfers this node's bounded-counter rights to the first peer that responds. Returns the number of counters.
@@ -52,7 +55,7 @@ async def transfer_rights(engine: Engine, peers: Collection[str], *, wall_ms: in
         will_return: the node is a voter that can start again on this disk, so it may keep its rights.
     """
     own = engine.replica.replica_id.hex()
-    rights = held(engine.replica, {own}).get(own)
+    rights = (await scan(engine.replica, held_in, list(all_counters(engine.replica)), [own])).get(own)
     if not rights:
         return 0
     try:
@@ -123,6 +126,19 @@ async def first_answer(engine: Engine, peers: Iterable[str], key: EntryKey) -> t
             question.cancel()
         await asyncio.gather(*questions, return_exceptions=True)
     return None
+
+
+async def scan(
+    replica: Replica, rights_in: RightsIn, counters: Sequence[EntryKey], runs: Sequence[str]
+) -> dict[str, dict[EntryKey, int]]:
+    """Returns the rights of these runs in these counters, and yields to the event loop in between."""
+    found: dict[str, dict[EntryKey, int]] = {}
+    for begin in range(0, len(counters), AT_ONCE):
+        if begin:
+            await asyncio.sleep(0)
+        for run, amounts in rights_in(replica, counters[begin : begin + AT_ONCE], runs).items():
+            found.setdefault(run, {}).update(amounts)
+    return found
 
 
 def held(replica: Replica, replica_ids: set[str]) -> dict[str, dict[EntryKey, int]]:

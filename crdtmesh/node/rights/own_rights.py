@@ -32,7 +32,16 @@ from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.node.background import start_task
-from crdtmesh.node.rights.counter_rights import AT_ONCE, all_counters, held, held_in, pay_rivals, reclaimable
+from crdtmesh.node.rights.counter_rights import (
+    AT_ONCE,
+    RightsIn,
+    all_counters,
+    held,
+    held_in,
+    pay_rivals,
+    reclaimable,
+    scan,
+)
 from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS, NodeFiles
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
@@ -84,7 +93,6 @@ _IN_FLIGHT_MAX: Final = 256
 
 # The rights of each run, by counter.
 _Rights = Mapping[str, Mapping[EntryKey, int]]
-_RightsIn = Callable[[Replica, Sequence[EntryKey], Sequence[str]], _Rights]
 
 
 class NeverCopied(NamedTuple):
@@ -234,17 +242,8 @@ class OwnRights:
     async def _reclaimable(self) -> _Rights:
         return await self._scan(reclaimable, list(all_counters(self._engine.replica)))
 
-    async def _scan(self, rights_in: _RightsIn, counters: Sequence[EntryKey]) -> _Rights:
-        """Returns the rights of the earlier runs in these counters, and yields to the event loop in between."""
-        found: dict[str, dict[EntryKey, int]] = {}
-        for begin in range(0, len(counters), AT_ONCE):
-            if begin:
-                await asyncio.sleep(0)
-            for run, amounts in rights_in(
-                self._engine.replica, counters[begin : begin + AT_ONCE], self._earlier
-            ).items():
-                found.setdefault(run, {}).update(amounts)
-        return found
+    async def _scan(self, rights_in: RightsIn, counters: Sequence[EntryKey]) -> _Rights:
+        return await scan(self._engine.replica, rights_in, counters, self._earlier)
 
     async def _keep_taking_back(self, calls: PendingCalls, rights_of: Callable[[], Awaitable[_Rights]]) -> None:
         """Reclaims the counter rights of earlier processes once this node has caught up and a majority responds."""

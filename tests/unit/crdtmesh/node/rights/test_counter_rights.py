@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Sequence
+from unittest.mock import Mock
 
 import pytest
 
@@ -130,3 +131,15 @@ async def test_voter_keeps_its_rights_if_the_voters_that_are_off_could_form_a_ma
     await counter_rights.transfer_rights(three["a"], ["b", "c"], wall_ms=1_000, will_return=will_return)
 
     assert kept == own_rights(three["a"].replica, KEY)
+
+
+async def test_stopping_node_scans_its_counters_in_bounded_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    engine, count = engines("a", "b")["a"], 3 * counter_rights.AT_ONCE
+    for number in range(count):
+        change(engine, KEY._replace(key=f"stock-{number}"), "increment", 1)
+    scans = Mock(wraps=counter_rights.held_in)
+    monkeypatch.setattr(counter_rights, "held_in", scans)
+    transfer = asyncio.create_task(counter_rights.transfer_rights(engine, ["b"], wall_ms=1_000))
+    await asyncio.sleep(0)
+    assert [counter_rights.AT_ONCE] == [len(list(call.args[1])) for call in scans.call_args_list]
+    assert count == await transfer
