@@ -15,6 +15,12 @@ SPAWNED_PREFIX: Final = "spawned\x1f"
 NAMESAKE_PREFIX: Final = "namesake\x1f"
 """Like `SPAWNED_PREFIX`, for an instance whose name another template has too. Separator and template come last."""
 
+TIMED_PREFIX: Final = "timed\x1f"
+"""Prefix of the keys in `MESH_SYSTEM` that register the actors with timers."""
+
+SCHEDULE_PREFIX: Final = "schedule\x1f"
+"""Prefix of the keys in `MESH_SYSTEM` that hold the durable calls which belong to no actor's state."""
+
 ALIASES_KEY: Final = "aliases"
 """The key in `MESH_SYSTEM` of the map from new names to stored names; see `runtime.registry.aliases`."""
 

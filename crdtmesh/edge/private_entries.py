@@ -6,17 +6,17 @@ hides the arguments.
 
 from __future__ import annotations
 
+from crdtmesh.common.entry_keys import SCHEDULE_PREFIX
 from crdtmesh.edge.access import current, is_operator
 from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.state.operation_ids import SEPARATOR
-from crdtmesh.runtime.durable.task import PREFIX
 from crdtmesh.runtime.errors import ErrorCode
 
 
 def is_private(system: str, key: str) -> bool:
     """Whether the entries under a key are hidden from the current caller."""
-    is_own = SEPARATOR in key or (system == MESH_SYSTEM and key.startswith(PREFIX))
+    is_own = SEPARATOR in key or (system == MESH_SYSTEM and key.startswith(SCHEDULE_PREFIX))
     return is_own and not is_operator(current())
 
 

@@ -12,6 +12,7 @@ from itertools import islice
 from typing import Final
 
 from crdtmesh.common.durations import NEVER_MS, SYNC_MS
+from crdtmesh.common.entry_keys import NAMESAKE_PREFIX, SCHEDULE_PREFIX, SPAWNED_PREFIX, TIMED_PREFIX
 from crdtmesh.crdts.core.base import WHOLE
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.persistence.base import LogRecord, Record
@@ -26,6 +27,7 @@ from crdtmesh.replication.outputs import ROW_VERSION, Changed, ChangesDelayed, E
 from crdtmesh.replication.push.outbox import FrameEncoder
 from crdtmesh.replication.push.recent_frames import RecentFrames
 from crdtmesh.replication.push.tree import Relay, RelayBatch
+from crdtmesh.replication.state.durable_calls import JOB_PREFIX
 from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.named_rows import NamedRows
@@ -42,6 +44,11 @@ _PAUSE_TIMER: Final = (Timer.WRITE, "pause")
 # `Changed` events of a shard transfer in one loop iteration. The runtime decodes each changed register, so a step takes
 # about 10 ms, and a large shard at once would take seconds.
 ANNOUNCED_PER_STEP: Final = 256
+
+# The entries of `_mesh` whose number grows with the application: instances, their timers, clients' calls and jobs. The
+# runtime reads such an entry again before it acts on it, so a late `Changed` is like a late transfer.
+_NUMEROUS: Final = (SPAWNED_PREFIX, NAMESAKE_PREFIX, TIMED_PREFIX, SCHEDULE_PREFIX, JOB_PREFIX)
+_NUMEROUS_BYTES: Final = tuple(prefix.encode() for prefix in _NUMEROUS)
 
 
 class EventWriter:
@@ -220,7 +227,8 @@ class EventWriter:
     ) -> None:
         """Emits `Changed` for the entries of a shard transfer: at once, or in steps if there are many.
 
-        Changes of `_mesh` and of durable work are never delayed, because they decide who votes and what work is left.
+        Changes of outbox calls, of messages and of the rest of `_mesh` (see `_NUMEROUS`) are never delayed, because
+        they decide who votes, and in which order work runs.
 
         Args:
             rows: further entries, which arrived as encoded rows.
@@ -231,19 +239,22 @@ class EventWriter:
         for key, expires_ms in times.values():
             self._expiry.schedule(key, expires_ms)
         self.formats.check_rows(shard, rows)
-        if shard.system == MESH_SYSTEM or len(changes) + len(rows) <= ANNOUNCED_PER_STEP:
+        is_mesh = shard.system == MESH_SYSTEM
+        if is_mesh:
+            self._kernel.recheck_voter_lists()
+        if len(changes) + len(rows) <= ANNOUNCED_PER_STEP:
             self.announce(changes, size_bytes)
             self._kernel.events.extend(_changes_of(shard.system, {}, rows))
-            if shard.system == MESH_SYSTEM:
-                self._kernel.recheck_voter_lists()
             return
         self._record_changes(changes, times, size_bytes)
         versions: dict[EntryKey, int] = {}
         for entry, touched in changes:
-            if _may_be_delayed(entry.key.key):
+            if _may_be_delayed(entry.key.key, is_mesh):
                 versions[entry.key] = entry.version
             else:
                 self._kernel.emit(Changed(entry.key, touched, False, entry.version))
+        if is_mesh:
+            events.extend(_urgent_changes_of(rows))
         # The schedule has reported each expired entry that is visible again. After a long absence that may be all.
         events[first:] = [each for each in events[first:] if not (isinstance(each, Changed) and each.key in versions)]
         self._kernel.emit(ChangesDelayed(shard.system, partial(_version_in, versions, rows)))
@@ -385,8 +396,18 @@ class EventWriter:
                         outbox.push(head + body, peer)
 
 
-def _may_be_delayed(key: str) -> bool:
-    """Returns True for the key of an ordinary entry, of an expiry time or of operation ids."""
+def _urgent_changes_of(rows: NamedRows) -> Iterator[Changed]:
+    """Yields the changes of the rows of `_mesh` that must not be delayed. They are repeated with the other rows."""
+    for type_name, keys in rows.by_type.items():
+        for key in keys:
+            if not key.startswith(_NUMEROUS_BYTES):
+                yield Changed(EntryKey(MESH_SYSTEM, key.decode(), type_name), WHOLE, False, ROW_VERSION)
+
+
+def _may_be_delayed(key: str, is_mesh: bool) -> bool:
+    """Returns True for the key of an ordinary entry, an expiry time or operation ids. In `_mesh`, see `_NUMEROUS`."""
+    if is_mesh:
+        return key.startswith(_NUMEROUS)
     return SEPARATOR not in key or EXPIRY_MARK in key or key.endswith(IDS_MARK)
 
 

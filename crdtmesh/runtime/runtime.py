@@ -618,8 +618,12 @@ class Runtime:
                 self._stranded.changed(key)
 
     def changes_delayed(self, event: ChangesDelayed) -> None:
-        """Reports transferred states to their activations at once, because a state may come from a higher ballot."""
-        for key in list(self._lifecycle.by_key):
+        """Handles the transferred changes of active actors and of unfinished jobs at once.
+
+        A state may come from a higher ballot, and a job may have ended or got another owner or due time.
+        """
+        jobs = self.jobs.unfinished_keys() if event.system == MESH_SYSTEM else []
+        for key in [*self._lifecycle.by_key, *jobs]:
             if key.system == event.system and (version := event.version_of(key)):
                 self.state_changed(key, WHOLE, version)
 

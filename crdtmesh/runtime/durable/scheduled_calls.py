@@ -14,6 +14,7 @@ from typing import Any, Final
 from msgpack import ExtType, unpackb
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
+from crdtmesh.common.entry_keys import SCHEDULE_PREFIX
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.scalars import pack_header, unpack_scalars
@@ -27,7 +28,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.messages.source import DurableMessages
-from crdtmesh.runtime.durable.task import PREFIX, TIME_MS_MAX, ScheduledCall, due_time_of
+from crdtmesh.runtime.durable.task import TIME_MS_MAX, ScheduledCall, due_time_of
 from crdtmesh.runtime.state.durable_calls import CallKind, decode_details, mark_if_immediate
 
 __all__ = ["RECHECK_NS", "ScheduledCall", "ScheduledCalls", "is_client_call", "schedule_in"]
@@ -78,7 +79,7 @@ class ScheduledCalls:
 
     def stored(self) -> list[EntryKey]:
         """Returns the keys of all calls and jobs, without decoding them. Complexity: O(keys of the replica)."""
-        return [*self._replica.keys(MESH_SYSTEM, PREFIX, _TYPE), *self._replica.kept_calls()]
+        return [*self._replica.keys(MESH_SYSTEM, SCHEDULE_PREFIX, _TYPE), *self._replica.kept_calls()]
 
     def add(self, at_ms: int, call: PlainValue, *, wall_ms: int, now_ms: int) -> tuple[EntryKey, EventRun | None]:
         """Stores a call in the internal system `_mesh`. Returns its key, and the replication event that wrote it.
@@ -94,7 +95,7 @@ class ScheduledCalls:
         """
         self._last += 1
         name = mark_if_immediate(f"{self._run}{self._last:x}", at_ms, now_ms=now_ms)
-        key = EntryKey(MESH_SYSTEM, f"{PREFIX}{min(at_ms, TIME_MS_MAX):016x}\x1f{name}", _TYPE)
+        key = EntryKey(MESH_SYSTEM, f"{SCHEDULE_PREFIX}{min(at_ms, TIME_MS_MAX):016x}\x1f{name}", _TYPE)
         result = self._replica.update(key, [Operation("set", (call,))], ticket=None, wall_ms=wall_ms)
         return key, result.event
 
@@ -231,7 +232,7 @@ def _shallow_items(item: object) -> list[Any]:
 
 def is_client_call(key: EntryKey) -> bool:
     """Whether an entry of the system `_mesh` is a call that `ScheduledCalls.add` has stored."""
-    return key.type_name == _TYPE and key.key.startswith(PREFIX)
+    return key.type_name == _TYPE and key.key.startswith(SCHEDULE_PREFIX)
 
 
 def schedule_in(key: EntryKey, value: Any) -> ScheduledCall | None:

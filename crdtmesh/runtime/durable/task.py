@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, Protocol
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
+from crdtmesh.common.entry_keys import SCHEDULE_PREFIX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
@@ -12,9 +13,6 @@ from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, NO_DELAY_MARK, NOTHING, CallDetails, CallKind, stored_call
-
-PREFIX: Final = "schedule\x1f"
-"""The key prefix of the durable calls that belong to no actor's state, and are stored in the system `_mesh`."""
 
 TIME_MS_MAX: Final = (1 << 63) - 1
 """The latest due time of a task: the largest signed 64-bit integer. A key holds the time as 16 hexadecimal digits."""
@@ -119,7 +117,7 @@ def due_time_of(key: EntryKey) -> int:
 
 def time_of(key: EntryKey) -> int:
     """Returns the time in a task's key, in Unix milliseconds."""
-    name = key.key.partition(CALLS_MARK)[2] or key.key.removeprefix(PREFIX)
+    name = key.key.partition(CALLS_MARK)[2] or key.key.removeprefix(SCHEDULE_PREFIX)
     try:
         return int(name[:16], 16)
     except ValueError:

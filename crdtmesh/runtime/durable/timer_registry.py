@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
+from crdtmesh.common.entry_keys import TIMED_PREFIX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
@@ -17,9 +18,6 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 
 _SEPARATOR: Final = "\x1f"
-# The key prefix of the registry's entries in `_mesh`. No name may contain the separator, so these keys cannot collide
-# with others.
-_PREFIX: Final = f"timed{_SEPARATOR}"
 _TYPE: Final = "EWFlag"
 
 # The most actors whose owner is checked in one loop iteration. A check costs one hash of about 1 µs for each node that
@@ -37,7 +35,7 @@ class TimerRegistry:
         self._candidates: deque[ActorAddress] = deque()
         # The newly spawned instances among the candidates. They are checked although they are not in `_known` yet.
         self._spawned: dict[ActorAddress, None] = {}
-        for key in sorted(replica.keys(MESH_SYSTEM, _PREFIX)):
+        for key in sorted(replica.keys(MESH_SYSTEM, TIMED_PREFIX)):
             self.changed(key)
 
     def __contains__(self, actor: ActorAddress) -> bool:
@@ -107,11 +105,11 @@ class TimerRegistry:
 
 def registration_key(actor: ActorAddress) -> EntryKey:
     """Returns the key of the flag that is set while an actor's timers run."""
-    return EntryKey(MESH_SYSTEM, _PREFIX + _SEPARATOR.join(actor), _TYPE)
+    return EntryKey(MESH_SYSTEM, TIMED_PREFIX + _SEPARATOR.join(actor), _TYPE)
 
 
 def _actor(key: EntryKey) -> ActorAddress | None:
-    if key.type_name != _TYPE or not key.key.startswith(_PREFIX):
+    if key.type_name != _TYPE or not key.key.startswith(TIMED_PREFIX):
         return None
-    parts = key.key.removeprefix(_PREFIX).split(_SEPARATOR)
+    parts = key.key.removeprefix(TIMED_PREFIX).split(_SEPARATOR)
     return ActorAddress(parts[0], parts[1], parts[2]) if len(parts) == len(ActorAddress._fields) else None

@@ -202,6 +202,10 @@ class Jobs:
         self._arm()
         return True
 
+    def unfinished_keys(self) -> list[EntryKey]:
+        """Returns the keys of the records of all unfinished jobs that this node knows."""
+        return [records.key_of(job) for owner in self._index.owners for job in self._index.owned_by(owner)]
+
     def answered(self, event: TicketEvent) -> None:
         """Handles the voters' response to a consensus request about a job. Ignores other components' tickets."""
         self._agreement.answered(event)

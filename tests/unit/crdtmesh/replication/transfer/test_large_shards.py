@@ -4,6 +4,7 @@ import cProfile
 
 import pytest
 
+from crdtmesh.common.entry_keys import ALIASES_KEY, MESH_SYSTEM, SPAWNED_PREFIX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.event_writer import ANNOUNCED_PER_STEP
 from crdtmesh.replication.options import ReplicationOptions
@@ -58,3 +59,17 @@ def test_each_entry_of_a_large_shard_is_announced_once_and_in_steps():
         mesh.drain()
     assert sorted(KEYS) == sorted(change.key for change in mesh["b"].of(Changed))
     assert ["new"] + ["old"] * (len(KEYS) - 1) == [mesh.value("b", key) for key in KEYS]
+
+
+@pytest.mark.slow
+def test_instances_are_announced_in_steps_and_other_internal_entries_at_once():
+    instances = [EntryKey(MESH_SYSTEM, SPAWNED_PREFIX + key.key, key.type_name) for key in KEYS[:1_024]]
+    overwritten, row = (EntryKey(MESH_SYSTEM, name, "LWWRegister") for name in (ALIASES_KEY, "node"))
+    mesh = transferred([overwritten, *instances, row])
+    announced = {change.key for change in mesh["b"].of(Changed)}
+    assert {overwritten, row} <= announced
+    assert len(announced) < 3 * ANNOUNCED_PER_STEP
+    for _ in range(4):
+        mesh.advance(0.001)
+        mesh.drain()
+    assert set(instances) <= {change.key for change in mesh["b"].of(Changed)}
