@@ -203,7 +203,8 @@ class StateMethods(OfBoth[Mode]):
             ValueError: `write` is not a consistency level; nothing was sent.
         """
         requests = EntryRequests(self, (system, key, type_name), parent, session, timeout)
-        response = await requests.update(operations, operation_id, write, ttl, without_value=without_value)
+        request = requests.prepare_update(operations, operation_id, write, ttl, without_value=without_value)
+        response = await requests.update(request)
         return response.changed, None if without_value else values.plain_from_value(response.value)[1]
 
     @method
@@ -432,7 +433,7 @@ class EntryRequests:
         expires_at = response.expires_at_ms / 1000 if response.HasField("expires_at_ms") else None
         return _entry(response.key, response.value, expires_at=expires_at)
 
-    def update(
+    def prepare_update(
         self,
         operations: Operation | Sequence[Operation],
         operation_id: str,
@@ -440,29 +441,34 @@ class EntryRequests:
         ttl: float | None,
         *,
         without_value: bool,
-    ) -> Coroutine[Any, Any, state_pb2.UpdateStateResponse]:
-        """Changes the entry."""
+    ) -> Parts:
+        """Returns a serialized request for `update`. It may be sent repeatedly."""
         kind = state_pb2.UpdateStateRequest
         self._update_head = self._update_head or self._head(kind, level, ttl, without_value)
         rest = field(2, _encoded(values.mutations_to_bytes, operations))
         if operation_id:
             rest += message_of(kind, operation_id=operation_id).SerializeToString()
-        return self._change("State.Update", Parts(kind, self._update_head, rest))
+        return Parts(kind, self._update_head, rest)
+
+    def update(self, request: Parts) -> Coroutine[Any, Any, state_pb2.UpdateStateResponse]:
+        """Changes the entry."""
+        system, _, _ = self._names
+        return in_session(self._unary, "State.Update", request, self._timeout, session=self._session, system=system)
 
     async def delete(self, level: str | None) -> bool:
         """Removes the entry. Returns whether it existed."""
         kind = state_pb2.DeleteStateRequest
         self._delete_head = self._delete_head or self._head(kind, level)
-        response = await self._change("State.Delete", Parts(kind, self._delete_head))
+        system, _, _ = self._names
+        request = Parts(kind, self._delete_head)
+        response = await in_session(
+            self._unary, "State.Delete", request, self._timeout, session=self._session, system=system
+        )
         return bool(response.found)
 
     def _head(self, kind: Any, level: str | None, *options: Any) -> bytes:
         system, key, type_name = self._names
         return _remembered(_head, kind, system, key, self._parent, type_name, level, self._session is None, *options)
-
-    def _change(self, name: str, request: Parts) -> Coroutine[Any, Any, Any]:
-        system, _, _ = self._names
-        return in_session(self._unary, name, request, self._timeout, session=self._session, system=system)
 
 
 def level_of(text: str | None) -> tuple[values_pb2.Level, values_pb2.LevelOptions]:

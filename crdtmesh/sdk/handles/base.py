@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Generic, TypedDict, TypeVar, cast
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
@@ -15,9 +15,13 @@ from crdtmesh.wire import values
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.state import Session, StateClient
+    from crdtmesh.sdk.transport.multiplex import Parts
 
 Mode = TypeVar("Mode")
 Value = TypeVar("Value")
+
+_IMMUTABLE: Final = frozenset({str, int, bool, bytes})
+_REUSED_BYTES_MAX: Final = 256  # so that an idle handle does not keep a large value in memory
 
 
 class HandleOptions(TypedDict, total=False):
@@ -79,6 +83,9 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
         self._requests = EntryRequests(
             state, names, options.get("parent", ""), options.get("session"), options.get("timeout")
         )
+        # The latest small update, which is often repeated, and its serialized request. They are one attribute, because
+        # the threads of a blocking client may share a handle.
+        self._last: tuple[tuple[Any, ...], Parts | None] = (), None
 
     @method
     async def get(self) -> Value:
@@ -92,12 +99,18 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
         return await self._requests.delete(self._write_level)
 
     async def _do(self, name: str, *arguments: Any, operation_id: str) -> Value:
-        operation = Operation(name, self._records.arguments(name, arguments))
-        is_silent = self._is_silent
-        response = await self._requests.update(
-            operation, operation_id, self._write_level, self._ttl, without_value=is_silent
-        )
-        if is_silent:
+        # The types are part of the comparison, because True, 1 and 1.0 are equal.
+        call = (name, operation_id, *map(type, arguments), *arguments)
+        last_call, request = self._last
+        if request is None or call != last_call:
+            operation = Operation(name, self._records.arguments(name, arguments))
+            request = self._requests.prepare_update(
+                operation, operation_id, self._write_level, self._ttl, without_value=self._is_silent
+            )
+            if len(request.rest) <= _REUSED_BYTES_MAX and _IMMUTABLE.issuperset(map(type, arguments)):
+                self._last = call, request
+        response = await self._requests.update(request)
+        if self._is_silent:
             return cast("Value", None)
         _, value = values.plain_from_value(response.value)
         return self._value(value)

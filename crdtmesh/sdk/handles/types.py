@@ -91,6 +91,9 @@ class CounterHandle(Handle[Mode, int]):
         """
         return await self._do("reset", operation_id=operation_id)
 
+    def _value(self, value: PlainValue) -> int:
+        return value if type(value) is int else super()._value(value)  # a plain count needs no conversion
+
 
 class SetHandle(Clearable[Mode, tuple[T, ...]]):
     """Handle for an `ORSet`, `RWSet`, `TwoPhaseSet` or `GSet`. A `GSet` rejects `remove`."""

@@ -63,6 +63,21 @@ def client(node: Node) -> Client:
     return made
 
 
+async def test_handle_reuses_a_request_only_for_the_same_update(client: Client, node: Node) -> None:
+    register, items = client.register("shops", "note"), [1]
+    for value in (1, 1, True, 1.0, "1", b"1", items):
+        await register.set(value)
+    items.append(2)
+    await register.set(items)
+    for operation_id in ("", "first", "second", ""):
+        await register.set(1, operation_id=operation_id)
+    requests = [request for _, request, _ in node.asked]
+    sent = [values.operations_from_mutations(request.mutations)[0].arguments[0] for request in requests]
+
+    assert "[1, 1, True, 1.0, '1', b'1', (1,), (1, 2)]" == repr(sent[:8])
+    assert ["", "first", "second", ""] == [request.operation_id for request in requests[8:]]
+
+
 async def test_counters_count(client: Client) -> None:
     milk = client.counter("shops", "milk")
     assert 0 == assert_type(await milk.get(), int)
