@@ -60,7 +60,6 @@ _DISMISSED_WAIT_S: Final = 1.0
 # How often a unary call is resent after a node refused it for its store. The refusal may overtake the dismissal, but a
 # node that has no working peer sends none.
 _STORE_RESENDS_MAX: Final = 10
-_AWAIT_LOCK: Final = "State.AwaitLock"
 _READS: Final = frozenset({"State.Get", "State.List"})
 _REFUSED_WHILE_DRAINING: Final = frozenset({"Actors.Invoke", "State.Update", "State.Delete"})
 """Methods that a node stops accepting at the same moment of its shutdown.
@@ -110,7 +109,8 @@ class NodeStream:
         self._is_closed = False
         self._is_leaving = False
         self._unary = 0
-        self._lock_waits = 0  # of those calls. They count as watches, because a lock may have many waiters that probe.
+        # The unary calls that only wait in a lock's queue. They count as watches, because they may last for an hour.
+        self._lock_waits = 0
         # The channel to a node that is known to be shutting down, because it rejected one of `_REFUSED_WHILE_DRAINING`.
         self._draining_channel: Any = None
         # The last channel that was left as silent, and the address that responded instead, until it is tried.
@@ -242,13 +242,14 @@ class NodeStream:
             CallError: one of its subclasses.
         """
         store_resends = 0
+        is_lock_wait = method == "State.AwaitLock" and not request.ttl_ms
         while True:
             loop = self._check_open()
             if not self._is_connected.is_set():
                 await self.connected(deadline)
             left_s = max(deadline - loop.time(), 0.001)
             self._unary += 1
-            self._lock_waits += method == _AWAIT_LOCK
+            self._lock_waits += is_lock_wait
             channel, calls = self.channel, self._unary_calls
             is_sure_refusal = (
                 channel is not None and channel is self._draining_channel and method in _REFUSED_WHILE_DRAINING
@@ -281,7 +282,7 @@ class NodeStream:
                 return answer
             finally:
                 self._unary -= 1
-                self._lock_waits -= method == _AWAIT_LOCK
+                self._lock_waits -= is_lock_wait
                 if self._is_leaving:
                     self._has_work.set()
 
