@@ -220,7 +220,7 @@ class Condition(Enum):
     )
     CLIENT_CERTIFICATES_END = _Row(
         "client certificates expire: {clients}; replace them with crdtmesh certs issue --renew, or end them with "
-        "crdtmesh revoke",
+        "crdtmesh members revoke NAME --role ROLE",
     )
     TOKENS_END = _Row(
         "client tokens expire: {tokens}; replace them with crdtmesh tokens issue, or remove them with crdtmesh tokens "
