@@ -1,4 +1,4 @@
-"""What the endpoints do while the node's store does not work. `crdtmesh.node.health` decides when that is."""
+"""What the endpoints do while the node's store does not work. `crdtmesh.node.store_outages` decides when that is."""
 
 from __future__ import annotations
 
@@ -11,30 +11,26 @@ class Outage:
 
     Attributes:
         refusal: the message with which requests that need the store are refused; empty while they are accepted.
+        is_aside: callers that have another address should use it.
     """
 
     def __init__(self) -> None:
         self.refusal = ""
-        self._is_aside = False
+        self.is_aside = False
         self._streams: set[Callable[[], object]] = set()
 
     def change(self, refusal: str, *, is_aside: bool) -> None:
         """Sets the refusal. With `is_aside`, another node can serve, so all streams are dismissed."""
-        has_stepped_aside = is_aside and not self._is_aside
-        self.refusal, self._is_aside = refusal, is_aside
+        has_stepped_aside = is_aside and not self.is_aside
+        self.refusal, self.is_aside = refusal, is_aside
         if has_stepped_aside:
             for dismiss in list(self._streams):
                 dismiss()
 
-    @property
-    def is_aside(self) -> bool:
-        """Whether callers that have another address should use it."""
-        return self._is_aside
-
     @contextmanager
     def dismissing(self, dismiss: Callable[[], object]) -> Iterator[None]:
         """Registers a stream for the duration of the block. Calls `dismiss` if the node has stepped aside, or does."""
-        if self._is_aside:
+        if self.is_aside:
             dismiss()
         self._streams.add(dismiss)
         try:

@@ -123,18 +123,6 @@ def write_secret(path: Path, data: bytes, *, replaces: bool = False) -> None:
         raise IdentityError(f"{path} can't be written: {error.strerror}") from None
 
 
-def replace_file(path: Path, data: bytes) -> None:
-    """Atomically replaces an owner-only file that has a single writer. Does not create the folder.
-
-    Raises:
-        OSError: the file can't be written; it is unchanged.
-    """
-    fresh = path.with_suffix(".new")
-    fresh.unlink(missing_ok=True)  # left by a process that was killed
-    _write_synced(fresh, data)
-    fresh.replace(path)
-
-
 @contextlib.contextmanager
 def locked(path: Path) -> Iterator[None]:
     """Holds an exclusive lock for a read-modify-write of a file.

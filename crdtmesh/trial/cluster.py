@@ -23,8 +23,6 @@ from crdtmesh.trial.local_node import LocalNode
 NAMES: Final = ("north", "south", "west", "east", "hill", "lake", "mill", "port", "vale")
 """The node names, which also limit the cluster size. Nine nodes show how a mesh works, and fit on two cores."""
 
-NODES_MIN: Final = 3
-
 PRESENT: Final = "TRIAL_NODES"
 """The environment variable that lists all node names for a node and its actor host."""
 

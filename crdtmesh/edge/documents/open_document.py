@@ -92,7 +92,6 @@ class OpenDocument:
         self._make_copy = make_copy
         self._copy = make_copy()
         self._engine = engine
-        self._pending = pending
         self._batcher = batcher
         self._on_idle = on_idle
         self._told = EchoFilter()

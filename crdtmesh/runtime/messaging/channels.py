@@ -61,7 +61,6 @@ class Channels:
     """
 
     def __init__(self, kernel: Kernel, instances: Instances) -> None:
-        self._kernel = kernel
         self._instances = instances
         self._hosts = instances.hosts
         self._remote_offers = instances.remote_offers

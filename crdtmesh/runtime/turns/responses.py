@@ -41,11 +41,7 @@ _HOST_PROBLEMS: Final[Mapping[int, Outcome]] = MappingProxyType(
 
 
 class Responses:
-    """Ends the turns that hosts have answered.
-
-    Attributes:
-        answers_unasked: number of results for turns that the host did not have, such as duplicates from a faulty host.
-    """
+    """Ends the turns that hosts have answered. It ignores results for turns that the host does not have."""
 
     def __init__(self, kernel: Kernel, replies: Replies, turns: Turns) -> None:
         self._kernel = kernel
@@ -57,7 +53,6 @@ class Responses:
         self._first_calls = turns.first_calls
         self._rights = turns.results.rights
         self._state_access = turns.state_access
-        self.answers_unasked = 0
 
     def answered(self, host: Host, answers: Iterable[tuple[int, str, bytes, Operations]], *, now_ns: int) -> None:
         """Handles the results of turns, in the order in which the host sent them."""
@@ -66,7 +61,6 @@ class Responses:
             turn, operations = live.get(number), changes
             activation = turn.activation if turn is not None and turn.phase is TurnPhase.DISPATCHED else None
             if turn is None or activation is None or activation.host is not host:
-                self.answers_unasked += 1
                 continue
             if activation.deferred_init is not None:
                 self._write_init_before(activation, turn, changes, now_ns)
@@ -171,7 +165,6 @@ class Responses:
                 or turn.phase is not TurnPhase.DISPATCHED
                 or activation.host is not host
             ):
-                self.answers_unasked += 1
                 continue
             if activation in self._rights.held:
                 self._rights.held[activation].failures.append((number, text, reported))

@@ -224,9 +224,8 @@ class OpaqueType:
         if self._is_message or not (keys := generated_keys(self.annotation)):
             return stored
         current = payloads.decode(*self.encode(source))
-        return type_url, payloads.encode_object({key: current[key] for key in keys} | payloads.decode(type_url, data))[
-            1
-        ]
+        _, completed = payloads.encode_object({key: current[key] for key in keys} | payloads.decode(type_url, data))
+        return type_url, completed
 
     def to_store(self, value: Any, encoded: tuple[str, bytes], unknown: UnknownFields) -> tuple[str, bytes]:
         """Returns what to store for a changed state: `encoded`, with the unknown fields of the state before.

@@ -10,7 +10,7 @@ import pytest
 
 from crdtmesh.identity import files
 from crdtmesh.identity.errors import IdentityError
-from crdtmesh.identity.files import append_line, read_secret, replace_file, write_secret
+from crdtmesh.identity.files import append_line, read_secret, write_secret
 
 
 @pytest.fixture(autouse=True)
@@ -28,18 +28,6 @@ def test_only_the_owner_may_read_what_is_written(tmp_path: Path) -> None:
     assert 0o700 == stat.S_IMODE(path.parent.stat().st_mode)
     assert b"one" == read_secret(path)
     assert [path] == list(path.parent.iterdir())
-
-
-def test_replaced_file_is_private_and_its_folder_is_not_created(tmp_path: Path) -> None:
-    path = tmp_path / "peers.json"
-    for old in (path, path.with_suffix(".new")):
-        old.touch()
-        old.chmod(0o644)
-    replace_file(path, b"one")
-    assert b"one" == read_secret(path)
-    assert [path] == list(tmp_path.iterdir())
-    with pytest.raises(FileNotFoundError):
-        replace_file(tmp_path / "gone" / "peers.json", b"one")
 
 
 def test_a_file_is_never_overwritten_unless_asked(tmp_path: Path) -> None:
