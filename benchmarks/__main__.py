@@ -48,6 +48,7 @@ BENCHMARKS: Final = (
     "holds",
     "overload",
     "idle_cluster",
+    "actor_calls",
     "key_value",
     "failover",
     "other_systems",

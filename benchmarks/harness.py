@@ -22,6 +22,12 @@ from benchmarks.processes import Children, Server, place
 PAIRS_MIN: Final = 5
 """Fewer pairs than this are a check that a benchmark runs, not a result."""
 
+FIXED_RATE: Final = 200
+"""Operations per second at which the latencies of several systems are compared. The slowest can do twice as many."""
+
+FIXED_RATE_S: Final = 15.0
+"""Long enough to include periodic work, such as a checkpoint. Samples below a second shorten it in proportion."""
+
 _WARMUP_ROUND_S: Final = 0.5
 
 
@@ -91,6 +97,7 @@ class Side:
         case: selects the client's work; see `Job.case`.
         concurrency: the number of operations in flight on this side; None to use the comparison's number.
         with_half_load: see `Job.with_half_load`.
+        with_fixed_rate: whether the side runs once more after the rounds, at FIXED_RATE.
     """
 
     command: Sequence[str]
@@ -99,6 +106,7 @@ class Side:
     case: str = ""
     concurrency: int | None = None
     with_half_load: bool = False
+    with_fixed_rate: bool = False
 
 
 def compare_sides(
@@ -118,9 +126,9 @@ def compare_sides(
     for side in sides.values():
         place([server.pid for server in side.servers], cpus)
 
-    def measure(side: Side) -> Measure:
+    def job_of(side: Side) -> Job:
         address = side.address or (side.servers[0].address if side.servers else "")
-        job = Job(
+        return Job(
             address=address,
             concurrency=side.concurrency or concurrency,
             seconds=options.seconds,
@@ -130,20 +138,29 @@ def compare_sides(
             cpus=cpus,
             with_half_load=side.with_half_load,
         )
+
+    def fixed_rate_p99_ms(side: Side) -> float | None:
+        job = replace(job_of(side), rate=FIXED_RATE, seconds=FIXED_RATE_S * min(1, options.seconds))
+        return children.client(side.command, job).p99_ms
+
+    def measure(side: Side) -> Measure:
+        job = job_of(side)
         warm_up = replace(job, seconds=min(job.seconds, _WARMUP_ROUND_S), with_half_load=False)
         jobs = itertools.chain([warm_up], itertools.repeat(job))
         return lambda: children.client(side.command, next(jobs))
 
     label = f"{bench} {case} {concurrency} in flight"
     samples = alternate({name: measure(side) for name, side in sides.items()}, pairs=options.pairs, label=label)
+    p99_ms = {name: fixed_rate_p99_ms(side) for name, side in sides.items() if side.with_fixed_rate}
     for name in bases:
-        yield compare(
+        line = compare(
             bench=bench,
             case=case,
             concurrency=concurrency,
             base=(name, samples[name]),
             subject=(subject[0], samples[subject[0]]),
         )
+        yield replace(line, base_fixed_rate_p99_ms=p99_ms.get(name), fixed_rate_p99_ms=p99_ms.get(subject[0]))
 
 
 def cpus_for(concurrency: int) -> tuple[int, ...]:

@@ -46,6 +46,7 @@ class Job:
         server_pids: the processes whose CPU time, including their children's, counts as the server's.
         cpus: the CPUs to pin to, or empty for all.
         with_half_load: whether a second phase measures the latency at half of the rate that the first reached.
+        rate: the operations per second that are started at fixed times, or None for as many as possible.
     """
 
     address: str = ""
@@ -56,6 +57,7 @@ class Job:
     server_pids: tuple[int, ...] = ()
     cpus: tuple[int, ...] = ()
     with_half_load: bool = False
+    rate: float | None = None
 
     def to_json(self) -> str:
         """Returns the job as the JSON argument of a client process."""
@@ -125,13 +127,18 @@ class _Phase:
 
 
 async def drive(call: Callable[[int], Awaitable[None]], job: Job) -> Sample:
-    """Keeps `job.concurrency` calls in flight for `job.seconds` after a short warm-up.
+    """Keeps `job.concurrency` calls in flight for `job.seconds` after a short warm-up, or calls at `job.rate`.
 
     Args:
         call: makes call number n, awaits its reply and verifies it; raises when the reply is wrong.
         job: the load to apply.
     """
     numbers = itertools.count()
+    if job.rate is not None:
+        await paced(lambda: call(next(numbers)), job.rate, dataclasses.replace(job, seconds=WARMUP_S))
+        phase = _Phase(job, job.seconds)
+        phase.latencies_s = await paced(lambda: call(next(numbers)), job.rate, job)
+        return phase.sample()
 
     async def worker(phase: _Phase) -> None:
         now_s = time.perf_counter()

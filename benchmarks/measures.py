@@ -97,6 +97,7 @@ class Line:
         base_cpu_us, subject_cpu_us: the median CPU times; see `Sample.cpu_us`.
         base_p50_ms: the baseline's median latency.
         base_max_ms, max_ms, base_half_load_p99_ms, half_load_p99_ms: both sides' medians over the rounds; see `Sample`.
+        base_fixed_rate_p99_ms, fixed_rate_p99_ms: both sides' 99th percentiles of the latency at `harness.FIXED_RATE`.
         unit: the unit of the rates. None means bytes for a case named `..._bytes`, and otherwise operations per second.
         compiled: whether the subject had compiled cores.
     """
@@ -121,6 +122,8 @@ class Line:
     max_ms: float | None = None
     base_half_load_p99_ms: float | None = None
     half_load_p99_ms: float | None = None
+    base_fixed_rate_p99_ms: float | None = None
+    fixed_rate_p99_ms: float | None = None
     unit: str | None = None
     compiled: bool = field(default_factory=is_compiled)
 
@@ -140,6 +143,9 @@ class Line:
             parts.append(f"p50 {self.p50_ms:.3g} ms, p99 {self.p99_ms:.3g} ms")
         if self.half_load_p99_ms is not None:
             parts.append(f"p99 at half load {self.half_load_p99_ms:.3g} ms")
+        if self.fixed_rate_p99_ms is not None and self.base_fixed_rate_p99_ms is not None:
+            ours, theirs = self.fixed_rate_p99_ms, self.base_fixed_rate_p99_ms
+            parts.append(f"p99 at a fixed rate {ours:.3g} ms, {theirs:.3g} ms of the base")
         if self.server_cpu is not None:
             parts.append(f"server CPU {self.server_cpu:.0f} %")
         if self.base_cpu_us and self.subject_cpu_us:

@@ -77,3 +77,11 @@ ETCD: Final = (Peer("etcd", _PROGRAMS, "--version", (3, 4)), Peer("aetcd", _EXTR
 # JetStream has counters since 2.12.
 NATS: Final = (Peer("nats-server", _PROGRAMS, "-v", (2, 12)), Peer("nats-py", _EXTRA))
 DRAMATIQ: Final = (*REDIS, Peer("dramatiq", _EXTRA))
+RAY: Final = (Peer("ray", _EXTRA, oldest=(2, 61)),)
+RESTATE: Final = (
+    Peer("restate-server", _PROGRAMS, "--version", (1, 8)),
+    Peer("restate-sdk", _EXTRA),
+    Peer("hypercorn", _EXTRA),
+    Peer("aiohttp", _EXTRA),
+)
+OFFLINE: Final = (Peer("unshare", "install util-linux", "--version"),)

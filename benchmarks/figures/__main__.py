@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple, TextIO
 
+from benchmarks import offline
 from benchmarks.compiled import LAUNCHER
 from benchmarks.figures import pages, results
 from benchmarks.figures.plan import COMPILED, STEPS, Step
@@ -29,7 +30,7 @@ RESULTS: Final = Path("benchmarks/figures/results.jsonl")
 WORK: Final = ROOT / "build" / "figures"
 LOG: Final = WORK / "log"
 
-STEP_TIMEOUT_S: Final = 180.0
+STEP_TIMEOUT_S: Final = 360.0
 """More than twice the time of the longest step, so that only a step that hangs is stopped."""
 
 
@@ -127,6 +128,8 @@ def _measure(given: argparse.Namespace, path: Path) -> list[str]:
 def _run(step: Step, cores: str, given: argparse.Namespace, log: TextIO, timeout_s: float) -> list[results.Fields]:
     arguments = [*step.arguments(is_quick=given.quick), f"--scratch={given.scratch}"]
     command = [sys.executable, "-m", "benchmarks", *arguments, *([] if cores == COMPILED else ["--plain"])]
+    if step.is_offline:
+        command = [*offline.PREFIX, *command]
     # Unlike `subprocess.run`, this does not kill the benchmark at Ctrl-C, so it can stop its servers.
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=log, text=True) as process:
         try:

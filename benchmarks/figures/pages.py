@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from benchmarks.figures.plan import COMPILED, PLAIN
 from benchmarks.figures.results import Fields, Run
+from benchmarks.harness import FIXED_RATE
 
 PAGES: Final = (Path("docs/measurements.md"), Path("README.md"))
 ABSENT: Final = "not measured"
@@ -34,6 +35,7 @@ RATE: Final = Measure("Operations per second", "base_rate", "subject_rate", "/s"
 CPU: Final = Measure("CPU time, µs", "base_cpu_us", "subject_cpu_us", " µs")
 LATENCY: Final = Measure("Median latency, ms", "base_p50_ms", "p50_ms", " ms")
 HALF_LOAD: Final = Measure("p99 at half load, ms", "base_half_load_p99_ms", "half_load_p99_ms", " ms")
+FIXED_RATE_P99: Final = Measure(f"p99 at {FIXED_RATE}/s, ms", "base_fixed_rate_p99_ms", "fixed_rate_p99_ms", " ms")
 LONGEST: Final = Measure("Longest wait, ms", "base_max_ms", "max_ms", " ms")
 PAUSE: Final = Measure("Pause, s", "base_rate", "subject_rate", " s")
 
@@ -46,6 +48,12 @@ class Table(NamedTuple):
 
 
 TABLES: Final = {
+    "actors": Table(
+        (RATE, CPU, FIXED_RATE_P99), {"actor_increments": "Single-writer increments", "actor_echoes": "Echoes"}
+    ),
+    "actor_latency": Table(
+        (LATENCY, CPU), {"single_actor_increment": "Single-writer increment", "single_actor_echo": "Echo"}
+    ),
     "throughput": Table(
         (RATE, CPU, HALF_LOAD),
         {
@@ -57,7 +65,7 @@ TABLES: Final = {
     ),
     "latency": Table((LATENCY, CPU), {"single_increment": "Increment", "blocking_read": "Read, blocking client"}),
     "locks": Table((RATE, LONGEST), {"locks": "Acquire and release"}),
-    "queues": Table((RATE, CPU, HALF_LOAD), {"dramatiq_jobs": "Jobs", "nats_messages": "Durable messages"}),
+    "queues": Table((RATE, CPU, FIXED_RATE_P99), {"dramatiq_jobs": "Jobs", "nats_messages": "Durable messages"}),
     "failover": Table(
         (PAUSE,),
         {
@@ -70,6 +78,8 @@ TABLES: Final = {
 }
 # Chosen by what users compare, and not by who is ahead. Each row shows all clients of its peer.
 HEADLINES: Final = (
+    ("Calls that change a single-writer actor, on one node", "actor_increments", RATE),
+    ("Latency of one such call", "single_actor_increment", LATENCY),
     ("Increments on three nodes", "increments", RATE),
     ("Reads", "reads", RATE),
     ("Compare-and-set on three nodes", "compare_and_set", RATE),
@@ -78,7 +88,13 @@ HEADLINES: Final = (
     ("Pause of single-writer actors after a node falls silent", "writer_silence", PAUSE),
 )
 
-_PEER_NAMES: Final = {"dramatiq": "Dramatiq", "nats": "NATS JetStream", None: "none"}
+_PEER_NAMES: Final = {
+    "dramatiq": "Dramatiq",
+    "nats": "NATS JetStream",
+    "ray": "Ray, which stores nothing",
+    "restate": "Restate",
+    None: "none",
+}
 
 
 def write(root: Path, runs: Sequence[Run]) -> list[Path]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from benchmarks import key_value, peers
+from benchmarks import actor_calls, key_value, peers
 
 COMPILED: Final = "compiled"
 PLAIN: Final = "plain"
@@ -24,6 +24,7 @@ class Step:
         cores: the kinds of cores that are measured.
         pairs: counted rounds.
         seconds: the length of a sample.
+        is_offline: whether the step runs without a network (`benchmarks.offline`).
     """
 
     name: str
@@ -32,7 +33,8 @@ class Step:
     needs: tuple[peers.Peer, ...] = ()
     cores: tuple[str, ...] = (COMPILED,)
     pairs: int = 3
-    seconds: float = 2.0
+    seconds: float = 1.5
+    is_offline: bool = False
 
     def arguments(self, *, is_quick: bool) -> list[str]:
         """Returns the arguments of `python -m benchmarks`. A quick run only shows that the step works."""
@@ -51,6 +53,14 @@ def _failover(case: str, needs: tuple[peers.Peer, ...] = ()) -> Step:
 
 # The most important come first, because a run with a budget may not reach the last steps.
 STEPS: Final = (
+    Step(
+        "actors",
+        "actor_calls",
+        actor_calls.CASES,
+        (*peers.RAY, *peers.RESTATE, *peers.OFFLINE),
+        seconds=1.0,
+        is_offline=True,
+    ),
     _key_value("increments", (COMPILED, PLAIN)),
     _key_value("reads"),
     _key_value("compare_and_set"),

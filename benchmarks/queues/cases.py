@@ -61,4 +61,4 @@ def _is_installed(name: str, case: Case) -> bool:
 def _side(children: Children, system: str, case: Case) -> Side:
     module = f"{__package__}.{system}"
     servers, address = importlib.import_module(module).start(children, case.nodes, case.in_flight)
-    return Side(command=(module,), servers=servers, address=address, case=case.work, with_half_load=case.in_flight > 1)
+    return Side(command=(module,), servers=servers, address=address, case=case.work, with_fixed_rate=case.in_flight > 1)

@@ -17,9 +17,10 @@ JOBS = compare(
     bench="other_systems",
     case="dramatiq_jobs",
     concurrency=64,
-    base=("dramatiq", [Sample(rate=2000, cpu_us=400, half_load_p99_ms=30)]),
-    subject=("crdtmesh", [Sample(rate=12345, cpu_us=800, half_load_p99_ms=7.5)]),
+    base=("dramatiq", [Sample(rate=2000, cpu_us=400)]),
+    subject=("crdtmesh", [Sample(rate=12345, cpu_us=800)]),
 )
+JOBS = dataclasses.replace(JOBS, base_fixed_rate_p99_ms=30, fixed_rate_p99_ms=7.5)
 RUN = results.Run("dramatiq", "compiled", "abc", "a machine", {"dramatiq": "2.0"}, 1.0, [json.loads(JOBS.to_json())])
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import itertools
+from types import SimpleNamespace
 
 import pytest
 
-from benchmarks.harness import Options, alternate, cpus_for
+from benchmarks.harness import Options, Side, alternate, compare_sides, cpus_for
 from benchmarks.load import Job, payload, verify
 from benchmarks.measures import Sample
 
@@ -28,6 +29,28 @@ def test_sides_alternate_and_the_warm_up_is_not_counted(capsys: pytest.CaptureFi
     assert output.out == ""
     assert "x: warm-up: A" in output.err
     assert "x: round 2/2: B" in output.err
+
+
+def test_fixed_rate_and_its_duration_are_the_same_for_fast_and_slow_sides() -> None:
+    paced: list[tuple[str, float, float]] = []
+
+    def client(command: tuple[str], job: Job) -> Sample:
+        if job.rate is not None:
+            paced.append((command[0], job.rate, job.seconds))
+        return Sample(rate=500, p99_ms=9) if command == ("slow",) else Sample(rate=5000, p99_ms=2)
+
+    (line,) = compare_sides(
+        SimpleNamespace(client=client),
+        Options(pairs=1, seconds=1),
+        bench="x",
+        case="y",
+        bases={"slow": Side(command=("slow",), with_fixed_rate=True)},
+        subject=("fast", Side(command=("fast",), with_fixed_rate=True)),
+    )
+
+    assert [("slow", 200, 15), ("fast", 200, 15)] == paced
+    assert 9 == line.base_fixed_rate_p99_ms
+    assert 2 == line.fixed_rate_p99_ms
 
 
 def test_one_in_flight_stays_on_one_core() -> None:
