@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -90,3 +91,42 @@ def test_two_reclaims_of_one_replica_cost_what_the_losing_heir_spent_before_it_k
     loser.state.join(winner.state)
     winner.state.join(loser.state)
     assert loser.state.value == winner.state.value
+
+
+def rivals(ended_runs: int = 0) -> tuple[Run, Run, Run]:
+    """Returns two heirs of a stock of 100 that do not know of each other, and a till. The loser has sold 10."""
+    table = ReplicaTable()
+    gone, loser, winner, till = (Run(table, name * 16) for name in (b"c", b"a", b"b", b"t"))
+    gone.act("increment", 100, gone)
+    for number in range(ended_runs):
+        ended = Run(table, number.to_bytes(16))
+        ended.act("increment", 1, ended)
+        ended.act("decrement", 1, ended)
+        gone.state.join(ended.state)
+    for run in (loser, winner):
+        run.state.join(gone.state)
+        run.reclaim(gone)
+    loser.act("decrement", 10, loser)
+    return loser, winner, till
+
+
+@pytest.mark.parametrize("ended_runs", [0, 100], ids=["small store", "indexed store"])
+def test_winning_heir_uses_what_the_loser_has_spent_only_to_pay_its_debt(ended_runs: int) -> None:
+    loser, winner, till = rivals(ended_runs)
+    till.act("increment", 50, till)  # so that the count is not the limit
+    winner.state.join(till.state)
+    winner.state.join(loser.state)
+    assert 0 == winner.act("decrement", 91, winner)
+    assert 0 == winner.act("transfer", 91, till)
+    assert 90 == winner.act("decrement", 90, winner)
+    assert 10 == winner.act("transfer", 10, loser)
+    assert {"rights": {till.replica_id.hex(): 50}, "value": 50} == winner.state.value
+
+
+def test_rights_that_the_winning_heir_passed_on_before_it_knew_sell_no_more_than_the_count() -> None:
+    loser, winner, till = rivals()
+    winner.act("transfer", 100, till)
+    till.state.join(winner.state)
+    till.state.join(loser.state)
+    assert 0 == till.act("decrement", 91, till)
+    assert 90 == till.act("decrement", 90, till)

@@ -34,9 +34,10 @@ class Claims:
     Attributes:
         claimed: maps the pseudo id of each claim to the reclaimed replica.
         winners: the rank and the claimant of the winning claim on each reclaimed replica.
+        losers: maps the holder of each losing claim to the holder of the account that it claimed.
     """
 
-    __slots__ = ("_heirs", "claimed", "winners")
+    __slots__ = ("_heirs", "claimed", "losers", "winners")
 
     def __init__(self, rows: Collection[Sums]) -> None:
         receivers = {receiver for row in rows for receiver, _ in row[3]}
@@ -44,14 +45,22 @@ class Claims:
         named = sorted(receivers.union([row[0] for row in rows])) if receivers else []
         self.claimed = {claim: gone for gone in named for claim in (claim_on(gone),) if claim in receivers}
         self.winners: dict[bytes, tuple[int, bytes]] = {}
+        lost: list[tuple[bytes, bytes]] = []
         for claimant, _, _, transfers in rows if self.claimed else ():
             for receiver, rank in transfers:
                 if receiver in self.claimed:
                     gone = self.claimed[receiver]
+                    if gone in self.winners:
+                        _, loser = min(self.winners[gone], (rank, claimant))
+                        lost.append((loser, gone))
                     self.winners[gone] = max(self.winners.get(gone, (0, b"")), (rank, claimant))
         self._heirs = {gone: heir for gone, (_, heir) in self.winners.items()}
         for gone in self.claimed.values():
             self._shorten(gone)
+        self.losers: dict[bytes, bytes] = {}
+        for loser, gone in sorted(lost):
+            if self.holder(loser) != self.holder(gone):
+                self.losers[self.holder(loser)] = self.holder(gone)
 
     def _shorten(self, gone: bytes) -> None:
         """Points every replica in the chain of heirs from `gone` at the last heir (path compression)."""
@@ -101,6 +110,31 @@ def balances(rows: Collection[Sums], claims: Claims) -> dict[bytes, int]:
                 heir = claims.holder(receiver)
                 rights[heir] = rights.get(heir, 0) + given
     return rights
+
+
+def assumed_debts(rights: dict[bytes, int], claims: Claims, winner: bytes) -> dict[bytes, int]:
+    """Returns the debts of the replicas whose claims have lost to this one, as far as its rights cover them.
+
+    They have spent or transferred rights that are now counted as the winner's.
+    """
+    left = rights.get(winner, 0)
+    found: dict[bytes, int] = {}
+    for loser, holder in claims.losers.items():
+        debt = min(left, -rights.get(loser, 0))
+        if holder == winner and debt > 0:
+            found[loser] = debt
+            left -= debt
+    return found
+
+
+def spendable(rights: dict[bytes, int], claims: Claims, replica_id: bytes) -> int:
+    """Returns the rights of a replica that nobody has spent already under a losing claim."""
+    own = rights.get(replica_id, 0)
+    if not claims.losers or own <= 0 or all(rights.get(loser, 0) >= 0 for loser in claims.losers):
+        return own
+    # The winner may have passed the rights on before it knew of the debt, so the count limits every replica.
+    count = max(0, sum(rights.values()))
+    return min(count, own - sum(assumed_debts(rights, claims, replica_id).values()))
 
 
 def has_same_claims(before: Sums, after: Sums, claims: Claims) -> bool:

@@ -22,7 +22,8 @@ Other nodes never reclaim automatically, because an unreachable node may still b
 including those that arrive later, are attributed to its *heir*, and transitively to that replica's heir. Each account
 has one holder, so the rights still add up to the value. Of two concurrent claims, the same one wins everywhere (the
 later in causal order, then the greater id). The other replica loses the rights when it receives the winning claim, and
-owes the amount that it has already spent (`docs/internals/decisions/crdts`).
+owes the amount that it has already spent. The winner can use that amount only to pay the debt
+(`docs/internals/decisions/crdts`).
 
 A claim is encoded as a transfer to an unused id that is derived from the lost replica's id. The row format therefore
 needs no field for claims: versions without `reclaim` read the same value, and allow nobody to spend more.
@@ -55,9 +56,11 @@ from crdtmesh.crdts.counters.bounded_rows import (
     Claims,
     Sums,
     Transfers,
+    assumed_debts,
     balances,
     claim_on,
     has_same_claims,
+    spendable,
 )
 from crdtmesh.crdts.counters.folding import absorb_totals, dots_of_replica, foldable, indexed
 from crdtmesh.crdts.counters.totals import Totals
@@ -131,7 +134,7 @@ class BoundedCounter(DotFunType[Sums]):
       replica spent, and can spend again once increments have paid the debt. The replica itself cannot decrement until
       its node is restarted.
     - If two nodes reclaimed the same rights concurrently, all nodes choose the same winner. The other node owes what it
-      spent before it learned of the conflict.
+      spent before it learned of the conflict. The winner does not spend that amount again, and pays the debt with it.
 
     In both cases the count can fall below zero, and then reads 0, by at most the amount that was spent twice. `rights`
     shows a debt as a negative number.
@@ -164,7 +167,7 @@ class BoundedCounter(DotFunType[Sums]):
         elif is_claim:
             transfers = _with(transfers, claim_on(other), amount) if amount else transfers
         else:
-            self._require_rights(store, own_id, operation, amount)
+            self._require_rights(store, own_id, operation, amount, other)
             if other:
                 transfers = _with_transfer(store, transfers, other, amount)
             else:
@@ -196,16 +199,19 @@ class BoundedCounter(DotFunType[Sums]):
             )
         return claims.rank(gone) + 1
 
-    def _require_rights(self, store: BoundedStore, own_id: bytes, operation: Operation, amount: int) -> None:
-        if self.held(store, own_id) >= amount:
+    def _require_rights(
+        self, store: BoundedStore, own_id: bytes, operation: Operation, amount: int, receiver: bytes
+    ) -> None:
+        if self.held(store, own_id) >= amount or self.debts_to_pay(store, own_id).get(receiver, 0) >= amount:
             return
         rights = self.rights(store)
-        own = rights.pop(own_id, 0)
         _require_present(Claims(slots(store).values()), own_id)
-        if (count := own + sum(rights.values())) < amount:
+        if (count := sum(rights.values())) < amount:
             raise SoldOut(
                 f"{self.name}.{operation.name} of {amount} exceeds the count of {max(0, count)}; increment first"
             )
+        own = self.held(store, own_id)
+        rights.pop(own_id, None)
         richest = max(rights, key=lambda replica_id: (rights[replica_id], replica_id))
         advice = (
             f"{richest.hex()} holds {rights[richest]}; have it transfer some to {own_id.hex()}. Nodes do so by "
@@ -250,15 +256,23 @@ class BoundedCounter(DotFunType[Sums]):
         return found
 
     def held(self, store: BoundedStore, replica_id: bytes) -> int:
-        """Returns the rights of one replica. Unlike `rights`, it does not visit all rows of a large store."""
+        """Returns the rights that a replica may use. Unlike `rights`, it does not visit all rows of a large store."""
         if type(store) is not Totals:
             rows = slots(store).values()
-            return balances(rows, Claims(rows)).get(replica_id, 0)
-        claims, rights, _ = _summary(store)
+            claims = Claims(rows)
+            return spendable(balances(rows, claims), claims, replica_id)
+        claims, rights, nonzero_rights = _summary(store)
+        if claims.losers:
+            return spendable(_updated(nonzero_rights, store, claims), claims, replica_id)
         held = rights.get(replica_id, 0)
         for before, after in store.changes():
             held += balances([after], claims).get(replica_id, 0) - balances([before], claims).get(replica_id, 0)
         return held
+
+    def debts_to_pay(self, store: BoundedStore, replica_id: bytes) -> dict[bytes, int]:
+        """Returns the amounts that a replica may only transfer to those whose claims have lost to it."""
+        claims = _summary(store).claims if type(store) is Totals else Claims(slots(store).values())
+        return assumed_debts(self.rights(store), claims, replica_id) if claims.losers else {}
 
     def value(self, store: BoundedStore) -> dict[str, PlainValue]:
         """Returns the count and the rights of each replica. It does not visit the rows of a large store."""

@@ -15,9 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from typing import Final
 
 from crdtmesh.common.entry_keys import key_text
-from crdtmesh.crdts.core.dot_funs import slots
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.crdts.counters.bounded_rows import Claims, balances, claim_on
 from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.engine.engine import Engine
@@ -27,6 +25,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.state.counter_shares import own_rights
 
 _LOG = logging.getLogger(__name__)
 
@@ -97,8 +96,8 @@ async def _transfer_all(engine: Engine, peers: Iterable[str], rights: dict[Entry
     if heir is None:
         return None
     peer, replica_id = heir
-    for number, (counter, amount) in enumerate(rights.items(), 1):
-        _transfer(engine, counter, replica_id, amount, wall_ms)
+    for number, counter in enumerate(rights, 1):
+        _transfer(engine, counter, replica_id, wall_ms)
         if number % AT_ONCE == 0:
             await asyncio.sleep(0)
     await engine.committed()
@@ -167,30 +166,15 @@ def reclaimable(
     return found
 
 
-def pay_rivals(replica: Replica, key: EntryKey, earlier: Sequence[str]) -> list[Operation]:
-    """Returns the transfers that pay the debts of runs whose claim on an earlier run of this node has lost.
+def pay_rivals(replica: Replica, key: EntryKey) -> list[Operation]:
+    """Returns the transfers that pay the debts of runs whose claims have lost to this node.
 
-    An image that starts alone reclaims rights which the original has partly spent. If its claim wins, the original's
-    run owes that amount and has ended, so without these transfers the rights would be spent a second time.
+    An image that starts alone reclaims rights which the original has partly spent. If its claim wins, the counter
+    withholds that amount at once. The payment only corrects the listed rights, by which peers choose whom to ask.
     """
     view = replica.read(key)
-    value = None if view is None else view.value()
-    if view is None or not isinstance(value, dict) or min(value["rights"].values(), default=0) >= 0:
-        return []
-    own = replica.replica_id
-    rows = slots(view.store).values()
-    claims = Claims(rows)
-    won = {claim_on(run) for run in map(bytes.fromhex, earlier) if claims.holder(run) == own}
-    rivals = {claims.holder(run) for run, _, _, transfers in rows if not won.isdisjoint(dict(transfers))}
-    rights = balances(rows, claims)
-    left = rights.get(own, 0)
-    payments: list[Operation] = []
-    for rival in sorted(rivals - {own}):
-        amount = min(left, -rights.get(rival, 0))
-        if amount > 0:
-            left -= amount
-            payments.append(Operation("transfer", (rival.hex(), amount)))
-    return payments
+    debts = {} if view is None else BOUNDED_COUNTER.debts_to_pay(view.store, replica.replica_id)
+    return [Operation("transfer", (rival.hex(), amount)) for rival, amount in debts.items()]
 
 
 def all_counters(replica: Replica) -> Iterator[EntryKey]:
@@ -214,8 +198,8 @@ def held_in(
     return found
 
 
-def _transfer(engine: Engine, key: EntryKey, heir: bytes, amount: int, wall_ms: int) -> None:
-    operation = Operation("transfer", (heir.hex(), amount))
+def _transfer(engine: Engine, key: EntryKey, heir: bytes, wall_ms: int) -> None:
+    operation = Operation("transfer", (heir.hex(), own_rights(engine.replica, key)))
     try:
         engine.replica.update(key, [operation], ticket=None, wall_ms=wall_ms)
     except (CrdtError, ReplicationError) as error:

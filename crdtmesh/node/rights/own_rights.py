@@ -190,10 +190,9 @@ class OwnRights:
         self._tasks = [start_task(self._recover(), name="rights")]
 
     def changed(self, counter: EntryKey) -> None:
-        """Schedules a check of whether a counter's change has given rights to an earlier run."""
-        if self._earlier:
-            self._changed.add(counter)
-            self._has_changes.set()
+        """Schedules a check of whether a counter's change has given rights to an earlier run, or shown a debt."""
+        self._changed.add(counter)
+        self._has_changes.set()
 
     def want(self) -> None:
         """Starts the recovery if it has not started. Called when an update lacks rights."""
@@ -223,17 +222,18 @@ class OwnRights:
 
     async def _take_late_transfers(self, calls: PendingCalls) -> None:
         with contextlib.suppress(CommitLost):
-            while self._earlier:
+            while True:
                 await self._has_changes.wait()
                 await asyncio.sleep(_LATE_PAUSE_S)
                 self._has_changes.clear()
                 changed, self._changed = list(self._changed), set()
                 await self._pay_rivals(calls, changed)
-                await self._keep_taking_back(calls, partial(self._scan, held_in, changed))
+                if self._earlier:
+                    await self._keep_taking_back(calls, partial(self._scan, held_in, changed))
 
     async def _pay_rivals(self, calls: PendingCalls, counters: Sequence[EntryKey]) -> None:
         for number, key in enumerate(counters, 1):
-            if payments := pay_rivals(self._engine.replica, key, self._earlier):
+            if payments := pay_rivals(self._engine.replica, key):
                 # After a failure, the counter's next change leads here again.
                 await calls.update(Update(key, payments, timeout_ms=_TIMEOUT_MS, wants_value=False))
             elif number % AT_ONCE == 0:

@@ -138,7 +138,8 @@ class RightsFetcher:
         own_id = self._replica.replica_id
         rights = rights_in(self._replica, counter)
         for wait in self._waits.waiting.pop(counter):
-            if wait.turn.phase is TurnPhase.DONE or not rights.get(own_id, 0) < wait.needed <= sum(rights.values()):
+            held = own_rights(self._replica, counter)
+            if wait.turn.phase is TurnPhase.DONE or not held < wait.needed <= sum(rights.values()):
                 self._resume(wait.turn, None)
                 rights = rights_in(self._replica, counter)
             elif self._may_get(wait, counter, rights, peers):
@@ -208,7 +209,7 @@ class RightsFetcher:
         held = {peer: rights.get(each, 0) for peer, each in peers.items() if rights.get(each) or record.is_user(peer)}
         placed = {peer: record.placed(peer, peers[peer]) for peer in held}
         target = record.owed(self._node) if record.placed(self._node, own_id) else None
-        planned = plan_request(rights.get(own_id, 0) - needed, held, placed, target)
+        planned = plan_request(own_rights(self._replica, counter) - needed, held, placed, target)
         if planned is None:
             return False
         peer, demand = planned

@@ -403,9 +403,11 @@ async def test_image_whose_claim_wins_pays_what_the_original_has_spent() -> None
     original.wake()
     for _ in range(1_000):
         await asyncio.sleep(0)
-    assert [] == pay_rivals(image.replica, KEY, [SECOND])
+    assert [] == pay_rivals(original.replica, KEY)
+    with pytest.raises(InsufficientRights):
+        change(image, KEY, "decrement", 91)
     rights = OwnRights([FIRST], image)
     await rights._pay_rivals(PendingCalls(image), [KEY])
     rights.close()
     assert {"rights": {image.replica.replica_id.hex(): 90}, "value": 90} == image.replica.read(KEY).value()
-    assert [] == pay_rivals(image.replica, KEY, [FIRST])
+    assert [] == pay_rivals(image.replica, KEY)
