@@ -243,6 +243,17 @@ def test_512_runs_that_received_rights_are_folded_in_batches(is_mutual: bool) ->
     assert 4 >= max(len(transfers) for *_, transfers in rows)
 
 
+def test_receivers_are_folded_with_an_old_anchor_although_another_anchor_is_recent() -> None:
+    own, old, recent, receiver, giver, first, second = (bytes([number]) * 16 for number in range(1, 8))
+
+    def anchored(run: bytes, anchor: bytes) -> Sums:
+        return run, 1, 1, tuple(sorted([(anchor, 1), (claim_on(anchor), bounded_folding._ANCHOR_RANK)]))
+
+    rows = [anchored(old, first), anchored(recent, second), (receiver, 0, 2, ()), (giver, 2, 0, ((receiver, 2),))]
+    _, folded = fold_rows((own, 1, 0, ()), rows, frozenset([old, receiver]), frozenset([recent]))
+    assert {old, receiver} == folded
+
+
 def stores_after_a_snapshot(before: int, on_original: int, on_snapshot: int) -> tuple[dict, dict]:
     """Returns the stores of a running machine and of its restarted snapshot, after these increments."""
     original, resumed, _ = machines_of(G_COUNTER, random.Random(1))

@@ -13,7 +13,8 @@ then drops the other aliases:
 The giver must not merge them into r3. By then r4 may have folded r3 without an alias, and the 7 would seem unspent.
 
 A node has one anchor, in a row that is too recent to fold in most runs. The runs that have received transfers wait for
-that row, because their aliases could never be merged in any other.
+that row, because their aliases could never be merged in any other. A node that has inherited further anchors waits for
+the first of their rows, because there may be no start at which all of them are old enough.
 """
 
 from collections.abc import Collection, Iterator
@@ -54,7 +55,8 @@ def fold_rows(
     if claims.holder(own_id) != own_id:
         return own, set()
     foldable = _foldable_runs(own_id, rows, claims, predecessors)
-    if any(rank == _ANCHOR_RANK and heir in recent for rank, heir in claims.winners.values()):
+    anchored = {heir for rank, heir in claims.winners.values() if rank == _ANCHOR_RANK}
+    if not anchored.isdisjoint(recent) and anchored.isdisjoint([own_id, *foldable]):
         foldable = _without_receivers(foldable, rows, claims)
     for batch in _batches(foldable, claims):
         merged = _merged_ids(own_id, batch, claims)
