@@ -19,6 +19,14 @@ def test_short_range_covers_each_workload_by_itself():
     assert {(), *((part,) for part in PARTS)} == workloads
 
 
+def test_range_of_a_few_minutes_has_old_disks_non_voters_and_nights():
+    plans = [plan_of(seed, MIXED) for seed in range(fresh.FIRST_SEED, fresh.FIRST_SEED + 200)]
+
+    assert 5 <= sum(bool(plan.old_disk) for plan in plans)
+    assert 10 <= sum(bool(plan.non_voters) for plan in plans)
+    assert 10 <= sum(bool(plan.messages and plan.messages.nights) for plan in plans)
+
+
 def test_mixed_range_includes_full_plans_and_can_be_replayed():
     assert plan_of(FULL_EVERY, RunOptions(actors=True)) == plan_of(FULL_EVERY, MIXED)
     assert "--actors --size mixed" in replay_command(1, MIXED)
