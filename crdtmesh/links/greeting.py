@@ -11,10 +11,6 @@ class Greeter(Protocol):
         """The capabilities for our hello at this moment."""
         ...
 
-    def irrelevant(self, theirs: Sequence[str]) -> Sequence[str]:
-        """Our capabilities that make no difference to a peer with these, so that their change needs no new hello."""
-        ...
-
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
         """Called with the capabilities in a peer's hello, just before the link is established.
 
@@ -30,11 +26,6 @@ class PlainGreeter:
 
     def capabilities(self) -> Sequence[str]:
         """Returns no capabilities."""
-        return ()
-
-    def irrelevant(self, theirs: Sequence[str]) -> Sequence[str]:
-        """Returns no capabilities; see `Greeter`."""
-        del theirs
         return ()
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:

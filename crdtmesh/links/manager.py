@@ -158,6 +158,12 @@ class LinkManager:
                 self.secured(connection)
                 connection.pump()
 
+    def reopen(self, peer: str) -> None:
+        """Closes the link to a peer, which is then dialled again. Queued messages are dropped."""
+        record = self._peers.get(peer)
+        if record is not None and record.link is not None:
+            self._end(record.link, CloseReason.NOT_YET, "the link must be checked again")
+
     def send(self, peer: str, channel: Channel, payload: bytes) -> bool:
         """Queue a message to a peer.
 
@@ -460,8 +466,7 @@ class LinkManager:
             return CloseReason.DUPLICATE, "this dial was abandoned"
         if peer.start_id != record.address.start_id:
             return CloseReason.UNEXPECTED_PEER, "another start of the node answered than membership names"
-        changed = set(connection.session.local.capabilities).symmetric_difference(self.greeter.capabilities())
-        if changed.difference(self.greeter.irrelevant(peer.capabilities)):
+        if connection.session.local.capabilities != tuple(self.greeter.capabilities()):
             return CloseReason.NOT_YET, "what this node said of itself has changed"
         objection = self.greeter.meets(peer.node, peer.capabilities)
         return (CloseReason.NOT_YET, objection) if objection else None

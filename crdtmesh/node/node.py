@@ -523,7 +523,9 @@ class Node:
         self._admitted = AdmittedLinks(
             self._engine.replica.succession,
             self._bootstrapper,
+            self._storage.store,
             send=self._send,
+            reopen=lambda peer: self._links.reopen(peer),  # noqa: PLW0108 - the manager is created below
             admit=self._engine.peer_up,
             refuse=self._disk_refused,
         )

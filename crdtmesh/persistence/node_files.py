@@ -27,6 +27,9 @@ POOL: Final = "pool.json"
 POOL_RESTORED: Final = "pool_restored.json"
 """In a store that has replaced its whole pool, until its first start: the nodes whose stores it has replaced."""
 
+ANNOUNCED: Final = "announced_records"
+"""Exists only as a row: records of the ledger of folds that peers have shown before their entries arrived."""
+
 
 def encode_node_names(names: Iterable[str]) -> bytes:
     """Returns the contents of `POOL` or `POOL_RESTORED`."""

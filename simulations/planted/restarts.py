@@ -7,7 +7,7 @@ from typing import Final
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.members.admitted_links import AdmittedLinks
 from crdtmesh.replication.ended_runs import admission, claims, push_order
-from crdtmesh.replication.ended_runs.ledger import FoldRecord
+from crdtmesh.replication.ended_runs.ledger import FoldRecord, Ledger
 from crdtmesh.replication.ended_runs.succession import Succession
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -75,6 +75,11 @@ def merge_two_copies_that_have_both_folded(patch: Patch) -> None:
     patch.setattr(FoldRecord, "conflicts_with", lambda self, other: False)
 
 
+def forget_the_records_of_an_admitted_peer(patch: Patch) -> None:
+    """Violates: an empty node does not join two disks that conflict."""
+    patch.setattr(Ledger, "unknown", lambda self, seals, folds: ([], []))
+
+
 def fold_although_a_recorded_fold_is_missing(patch: Patch) -> None:
     """Violates: a run does not fold while it lacks a fold that a recent predecessor has recorded."""
     patch.setattr(Succession, "_lacks_a_fold", lambda self: False)
@@ -111,6 +116,7 @@ PLANTED: Sequence[Planted] = (
     Planted(fold_without_a_lag, history=_STAND_IN, first=2),
     Planted(fold_without_a_link, history=_STAND_IN, first=7),
     Planted(merge_unsent_events_of_a_sealed_run, history=_STAND_IN, first=5),
+    Planted(forget_the_records_of_an_admitted_peer, history=_STAND_IN, first=8),
     Planted(fold_although_a_recorded_fold_is_missing, history=_STAND_IN, first=2),
     Planted(merge_two_copies_that_have_both_folded, history=_only("start_on_the_image"), first=3),
     Planted(admit_every_link, original_returns, first=3),

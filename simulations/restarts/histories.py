@@ -2,10 +2,10 @@
 
 Pushes get lost, members stay away, a non-voter is replaced, and disks are set back or swapped with their copies. A
 snapshot stands in for a node until the original returns, and a node starts on its image from before the others joined.
-Such a disk may be refused only if the lag cannot protect it, and is then replaced by an empty disk. The
-rights of a bounded counter are spent, transferred and reclaimed. After each step, every node's count must be exactly
-the sum of the updates that it has applied. A session token must never be accepted by a node that lacks its events. At
-the end, further restarts must not make counters or tokens larger.
+Such a disk may first meet an empty node. It may be refused only if the lag cannot protect it, and is then replaced by
+an empty disk. The rights of a bounded counter are spent, transferred and reclaimed. After each step, every node's count
+must be exactly the sum of the updates that it has applied. A session token must never be accepted by a node that lacks
+its events. At the end, further restarts must leave no total beyond the lag, and no larger tokens.
 """
 
 import copy
@@ -26,6 +26,8 @@ VOTERS: Final = "abc"
 # Far below the production value, so that a history crosses it often.
 LAG: Final = 3
 RESET: Final = EntryKey("shop", "reset", "PNCounter")
+_SIZE_STARTS: Final = 7
+_EMPTY: Final = "empty"
 _INCREMENT: Final = Operation("increment", (1,))
 _NESTED: Final = Operation("update", ("milk", "PNCounter", "increment", 1))
 
@@ -311,6 +313,8 @@ class RestartHistory:
         """Links a node that runs on an old disk. If the disk is refused, an empty disk replaces it."""
         mesh = self.mesh
         digest = mesh.replicas[name].digest("shop")
+        if self.rng.random() < 0.5:
+            self._meet_through_an_empty_node(name)
         mesh.link(name)
         self._heal()
         self._check_counts()
@@ -328,6 +332,18 @@ class RestartHistory:
         mesh.disks[name] = Disk()
         self._restart(name)
         self._heal()
+
+    def _meet_through_an_empty_node(self, name: str) -> None:
+        """Links an empty node to an old disk and to a member, in either order, before any state has reached it."""
+        mesh = self.mesh
+        mesh.start(_EMPTY)
+        member = self.rng.choice([each for each in VOTERS if each != name])
+        for peer in self.rng.sample((name, member), 2):
+            mesh.connect(_EMPTY, peer)
+        mesh.wait(10, 10, 5_000)
+        self._check_counts()
+        mesh.isolate(_EMPTY)
+        del mesh.replicas[_EMPTY], mesh.disks[_EMPTY]
 
     def _reset(self, name: str) -> None:
         """Resets a counter at a node that is partitioned right after it has confirmed the writer's claim."""
@@ -389,35 +405,44 @@ class RestartHistory:
             raise Violation(f"{reader} accepts a session token whose events it lacks")
 
     def _check_sizes(self) -> None:
+        """Restarts each voter often while a member is away. Once it is back, only totals within the lag may remain."""
         self._age()
-        totals, token_bytes = self._settled_sizes()
+        token_bytes = self._fold_everywhere()
         self._away = self._non_voter
         self.mesh.isolate(self._away)
-        for name in VOTERS * 7:
+        for name in VOTERS * _SIZE_STARTS:
             self._restart(name)
             self._sell(name)
-        totals_after, token_bytes_after = self._settled_sizes()
-        if totals_after > totals + LAG * len(VOTERS):
-            self._age()  # the runs that ended while the member was away may be folded only after further starts
-            totals_after, _ = self._settled_sizes()
-        if totals_after > totals + LAG * len(VOTERS):  # the rows of a bounded counter may wait for a further lag
-            raise Violation(f"restarts grew the counters from {totals} to {totals_after} totals")
+        token_bytes_after = self._fold_everywhere()
+        for counter in COUNTERS:
+            # The rows of a bounded counter may wait for a further lag (`bounded_folding`).
+            lag = 2 * LAG if counter is STOCK else LAG
+            for name in VOTERS:
+                if overdue := self._runs_in(counter).intersection(
+                    self.mesh.disks[name].runs[-_SIZE_STARTS - LAG : -lag]
+                ):
+                    raise Violation(f"{counter.key.key} keeps {len(overdue)} totals of {name} beyond the lag")
         if token_bytes_after > token_bytes + 8:
             raise Violation(f"restarts grew a session token from {token_bytes} to {token_bytes_after} bytes")
         for counter, events in self._increments.items():
             if any(len(self._applied(name, counter)) != len(events) for name in self.mesh.replicas):
                 raise Violation(f"increments of {counter.key.key} were lost")
 
-    def _settled_sizes(self) -> tuple[int, int]:
-        """Lets every node fold, and returns the number of totals in all counters and the size of a token."""
+    def _fold_everywhere(self) -> int:
+        """Lets every node fold, and returns the size of a token."""
         self._heal()
         for name in self.mesh.replicas:
             self._sell(name)
         self._heal()
+        return len(self.mesh.replicas[VOTERS[0]].token(COUNTERS[0].key))
+
+    def _runs_in(self, counter: Counter) -> set[bytes]:
+        """Returns the runs that have a total in a counter."""
         replica = self.mesh.replicas[VOTERS[0]]
-        views = [view for counter in COUNTERS if (view := replica.read(counter.key)) is not None]
-        totals = sum(len(list(registry.get(view.key.type_name).dots(view.store))) for view in views)
-        return totals, len(replica.token(COUNTERS[0].key))
+        view, shard = replica.read(counter.key), replica._systems.find_for(counter.key)
+        assert view is not None
+        assert shard is not None
+        return {shard.table.id_of(dot >> DOT_BITS) for dot in registry.get(counter.key.type_name).dots(view.store)}
 
 
 def history(seed: int, restarts: int = RESTARTS, *, only: str = "") -> list[str]:

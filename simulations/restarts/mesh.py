@@ -79,17 +79,30 @@ class RestartingMesh:
     def link(self, name: str, *, without: str = "") -> None:
         """Links a node to all others that admit it."""
         for peer in self.replicas:
-            if peer not in (name, without) and (name, peer) not in self.links and self._admits(name, peer):
-                self.links[name, peer] = deque()
-                self.links[peer, name] = deque()
-                for one, other in ((name, peer), (peer, name)):
-                    self.replicas[one].peer_up(other, now_ns=self.now_ns)
-                    self.flush(one)
+            if peer not in (name, without):
+                self.connect(name, peer)
 
-    def _admits(self, name: str, peer: str) -> bool:
-        """Runs the check that precedes a link, and records a refusal."""
+    def connect(self, name: str, peer: str) -> None:
+        """Links two nodes if they admit each other. Links that the check has outdated are closed and checked again."""
+        checks = {} if (name, peer) in self.links else self._check(name, peer)
+        if not checks or checks[name].has_conflict:
+            return
+        outdated = [way for way in self.links if way[0] in checks and checks[way[0]].outdates_links]
+        for one, other in outdated:
+            self._close(one, other)
+            self._close(other, one)
+        self.links[name, peer] = deque()
+        self.links[peer, name] = deque()
+        for one, other in ((name, peer), (peer, name)):
+            self.replicas[one].peer_up(other, now_ns=self.now_ns)
+            self.flush(one)
+        for one, other in outdated:
+            self.connect(one, other)
+
+    def _check(self, name: str, peer: str) -> dict[str, Admission]:
+        """Runs the check that precedes a link, and records a refusal. Returns its two sides, if it has run."""
         if name in self.refused or peer in self.refused:
-            return False
+            return {}
         inboxes: dict[str, deque[bytes]] = {name: deque(), peer: deque()}
         checks = {
             one: Admission(self.replicas[one].succession, other, inboxes[other].append)
@@ -98,13 +111,16 @@ class RestartingMesh:
         while receivers := [one for one in inboxes if inboxes[one]]:
             checks[receivers[0]].receive(inboxes[receivers[0]].popleft())
         self.refused |= {one: check.refusal for one, check in checks.items() if check.refusal is not None}
-        return not checks[name].has_conflict
+        return checks
 
     def isolate(self, name: str, *, keep: str = "") -> None:
         """Takes a node's links down, and drops the messages in flight."""
         for one, other in [way for way in self.links if name in way and keep not in way]:
-            del self.links[one, other]
-            self.replicas[one].peer_down(other, now_ns=self.now_ns)
+            self._close(one, other)
+
+    def _close(self, name: str, peer: str) -> None:
+        if self.links.pop((name, peer), None) is not None:
+            self.replicas[name].peer_down(peer, now_ns=self.now_ns)
 
     def update(self, name: str, key: EntryKey, operation: Operation) -> EventRun | None:
         """Applies and commits an update, and returns its event."""

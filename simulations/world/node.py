@@ -344,7 +344,9 @@ class SimulatedNode:
         self.links.greeter = self._admitted = AdmittedLinks(
             self.replica.succession,
             self._bootstrapper,
+            self.store,
             send=self._send,
+            reopen=self.links.reopen,
             admit=self.engine.peer_up,
             refuse=lambda _: world.disk_refused(self.name),
         )

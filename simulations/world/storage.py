@@ -33,6 +33,7 @@ class SimulatedDisk:
         shape: the disk's current latency and error rate; replaced when the faults end.
         image: the synced data.
         runs: the replica ids of the node's last runs, oldest first.
+        files: the node's small files, by name.
         meta: the owning node and cluster, once a store was opened on the disk.
         is_locked: a store has it open.
         is_full: every write fails.
@@ -45,6 +46,7 @@ class SimulatedDisk:
     shape: DiskShape
     image: StoreImage = field(default_factory=StoreImage)
     runs: tuple[bytes, ...] = ()
+    files: dict[str, bytes | None] = field(default_factory=dict)
     meta: StoreMeta | None = None
     is_locked: bool = False
     is_full: bool = False
@@ -76,6 +78,7 @@ class SimulatedDisk:
         """Replaces the contents with a copy of another disk, including any corruption."""
         self.image = StoreImage(dict(other.image.state), list(other.image.log))
         self.runs = other.runs
+        self.files = dict(other.files)
         self.meta = other.meta
         self._corrupted = other._corrupted
 
@@ -121,6 +124,15 @@ class SimulatedStore:
         # While commits are held back: the error with which the disk refuses them, or "" if it hangs.
         self._held: str | None = None
         self.is_stuck = False
+
+    def read_file(self, name: str) -> bytes | None:
+        """Returns one of the node's small files, or None if there is none."""
+        return self._disk.files.get(name)
+
+    def write_file(self, name: str, data: bytes | None, *, wait: bool = True) -> None:
+        """Replaces or deletes a small file at once."""
+        del wait
+        self._disk.files[name] = data
 
     def hold(self, *, error: str) -> None:
         """Lets no transaction finish until `release`. `is_stuck` is set once one should have."""

@@ -4,23 +4,41 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final
+from typing import Final, Protocol
 
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.links.frames import Channel
 from crdtmesh.links.greeting import Greeter
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
-from crdtmesh.replication.ended_runs.admission import Admission, Refusal
+from crdtmesh.persistence.node_files import ANNOUNCED
+from crdtmesh.replication.ended_runs.admission import (
+    Admission,
+    Records,
+    Refusal,
+    announced_records,
+    decode_message,
+    encode_message,
+)
 from crdtmesh.replication.ended_runs.succession import Succession
-from crdtmesh.replication.levels import MESH_SYSTEM
 
 _LOG: Final = logging.getLogger(__name__)
 
-# The capabilities of a node with users' data, with and without a ledger. A node without such data sends neither,
-# because it cannot spoil a count, and nor does version 0.3.0.
+# The capabilities of a node with and without a ledger. Version 0.3.0 sends neither.
 _LEDGER: Final = "ledger"
 _NO_LEDGER: Final = "no-ledger"
+
+
+class FileStore(Protocol):
+    """The small files of a `ThreadedStore`, which it writes before the state that follows."""
+
+    def read_file(self, name: str) -> bytes | None:
+        """Returns the contents of a file, or None if there is none."""
+        ...
+
+    def write_file(self, name: str, data: bytes | None, *, wait: bool = True) -> None:
+        """Replaces or deletes a file."""
+        ...
 
 
 class AdmittedLinks:
@@ -28,7 +46,9 @@ class AdmittedLinks:
 
     Args:
         inner: decides first whether a link may open.
+        store: keeps the announced records, because a node may restart with some folds and without their pages.
         send: sends a message on a link.
+        reopen: closes a link, which is then dialled again.
         admit: called when a link may carry state.
         refuse: called if this node's disk must not be merged.
     """
@@ -37,30 +57,35 @@ class AdmittedLinks:
         self,
         succession: Succession,
         inner: Greeter,
+        store: FileStore,
         *,
         send: Callable[[str, Channel, bytes], bool],
+        reopen: Callable[[str], None],
         admit: Callable[[str], None],
         refuse: Callable[[Refusal], None],
     ) -> None:
         self._succession = succession
         self._inner = inner
+        self._store = store
         self._send = send
-        self._admit = admit
+        self._reopen = reopen
+        self._on_admitted = admit
         self._refuse = refuse
         self._needs_check: set[str] = set()
         self._held: dict[str, Admission] = {}
+        self._admitted: set[str] = set()
+        stored = store.read_file(ANNOUNCED)
+        if stored is not None and isinstance(records := decode_message(stored), Records):
+            succession.ledger.announce(*succession.ledger.unknown(records.seals, records.folds))
+            self._store_announced()
 
     def capabilities(self) -> Sequence[str]:
         """Returns the capabilities of the inner greeter, and whether this node has a ledger."""
-        return [*self._inner.capabilities(), *self._own()]
-
-    def irrelevant(self, theirs: Sequence[str]) -> Sequence[str]:
-        """A node's first write during a handshake matters only to a peer with a ledger, which would check its disk."""
-        return self._inner.irrelevant(theirs) if _LEDGER in theirs else [*self._inner.irrelevant(theirs), _NO_LEDGER]
+        return [*self._inner.capabilities(), self._own()]
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
         """Records whether the link needs a check, and returns the inner greeter's objection."""
-        both = [*self._own(), *{_LEDGER, _NO_LEDGER}.intersection(capabilities)]
+        both = [self._own(), *{_LEDGER, _NO_LEDGER}.intersection(capabilities)]
         self._needs_check.discard(peer)
         objection = self._inner.meets(peer, capabilities)
         if not objection and len(both) > 1 and _LEDGER in both:
@@ -77,6 +102,7 @@ class AdmittedLinks:
 
     def link_down(self, peer: str) -> bool:
         """Forgets a link. Returns whether it had been admitted."""
+        self._admitted.discard(peer)
         check = self._held.pop(peer, None)
         if check is not None:
             check.close()
@@ -85,10 +111,9 @@ class AdmittedLinks:
     def passes(self, peer: str, channel: Channel, payload: bytes) -> bool:
         """Returns True if a message is for the engine. Handles it if it belongs to a check."""
         check = self._held.get(peer)
-        if check is None:
-            return channel is not Channel.CONTROL
-        self._advance(peer, check, payload if channel is Channel.CONTROL else None)
-        return channel is not Channel.CONTROL and peer not in self._held
+        if check is not None:
+            self._advance(peer, check, payload if channel is Channel.CONTROL else None)
+        return channel is not Channel.CONTROL and peer in self._admitted
 
     def warnings(self) -> Iterator[str]:
         """Yields the warnings about disks that conflict."""
@@ -109,15 +134,36 @@ class AdmittedLinks:
             return
         if check.refusal is not None:
             self._refuse(check.refusal)
+        elif check.is_outdated:
+            self._reopen(peer)
         elif check.has_ended and not check.has_conflict:
             del self._held[peer]
+            self._apply_learned(check)
             self._admit(peer)
         elif check.has_ended and not had_ended:
             meaning = Condition.DISK_CONFLICTS.says(name=peer)
             logs.event(_LOG, logging.WARNING, Condition.DISK_CONFLICTS.event, peer=peer, meaning=meaning)
 
-    def _own(self) -> list[str]:
-        if not set(self._succession.systems.names) - {MESH_SYSTEM}:
-            return []
-        self._succession.ledger.refresh(pages_max=1)
-        return [_LEDGER if self._succession.ledger.pages else _NO_LEDGER]
+    def _admit(self, peer: str) -> None:
+        self._admitted.add(peer)
+        self._on_admitted(peer)
+
+    def _apply_learned(self, check: Admission) -> None:
+        """Stores the records that a peer has shown, and has the other links checked against them."""
+        if check.learned:
+            self._store_announced()
+        for other in self._held.values():
+            other.unshown.update(check.learned)
+        if check.outdates_links:
+            for peer in sorted(self._admitted):
+                self._reopen(peer)
+
+    def _store_announced(self) -> None:
+        ledger = self._succession.ledger
+        data = encode_message(announced_records(ledger)) if ledger.announced else None
+        self._store.write_file(ANNOUNCED, data, wait=False)
+
+    def _own(self) -> str:
+        ledger = self._succession.ledger
+        ledger.refresh(pages_max=1)
+        return _LEDGER if ledger.pages or ledger.announced else _NO_LEDGER

@@ -50,10 +50,6 @@ class TrustGreeter:
             capabilities.append(_CAPABILITY + digest_of(self._list.records))
         return capabilities
 
-    def irrelevant(self, theirs: Sequence[str]) -> Sequence[str]:
-        """Returns those of the inner greeter."""
-        return self._inner.irrelevant(theirs)
-
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
         """Returns why the link must wait, or "" to accept it."""
         digests = {each.removeprefix(_CAPABILITY) for each in capabilities if each.startswith(_CAPABILITY)}

@@ -189,11 +189,6 @@ class Bootstrapper:
         """This node's bootstrap status, encoded as capabilities for the handshake of a peer link."""
         return self.status.capabilities()
 
-    def irrelevant(self, theirs: Sequence[str]) -> Sequence[str]:
-        """Returns no capabilities; see `Greeter`."""
-        del theirs
-        return ()
-
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
         """Records the bootstrap status in a peer's handshake, or starts to yield to the peer's mesh.
 

@@ -10,6 +10,10 @@ There are two kinds of conflict. A disk has more events of a run than the other 
 than the one that was folded. Or each side has a fold that the other lacks, by two copies of one disk. Without a
 conflict the link is admitted. Otherwise it stays idle, and the node with the old disk is refused. That node first asks
 which of its events the peer has (`Query`, `Progress`), so that it can list the rest.
+
+A node forwards state between its links, so an empty or equally old node could join two disks that conflict. It
+therefore keeps the records that an admitted peer has shown (`Ledger.announced`), and shows them to further peers as its
+own. Its earlier links were not checked against these records, so they are closed, and checked when they open again.
 """
 
 from collections.abc import Callable, Iterator
@@ -18,16 +22,16 @@ from typing import Any, Final, NamedTuple
 from crdtmesh.crdts.core.codec import AMOUNT_MAX, Reader
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, ReplicaTable
 from crdtmesh.crdts.errors import CodecError
-from crdtmesh.replication.ended_runs.ledger import FoldRecord, Seal, count_events
+from crdtmesh.replication.ended_runs.ledger import FoldRecord, Ledger, Seal, count_events
 from crdtmesh.replication.ended_runs.succession import Succession
 from crdtmesh.replication.fields import BINARY, FLAG, Field, Fields, body_of, integer, many
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.messages import decode
 from crdtmesh.replication.outputs import EntryKey
 
-# Limit on the pages in one message, which then has about 600 KiB. The oldest are sent, because they show where two
-# disks have diverged.
-_PAGES_MAX: Final = 64
+# Limit on the seals, and on the fold records, in one message. A start adds one of each, so the message has 2 MiB, or
+# 7 MiB with the longest node names. The oldest are sent, because they show where two disks have diverged.
+_RECORDS_MAX: Final = 40_000
 
 # Limit on the items of a list in a message. A link's limit on the size of a message is reached first.
 _ITEMS_MAX: Final = 1 << 20
@@ -43,7 +47,7 @@ class Checksums(NamedTuple):
 
 
 class Records(NamedTuple):
-    """The sender's records in the pages that differ."""
+    """The sender's records in the pages that differ, and those that were announced to it."""
 
     seals: tuple[Seal, ...]
     folds: tuple[FoldRecord, ...]
@@ -119,6 +123,12 @@ def decode_message(payload: bytes) -> object:
     return decode(payload[1:], ReplicaTable(), read)
 
 
+def announced_records(ledger: Ledger) -> Records:
+    """Returns the records that peers have shown to this node, and whose pages it still lacks."""
+    seals = sorted([each for each in ledger.announced if isinstance(each, Seal)])
+    return Records(tuple(seals), tuple(sorted([each for each in ledger.announced if isinstance(each, FoldRecord)])))
+
+
 class Admission:
     """The check of one link. The node does not fold until `has_ended`, or until `close` is called.
 
@@ -130,6 +140,10 @@ class Admission:
         has_conflict: one of them forbids the merge.
         refusal: set if this node must stop. A node that has other links is never refused, so that one stray disk
             cannot stop a mesh.
+        unshown: the owner adds what other checks have `learned`. The peer was not checked against those records.
+        is_outdated: there was no conflict, but this node's records or events have changed, so the link must be closed.
+        learned: the peer's records that this node did not know.
+        outdates_links: they have a new seal or a new run, so the links that were admitted earlier must be closed.
     """
 
     def __init__(self, succession: Succession, peer: str, send: Callable[[bytes], object]) -> None:
@@ -139,7 +153,12 @@ class Admission:
         self.has_ended = False
         self.has_conflict = False
         self.refusal: Refusal | None = None
-        self._sent: Records | None = None
+        self.unshown: set[Seal | FoldRecord] = set()
+        self.is_outdated = False
+        self.learned: list[Seal | FoldRecord] = []
+        self.outdates_links = False
+        self._sent = self._received = Records((), ())
+        self._has_sent = False
         self._verdict: Verdict | None = None
         self._overrun: list[bytes] = []
         self._query: Query | None = None
@@ -155,16 +174,21 @@ class Admission:
     def receive(self, payload: bytes) -> None:
         """Handles a message of the peer. Raises `CodecError` if it is malformed or out of order."""
         message = decode_message(payload)
-        if isinstance(message, Checksums) and self._sent is None:
+        if isinstance(message, Checksums) and not self._has_sent:
+            self._has_sent = True
+            self.unshown.clear()
             self._sent = self._records_for(message)
             self._send(encode_message(self._sent))
-        elif isinstance(message, Records) and self._sent is not None and self._verdict is None:
+        elif isinstance(message, Records) and self._has_sent and self._verdict is None:
+            self._received = message
             self._verdict = self._judge(self._sent, message)
             self._send(encode_message(self._verdict))
         elif isinstance(message, Verdict) and self._verdict is not None and not self.has_ended:
             self._end(self._verdict, message)
         elif isinstance(message, Query) and self.has_conflict:
-            self._send(encode_message(self._progress(message)))
+            # A node that is still catching up would make the peer list updates as unsent that the mesh has.
+            if not self._succession.ledger.announced:
+                self._send(encode_message(self._progress(message)))
         elif isinstance(message, Progress) and self._query is not None and self.refusal is None:
             self.refusal = Refusal(self._peer, bool(self._overrun), sorted(self._unsent(self._query, message)))
         else:
@@ -177,10 +201,13 @@ class Admission:
 
     def _records_for(self, theirs: Checksums) -> Records:
         known = set(theirs.pages)
-        pages = self._succession.ledger.pages
-        differing = [pages[key] for key in sorted(pages) if (key, pages[key].checksum) not in known][:_PAGES_MAX]
-        seals = [seal for page in differing for seal in page.seals]
-        return Records(tuple(seals), tuple([record for page in differing for record in page.folds]))
+        ledger = self._succession.ledger
+        ledger.refresh()
+        differing = [page for key, page in sorted(ledger.pages.items()) if (key, page.checksum) not in known]
+        announced = announced_records(ledger)
+        seals = [seal for page in differing for seal in page.seals] + list(announced.seals)
+        folds = [record for page in differing for record in page.folds] + list(announced.folds)
+        return Records(tuple(seals[:_RECORDS_MAX]), tuple(folds[:_RECORDS_MAX]))
 
     def _judge(self, ours: Records, theirs: Records) -> Verdict:
         succession = self._succession
@@ -193,17 +220,30 @@ class Admission:
         if any(succession.is_rival(record) for record in only_theirs):
             succession.stop_folding()
         is_cause = bool(self._overrun) or succession.node in forked
-        return Verdict(is_cause or bool(forked), is_cause, succession.has_mesh)
+        return Verdict(is_cause or bool(forked), is_cause, succession.has_mesh or bool(succession.ledger.announced))
 
     def _end(self, ours: Verdict, theirs: Verdict) -> None:
         self.has_ended = True
         self.has_conflict = ours.has_conflict or theirs.has_conflict
+        if not self.has_conflict:
+            self._learn(self._received)
         self.close()
         # A disk from before the mesh existed seals runs by itself, so the mesh's further events are not the cause.
         is_old = ours.is_cause if ours.has_mesh == theirs.has_mesh else theirs.has_mesh
         if self.has_conflict and is_old and not self._succession.has_links:
             self._query = Query(tuple([*self._overrun, *self._succession.own_runs()][-_RUNS_MAX:]))
             self._send(encode_message(self._query))
+
+    def _learn(self, theirs: Records) -> None:
+        """Adds the peer's records to the ledger, unless another link has outdated the verdicts."""
+        ledger = self._succession.ledger
+        is_unchecked = bool(self.unshown.difference(theirs.seals, theirs.folds))
+        self.is_outdated = is_unchecked or self._judge(self._sent, theirs).has_conflict
+        if not self.is_outdated:
+            seals, folds = ledger.unknown(theirs.seals, theirs.folds)
+            self.learned = [*seals, *folds]
+            self.outdates_links = bool(seals) or any(record.run not in ledger.folds for record in folds)
+            ledger.announce(seals, folds)
 
     def _progress(self, query: Query) -> Progress:
         found: list[tuple[str, int, bytes, int]] = []

@@ -7,7 +7,7 @@ so that two nodes usually differ only in the last page.
 
 import hashlib
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.bases import count_dots
@@ -70,6 +70,7 @@ class Ledger:
         pages: by the key of their entry.
         seals: the sealed number of events, by run.
         folds: the latest record of each run that has folded.
+        announced: the records that peers have shown in `admission`, until their pages arrive. The index includes them.
     """
 
     def __init__(self, systems: Systems) -> None:
@@ -77,6 +78,7 @@ class Ledger:
         self.pages: Final[dict[str, Page]] = {}
         self.seals: Final[dict[bytes, int]] = {}
         self.folds: Final[dict[bytes, FoldRecord]] = {}
+        self.announced: Final[set[Seal | FoldRecord]] = set()
 
     def refresh(self, pages_max: int = sys.maxsize) -> bool:
         """Reads the pages that have changed. Returns False if more than `pages_max` have, and some are left."""
@@ -92,11 +94,31 @@ class Ledger:
                 return False
             value = view.value()
             page = self.pages[key] = _read_page(view.version, value.values() if isinstance(value, Mapping) else ())
-            for seal in page.seals:
-                self.seals[seal.run] = min(seal.events, self.seals.get(seal.run, seal.events))
-            for record in page.folds:
-                self.folds[record.run] = record
+            self._index(page.seals, page.folds)
+            self.announced.difference_update(page.seals, page.folds)
         return True
+
+    def unknown(self, seals: Iterable[Seal], folds: Iterable[FoldRecord]) -> tuple[list[Seal], list[FoldRecord]]:
+        """Returns those of these records that would change the index."""
+        self.refresh()
+        new_seals = [seal for seal in seals if seal.events < self.seals.get(seal.run, sys.maxsize)]
+        return new_seals, [
+            each for each in folds if each.run not in self.folds or self.folds[each.run].last < each.last
+        ]
+
+    def announce(self, seals: Sequence[Seal], folds: Sequence[FoldRecord]) -> None:
+        """Adds a result of `unknown` to the index, so that it applies before the folds that it describes arrive."""
+        self.announced.update(seals, folds)
+        self._index(seals, folds)
+
+    def _index(self, seals: Iterable[Seal], folds: Iterable[FoldRecord]) -> None:
+        for seal in seals:
+            self.seals[seal.run] = min(seal.events, self.seals.get(seal.run, seal.events))
+        for record in folds:
+            known = self.folds.setdefault(record.run, record)
+            if known.last < record.last:
+                self.announced.discard(known)
+                self.folds[record.run] = record
 
     def open_page(self) -> EntryKey:
         """Returns the key of the page for new records."""

@@ -15,8 +15,9 @@ rules are:
 
 A disk that these rules cannot protect is refused (`admission`).
 
-A node that leaves offers its runs, and the member with the smallest name folds them without a lag. The runs of a
-removed node stay unclaimed, because it may return with more events.
+A node that leaves offers its runs to the member with the smallest name. Their lag counts the runs that this heir claims
+after them: its own, and those of further nodes that leave. The runs of a removed node stay unclaimed, because it may
+return with more events.
 """
 
 import contextlib
@@ -166,7 +167,8 @@ class Succession:
     def is_rival(self, record: FoldRecord) -> bool:
         """Returns whether a peer's record shows a fold by another copy of this disk that is not known here."""
         known = self.ledger.folds.get(record.run)
-        return record.node == self.node and (known is None or known.last < record.last)
+        is_new = known is None or known.last < record.last
+        return is_new and record.node == self.node and bool(self._earlier)  # an empty disk is no copy
 
     def stop_folding(self) -> None:
         """Ends folding for the rest of this run."""
@@ -287,7 +289,8 @@ class Succession:
     def _inherit(self, own: Claim, runs: frozenset[bytes], *, is_early: bool) -> None:
         """Seals the uncontested runs of a confirmed claim that are beyond the lag, and makes them foldable."""
         ledger = self.ledger
-        self._recent = runs.intersection(self._earlier[max(0, len(self._earlier) + 1 - self._lag) :])
+        adopted = set(self._within_lag(own.recent)).difference(self._earlier)
+        self._recent = runs.intersection([*self._within_lag(self._earlier), *adopted])
         old = runs - self._recent
         due = [run for run in own.recent if run in old and run not in ledger.seals]
         if not self.is_confirmed and is_early and len(due) < self._lag // 4 and not self.has_mesh:
@@ -295,6 +298,9 @@ class Succession:
         self._seal(due)
         self._foldable = frozenset() if self._lacks_a_fold() else frozenset([run for run in old if run in ledger.seals])
         self.is_confirmed = True
+
+    def _within_lag(self, runs: Sequence[bytes]) -> Sequence[bytes]:
+        return runs[max(0, len(runs) + 1 - self._lag) :]
 
     def _lacks_a_fold(self) -> bool:
         """Returns whether the record of a recent predecessor's fold has arrived without the fold itself."""
@@ -343,7 +349,7 @@ class Succession:
         waiting = [claim.since_ms for claim in chain if not self._was_confirmed(claim, confirmations)]
         return own._replace(
             settled=(LAGGING, *[run for run in runs if run not in recent]),
-            recent=tuple([run for run in runs if run in recent]),
+            recent=tuple([run for run in dict.fromkeys([*listed, *runs]) if run in recent]),
             since_ms=min([self._kernel.wall_ms, *waiting]),
         )
 

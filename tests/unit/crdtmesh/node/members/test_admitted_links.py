@@ -1,6 +1,7 @@
 """Which links are held back for a check of the disks, and what passes meanwhile."""
 
-from collections import deque
+import copy
+from collections import defaultdict, deque
 
 import pytest
 
@@ -13,16 +14,30 @@ from tests.unit.crdtmesh.replication.mesh import STOCK, increment
 
 
 class Side:
-    def __init__(self, mesh: RestartingMesh, name: str) -> None:
-        self.sent: deque[bytes] = deque()
+    def __init__(self, mesh: RestartingMesh, name: str, files: dict[str, bytes | None] | None = None) -> None:
+        self.name = name
+        self.files = files or {}
+        self.outbox: defaultdict[str, deque[bytes]] = defaultdict(deque)
         self.admitted: list[str] = []
-        succession = mesh.replicas[name].succession
+        self.reopened: list[str] = []
         self.links = AdmittedLinks(
-            succession, PlainGreeter(), send=self._send, admit=self.admitted.append, refuse=pytest.fail
+            mesh.replicas[name].succession,
+            PlainGreeter(),
+            self,
+            send=self._send,
+            reopen=self.reopened.append,
+            admit=self.admitted.append,
+            refuse=pytest.fail,
         )
 
+    def read_file(self, name: str) -> bytes | None:
+        return self.files.get(name)
+
+    def write_file(self, name: str, data: bytes | None, *, wait: bool = True) -> None:
+        self.files[name] = data
+
     def _send(self, peer: str, channel: Channel, payload: bytes) -> bool:
-        self.sent.append(payload)
+        self.outbox[peer].append(payload)
         return True
 
 
@@ -38,17 +53,40 @@ def sides(*, has_folded: bool) -> tuple[Side, Side]:
 
 
 def link(a: Side, b: Side) -> None:
-    a.links.meets("b", b.links.capabilities())
-    b.links.meets("a", a.links.capabilities())
-    a.links.link_up("b")
-    b.links.link_up("a")
+    a.links.meets(b.name, b.links.capabilities())
+    b.links.meets(a.name, a.links.capabilities())
+    a.links.link_up(b.name)
+    b.links.link_up(a.name)
+
+
+def exchange(a: Side, b: Side, rounds: int = 5) -> None:
+    for one, other in ((a, b), (b, a)) * rounds:
+        if one.outbox[other.name]:
+            other.links.passes(one.name, Channel.CONTROL, one.outbox[other.name].popleft())
+
+
+def mesh_with_an_old_disk() -> RestartingMesh:
+    """`a` has an unsent update of a run that `b` has sealed, and `x` is empty. No node has a link."""
+    mesh = RestartingMesh(1, ReplicationOptions(shards=1), lag=1)
+    mesh.join("a")
+    mesh.join("b")
+    mesh.isolate("a")
+    snapshot = copy.deepcopy(mesh.disks["a"])
+    mesh.update("a", STOCK, increment())
+    original, mesh.disks["a"] = mesh.disks["a"], snapshot
+    mesh.start("a")
+    mesh.heal()
+    mesh.disks["a"] = original
+    mesh.start("a")
+    mesh.start("x")
+    return mesh
 
 
 def test_link_needs_no_check_in_a_mesh_that_has_folded_nothing() -> None:
     a, b = sides(has_folded=False)
     link(a, b)
     assert ["b"] == a.admitted
-    assert not a.sent
+    assert not a.outbox["b"]
 
 
 def test_link_to_version_0_3_0_needs_no_check() -> None:
@@ -56,19 +94,60 @@ def test_link_to_version_0_3_0_needs_no_check() -> None:
     a.links.meets("b", ())
     a.links.link_up("b")
     assert ["b"] == a.admitted
-    assert not a.sent
+    assert not a.outbox["b"]
 
 
 def test_nothing_passes_before_the_check_and_state_may_overtake_the_verdict() -> None:
     a, b = sides(has_folded=True)
     link(a, b)
     assert not a.links.passes("b", Channel.REPLICATION, b"early")
-    for _ in range(2):
-        b.links.passes("a", Channel.CONTROL, a.sent.popleft())
-        a.links.passes("b", Channel.CONTROL, b.sent.popleft())
+    exchange(a, b, rounds=2)
     assert [] == a.admitted
     assert a.links.passes("b", Channel.REPLICATION, b"state")
-    assert not a.links.passes("b", Channel.CONTROL, b.sent.popleft())
+    assert not a.links.passes("b", Channel.CONTROL, b.outbox["a"].popleft())
     assert ["b"] == a.admitted
     assert a.links.link_down("b")
     assert not b.links.link_down("a")
+
+
+def test_empty_node_checks_its_earlier_links_again_when_a_peer_shows_a_ledger() -> None:
+    mesh = mesh_with_an_old_disk()
+    a, b, x = (Side(mesh, name) for name in "abx")
+    link(a, x)
+    link(b, x)
+    exchange(b, x)
+    assert ["a", "b"] == x.admitted
+    assert ["a"] == x.reopened
+
+
+def test_empty_node_holds_an_old_disk_back_also_if_it_restarts_before_the_ledger_arrives() -> None:
+    mesh = mesh_with_an_old_disk()
+    a, b, x = (Side(mesh, name) for name in "abx")
+    link(b, x)
+    exchange(b, x)
+    mesh.start("x")
+    x = Side(mesh, "x", x.files)
+    link(a, x)
+    exchange(a, x)
+    assert [] == x.admitted
+    assert not x.links.passes("a", Channel.REPLICATION, b"state")
+    assert "'a'" in " ".join(x.links.warnings())
+
+
+@pytest.mark.parametrize(("peer", "admitted", "reopened"), [("a", ["b"], ["a"]), ("c", ["b", "c"], [])])
+def test_concurrent_check_is_repeated_only_if_its_peer_lacks_the_new_records(
+    peer: str, admitted: list[str], reopened: list[str]
+) -> None:
+    mesh = mesh_with_an_old_disk()
+    mesh.disks["c"] = copy.deepcopy(mesh.disks["b"])
+    mesh.start("c")
+    other, b, x = (Side(mesh, name) for name in (peer, "b", "x"))
+    for one, two in ((other, x), (x, other)):
+        one.links.meets(two.name, ["ledger"])
+        one.links.link_up(two.name)
+    exchange(other, x, rounds=2)
+    link(b, x)
+    exchange(b, x)
+    exchange(other, x)
+    assert admitted == x.admitted
+    assert reopened == x.reopened

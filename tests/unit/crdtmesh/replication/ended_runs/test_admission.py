@@ -4,9 +4,11 @@ import copy
 
 import pytest
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.ended_runs import claims
 from crdtmesh.replication.ended_runs.admission import Admission, Verdict, encode_message
+from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
@@ -112,6 +114,42 @@ def test_image_that_has_sealed_a_run_alone_does_not_stop_the_members_with_more_e
     assert 2 == count(mesh, "b")
 
 
+@pytest.mark.parametrize("links", ["ax xb", "xb ax", "xy ax yb", "xy yb ax", "ax yb xy"])
+@pytest.mark.parametrize("is_empty", [True, False], ids=["empty", "equally old"])
+def test_other_nodes_do_not_carry_unsent_events_of_a_folded_run_into_the_mesh(links: str, is_empty: bool) -> None:
+    mesh = mesh_of("ab")
+    bystander = Disk() if is_empty else copy.deepcopy(mesh.disks["b"])
+    mesh.disks["a"] = original_after_a_stand_in(mesh, LAG)
+    mesh.disks |= {name: copy.deepcopy(bystander) for name in "xy"}
+    for name in "axy":
+        mesh.start(name)
+    for one, other in links.split():
+        mesh.connect(one, other)
+    mesh.wait(*[10, 10, 5_000] * 3)
+    assert [2, 4, 4] == [count(mesh, name) for name in "axb"]
+    mesh.link("a")
+    assert {"a": ("b", True, [STOCK])} == mesh.refused
+
+
+@pytest.mark.parametrize(("starts", "refused", "total"), [(LAG - 3, [], 4), (LAG - 2, ["a"], 3)])
+def test_run_of_a_node_that_has_left_keeps_the_lag(starts: int, refused: list[str], total: int) -> None:
+    mesh = mesh_of("abc")
+    original = original_after_a_stand_in(mesh, 1)
+    mesh.replicas["a"].succession.leave()
+    mesh.update("a", voters_key(MESH_SYSTEM), Operation("remove", ("a",)))
+    mesh.drain()
+    mesh.isolate("a")
+    del mesh.replicas["a"]
+    mesh.heal()
+    for _ in range(starts):
+        mesh.start("b")
+        mesh.heal()
+    mesh.update("b", STOCK, increment())
+    start_on(mesh, original)
+    assert refused == list(mesh.refused)
+    assert total == count(mesh, "c")
+
+
 def test_fold_that_was_computed_in_a_thread_is_recorded() -> None:
     mesh = mesh_of("ab")
     restart(mesh, LAG, counts=False)
@@ -143,7 +181,7 @@ def test_conflict_that_was_merged_without_a_check_is_reported(monkeypatch: pytes
     mesh = mesh_of("ab")
     original = original_after_a_stand_in(mesh, LAG)
     assert not mesh.replicas["a"].succession.has_merged_conflict()
-    monkeypatch.setattr(mesh, "_admits", lambda name, peer: True)
+    monkeypatch.setattr(Admission, "_judge", lambda self, ours, theirs: Verdict(False, False, True))
     start_on(mesh, original)
     assert mesh.replicas["a"].succession.has_merged_conflict()
 
