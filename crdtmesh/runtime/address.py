@@ -1,6 +1,6 @@
 """Actor addresses, and the keys under which actors' states are stored."""
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 
@@ -30,3 +30,11 @@ def address_of(system: str, key: str) -> ActorAddress:
     """Returns the actor whose state is stored under a key; the inverse of `state_key`."""
     parent, separator, name = key.partition(INSTANCE_SEPARATOR)
     return ActorAddress(system, name, parent) if separator else ActorAddress(system, key)
+
+
+def address_in(stored: Any) -> ActorAddress | None:
+    """Decodes an address that was stored as its three fields. Returns None for anything else."""
+    match stored:
+        case (str(system), str(name), str(parent)):
+            return ActorAddress(system, name, parent)
+    return None

@@ -25,7 +25,7 @@ from crdtmesh.replication.state.durable_calls import is_block
 from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.replication.state.rows import single_write_in
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.address import ActorAddress, address_in
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.task import TIME_MS_MAX, ScheduledCall, due_time_of
@@ -217,7 +217,7 @@ class ScheduledCalls:
 @lru_cache(maxsize=64)
 def _target_in(actor: Any, details: Any) -> ActorAddress | None:
     """Decodes the target of a call from its encoded fields; None unless its kind is `CallKind.CALL`."""
-    return _caller(plain(actor)) if decode_details(plain(details)).kind is CallKind.CALL else None
+    return address_in(plain(actor)) if decode_details(plain(details)).kind is CallKind.CALL else None
 
 
 def _shallow_items(item: object) -> list[Any]:
@@ -255,12 +255,5 @@ def schedule_in(key: EntryKey, value: Any) -> ScheduledCall | None:
         ):
             texts = {str(label): str(text) for label, text in metadata.items()}
             actor = ActorAddress(system, name, parent)
-            return ScheduledCall(key, actor, action, type_url, payload, texts, _caller(caller), about)
-    return None
-
-
-def _caller(value: Any) -> ActorAddress | None:
-    match value:
-        case (str(system), str(name), str(parent)):
-            return ActorAddress(system, name, parent)
+            return ScheduledCall(key, actor, action, type_url, payload, texts, address_in(caller), about)
     return None

@@ -23,14 +23,14 @@ is higher than the positions that the node has assigned or seen before.
 import re
 from collections.abc import Callable
 from itertools import count
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.crdts.core.values import PlainValue, decode, first_items_of
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALLS_MARK
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.address import ActorAddress, address_in
 
 MESSAGES_MAX: Final = 64
 """The most messages in one replicated entry (a *block*).
@@ -93,14 +93,7 @@ def message_in(element: bytes) -> Message | None:
     """Decodes a stored message. Returns None if the bytes are not a message."""
     match decode(element):
         case (int(place), bytes(name), str(type_url), bytes(payload), publisher, str(answers)):
-            return Message(place, name, type_url, payload, _address(publisher), answers)
-    return None
-
-
-def _address(value: Any) -> ActorAddress | None:
-    match value:
-        case (str(system), str(name), str(parent)):
-            return ActorAddress(system, name, parent)
+            return Message(place, name, type_url, payload, address_in(publisher), answers)
     return None
 
 
