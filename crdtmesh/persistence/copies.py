@@ -14,7 +14,7 @@ from typing import NamedTuple
 from crdtmesh.persistence.backend import TABLES, Rewritten, Row, Snapshot, Table
 from crdtmesh.persistence.base import StoreMeta
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreInUse, StoreUnusable
-from crdtmesh.persistence.memory import check_format
+from crdtmesh.persistence.meta_checks import check_format
 from crdtmesh.persistence.node_files import COPIED_RUNS, POOL, POOL_RESTORED, RUNS, encode_node_names, node_names_in
 from crdtmesh.persistence.row_codec import FORMAT_ENCRYPTED, RowCodec, StorageKeys
 from crdtmesh.persistence.sqlite import SqliteSnapshot

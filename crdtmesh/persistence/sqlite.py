@@ -24,7 +24,7 @@ from crdtmesh.persistence.backend import TABLES, Checksums, MetaCheck, Row, Tabl
 from crdtmesh.persistence.base import Completion, StoreMeta
 from crdtmesh.persistence.directory_lock import PATIENCE_S, DirectoryLock, lock
 from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, WriteRefused, shown
-from crdtmesh.persistence.memory import check_meta
+from crdtmesh.persistence.meta_checks import check_meta
 from crdtmesh.persistence.row_codec import StorageKeys
 from crdtmesh.persistence.store_files import (
     DATABASE_NAME,

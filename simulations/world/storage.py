@@ -14,7 +14,7 @@ from typing import Final
 
 from crdtmesh.persistence.base import Completion, Loaded, Record, StoreImage, StoreMeta
 from crdtmesh.persistence.errors import CorruptRecord, StoreInUse
-from crdtmesh.persistence.memory import check_meta
+from crdtmesh.persistence.meta_checks import check_meta
 from crdtmesh.persistence.threaded import COMMIT_S
 from simulations.runs.plan import DiskShape
 from simulations.world.scheduler import SECOND_NS, Scheduler

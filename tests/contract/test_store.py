@@ -10,11 +10,11 @@ import pytest
 
 from crdtmesh.persistence.base import LogRecord, Record, StateRecord, Store, TrimLog, records_of
 from crdtmesh.persistence.errors import StoreForeign, StoreInUse
-from crdtmesh.persistence.memory import MemoryDisk, MemoryStore
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from simulations.runs.plan import DiskShape
 from simulations.world.scheduler import SECOND_NS, Scheduler
 from simulations.world.storage import SimulatedDisk, SimulatedStore
+from tests.contract.memory_store import MemoryDisk, MemoryStore
 
 
 class Completions:

@@ -24,7 +24,7 @@ from crdtmesh.persistence.backend import Rewritten
 from crdtmesh.persistence.copies import Copied, Copy, Source, file_source, write_file_copy
 from crdtmesh.persistence.directory_lock import LOCK_NAME, lock
 from crdtmesh.persistence.errors import StoreExists, StoreForeign, StoreInUse, shown
-from crdtmesh.persistence.memory import check_meta
+from crdtmesh.persistence.meta_checks import check_meta
 from crdtmesh.persistence.node_files import NodeFiles
 from crdtmesh.persistence.row_codec import StorageKeys
 from crdtmesh.persistence.sql.copies import database_source, write_database_copy

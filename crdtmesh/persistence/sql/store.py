@@ -32,7 +32,7 @@ from crdtmesh.persistence.errors import (
     StoreVanished,
     shown,
 )
-from crdtmesh.persistence.memory import check_format
+from crdtmesh.persistence.meta_checks import check_format
 from crdtmesh.persistence.row_codec import StorageKeys
 from crdtmesh.persistence.sql import leases
 from crdtmesh.persistence.sql.connection import Connection, Statement, atomically

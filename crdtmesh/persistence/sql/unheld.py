@@ -10,7 +10,7 @@ from typing import Any
 
 from crdtmesh.persistence.backend import Table
 from crdtmesh.persistence.errors import StoreForeign, StoreInUse, shown
-from crdtmesh.persistence.memory import check_format
+from crdtmesh.persistence.meta_checks import check_format
 from crdtmesh.persistence.row_codec import RowCodec
 from crdtmesh.persistence.sql import leases
 from crdtmesh.persistence.sql.connection import Connection, atomically

@@ -10,7 +10,7 @@ from crdtmesh.edge.access import Access
 from crdtmesh.edge.site_calls import with_site
 from crdtmesh.identity.tokens import TokenEntry, hash_of
 from crdtmesh.node.remote.batches import Origin
-from crdtmesh.persistence.memory import MemoryDisk
+from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
@@ -36,7 +36,7 @@ class DiskNode(Node):
 
     def __init__(self, name: str, mesh: str, **options: Any) -> None:
         super().__init__(name, is_new=True)
-        self.image = MemoryDisk().image
+        self.image = StoreImage()
         self.options = RuntimeOptions(**options)
         self.replication = ReplicationOptions()
         self._rng = random.Random(mesh + name)
