@@ -15,6 +15,7 @@ from crdtmesh.edge.documents.documents import Documents
 from crdtmesh.edge.documents.endpoint import EditorEndpoint
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.cluster import ClusterView
+from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
 from crdtmesh.edge.grpc_api.server import GrpcServer
 from crdtmesh.edge.grpc_api.services import services_of
 from crdtmesh.edge.grpc_api.state_fast_path import StateFastPath
@@ -62,6 +63,7 @@ class Endpoints:
         access, credentials = self._security.access, self._security.endpoints.grpc_credentials()
         schemas = ActionSchemas()
         self.contracts = await Contracts.read(config, engine, self._spawn, schemas)
+        large = LargeUpdates(engine)
         services = services_of(
             cluster,
             engine,
@@ -71,6 +73,7 @@ class Endpoints:
             access=access,
             schemas=schemas,
             read_definitions=definitions_from if self.contracts is None else self.contracts.definitions,
+            large=large,
         )
         self._page = OwnPage(config.name, services)
         self.grpc = GrpcServer(
@@ -78,7 +81,7 @@ class Endpoints:
             on_rejected=engine.client_rejected,
             access=access,
             changing=self.contracts,
-            open_states=partial(StateFastPath, engine, access, config.system),
+            open_states=partial(StateFastPath, engine, large, access, config.system),
             queue_stats=engine.runtime.queue_stats,
         )
         await self.grpc.start(

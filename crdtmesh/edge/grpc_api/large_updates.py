@@ -25,6 +25,11 @@ class LargeUpdates:
         self._stats = engine.runtime.queue_stats
         self._shedder = Shedder(self._stats)
 
+    @property
+    def is_refusing(self) -> bool:
+        """Whether an update was refused in the last second."""
+        return self._shedder.is_overloaded(_now_ns())
+
     def admit(self, timeout_ms: int) -> None:
         """Checks that one more update can end in time. It is cheap, so call it before a large request is decoded.
 

@@ -10,6 +10,7 @@ from crdtmesh.edge.adapters.registration import DefinitionReader
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.actors import ActorHostServicer, ActorsServicer
 from crdtmesh.edge.grpc_api.cluster import ClusterServicer, ClusterView
+from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
 from crdtmesh.edge.grpc_api.server import Service
 from crdtmesh.edge.grpc_api.state import StateServicer
 from crdtmesh.edge.grpc_api.tickets import TicketsServicer
@@ -19,7 +20,7 @@ from crdtmesh.runtime.announcements import Announcements
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc, cluster_pb2_grpc, state_pb2_grpc, tickets_pb2_grpc
 
 
-def services_of(
+def services_of(  # noqa: PLR0913
     node: Future[ClusterView],
     engine: Engine,
     pending: PendingCalls,
@@ -29,6 +30,7 @@ def services_of(
     access: Access,
     schemas: ActionSchemas,
     read_definitions: DefinitionReader,
+    large: LargeUpdates,
 ) -> list[Service]:
     """Returns a node's services. `node` completes once it has started, and `system` is the default actor system."""
     actors = ActorsServicer(
@@ -41,7 +43,8 @@ def services_of(
         node=node,
         read_definitions=read_definitions,
     )
-    hosts, state = ActorHostServicer(engine, schemas, read_definitions), StateServicer(engine, pending, system=system)
+    hosts = ActorHostServicer(engine, schemas, read_definitions)
+    state = StateServicer(engine, pending, system=system, large=large)
     return [
         Service(
             "crdtmesh.v1.Actors", partial(actors_pb2_grpc.add_ActorsServicer_to_server, actors), dismiss=actors.dismiss

@@ -68,10 +68,12 @@ _Tokened = state_pb2.GetStateRequest | state_pb2.UpdateStateRequest | state_pb2.
 class StateServicer(state_pb2_grpc.StateServicer):
     """Reads, scans, changes and watches entries on this node."""
 
-    def __init__(self, engine: Engine, pending: PendingCalls, *, system: str) -> None:
+    def __init__(
+        self, engine: Engine, pending: PendingCalls, *, system: str, large: LargeUpdates | None = None
+    ) -> None:
         self._engine = engine
         self._pending = pending
-        self._large = LargeUpdates(engine)
+        self._large = large or LargeUpdates(engine)
         self._system = system
         self.locks = LockQueues(engine)
 

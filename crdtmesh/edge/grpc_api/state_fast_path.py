@@ -23,11 +23,15 @@ from crdtmesh.crdts.removals import removal_of
 from crdtmesh.edge.access import LOCAL, Access, current
 from crdtmesh.edge.grpc_api.context import node_part_ms
 from crdtmesh.edge.grpc_api.errors import STATUS, shorten_status, trailers
+from crdtmesh.edge.grpc_api.failures import Failed
+from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
 from crdtmesh.edge.grpc_api.linearizable_registers import swap_of, swapped
 from crdtmesh.edge.grpc_api.offloaded_values import is_large
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.replication.levels import MESH_SYSTEM, Level
+from crdtmesh.replication.offloaded_updates import OFFLOAD_OPERATIONS_MIN
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.expiry import NO_EXPIRY_MS
 from crdtmesh.replication.state.operation_ids import SEPARATOR
@@ -81,9 +85,12 @@ _SWAPS: Final[dict[str, Any]] = {
 class StateFastPath:
     """Serves one stream's simple `State` requests without a task for each. The runtime sees it as one caller."""
 
-    def __init__(self, engine: Engine, access: Access, system: str, tell: Callable[[Answers], None]) -> None:
+    def __init__(
+        self, engine: Engine, large: LargeUpdates, access: Access, system: str, tell: Callable[[Answers], None]
+    ) -> None:
         self._engine = engine
         self._replica = engine.replica
+        self._large = large
         self._access = access
         self._system = system
         self._aliases = engine.runtime.instances.aliases
@@ -213,7 +220,9 @@ class StateFastPath:
         timeout_ms: int,
     ) -> bool:
         asked = self._remembered.get(rest) or self._asked(rest)
-        if asked is None or (wants_value and is_large(self._replica.read(key))):
+        if asked is None:
+            return self._large.is_refusing and self._refuse_large(number, rest, timeout_ms)
+        if wants_value and is_large(self._replica.read(key)):
             return False
         operations, operation_id = asked
         update = Update(
@@ -226,6 +235,27 @@ class StateFastPath:
             wants_value=wants_value,
         )
         return self._apply(_UPDATE, number, update, _updated if wants_value else _changed)
+
+    def _refuse_large(self, number: int, rest: bytes, timeout_ms: int) -> bool:
+        """Refuses a large update that cannot end in time, and returns whether it did.
+
+        The ordinary path would refuse it too, but with a task. In a burst that would take half of the node's time.
+        """
+        try:
+            if len(rest) <= OFFLOAD_BYTES_MIN:
+                operations = state_pb2.UpdateStateRequest.FromString(rest).mutations.operations
+                if len(operations) <= OFFLOAD_OPERATIONS_MIN:
+                    return False
+            self._large.admit(node_part_ms(timeout_ms))
+        except DecodeError:
+            return False
+        except Failed as failed:
+            if not self._access.lets(_UPDATE):
+                return False
+            failure = CallFailure(number, failed.code, failed.outcome, str(failed))
+            self._tell(Answers([], [], [failure_response(failure)]))
+            return True
+        return False
 
     def _deletes(self, head: state_pb2.DeleteStateRequest) -> Take | None:
         key = self._key(head.key)

@@ -84,6 +84,10 @@ class Shedder:
         self._stats = stats
         self._overloaded_until_ns = 0
 
+    def is_overloaded(self, now_ns: int) -> bool:
+        """Whether the queue has refused a call within `CALM_NS`."""
+        return now_ns < self._overloaded_until_ns
+
     def is_too_late(self, wait_ns: int, *, left_ns: int, timeout_ns: int, now_ns: int) -> bool:
         """Whether to refuse a call that is predicted to end in `wait_ns`, and has `left_ns` of its timeout left.
 
@@ -91,7 +95,7 @@ class Shedder:
         then on a call must fit with a margin. Otherwise the queue would settle at the length at which each call just
         fits, and half of the served calls would end too late.
         """
-        if now_ns >= self._overloaded_until_ns:
+        if not self.is_overloaded(now_ns):
             return 2 * wait_ns > 3 * left_ns
         return wait_ns > 0 and wait_ns + timeout_ns // 10 + CHECK_NS > left_ns
 

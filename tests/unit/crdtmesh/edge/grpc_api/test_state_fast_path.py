@@ -14,6 +14,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.access import _CURRENT, LOCAL, Access, Principal
 from crdtmesh.edge.grpc_api import state
 from crdtmesh.edge.grpc_api.context import Context
+from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
 from crdtmesh.edge.grpc_api.state_fast_path import REST_BYTES_MAX, Answers, StateFastPath
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
@@ -75,7 +76,8 @@ class Node:
         )
         self.engine = Engine(replica, runtime, write=write, send=lambda *_: True, wall_ms=lambda: 2 * 10**12)
         self.answers: asyncio.Queue[UnaryAnswer] = asyncio.Queue()
-        self.quick = StateFastPath(self.engine, access or Access("home"), "shops", self.tell)
+        self.large = LargeUpdates(self.engine)
+        self.quick = StateFastPath(self.engine, self.large, access or Access("home"), "shops", self.tell)
         self.servicer = state.StateServicer(self.engine, PendingCalls(self.engine), system="shops")
 
     def finish(self, error: str | None = None) -> None:
@@ -88,14 +90,14 @@ class Node:
         for answer in answers.others:
             self.answers.put_nowait(answer)
 
-    def takes(self, request: Any, number: int = 7) -> bool:
+    def takes(self, request: Any, number: int = 7, timeout_ms: int = 0) -> bool:
         """Splits a request as the SDK does, and returns whether the fast path accepts it."""
         head, rest = type(request)(), type(request)()
         for field, value in request.ListFields():
             part = rest if field.name in ("mutations", "operation_id", "expected", "value", "after") else head
             part.MergeFrom(type(request)(**{field.name: value}))
         take = self.quick.begin(f"/{PATHS[type(request)]}", head.SerializeToString())
-        is_taken = take is not None and take(number, rest.SerializeToString(), 0)
+        is_taken = take is not None and take(number, rest.SerializeToString(), timeout_ms)
         self.quick.settle()
         return is_taken
 
@@ -263,3 +265,18 @@ async def test_each_row_is_checked_against_the_role_and_rate_of_its_caller() -> 
 
     assert [3, 0, 3, 0] == [allowed(role, 5) for role in ("client", "reader", "operator", "ticket")]
     assert LOCAL is _CURRENT.get()
+
+
+async def test_overloaded_node_refuses_large_updates_without_a_task(node: Node) -> None:
+    many, long = asked("add", 1, kind="ORSet"), asked("add", "x" * 2 * REST_BYTES_MAX, kind="ORSet")
+    many.mutations.CopyFrom(values.mutations_from_operations([Operation("add", (each,)) for each in range(400)]))
+    assert not node.takes(many, timeout_ms=1_000)
+    node.large._count, node.large._pace.item_ns = 50, 100_000_000  # five seconds of work
+    node.large._shedder.record_refusals(1, "", 1 << 62)
+
+    assert not node.takes(many, timeout_ms=60_000)
+    assert not node.takes(long, timeout_ms=1_000)
+    assert node.takes(many, timeout_ms=1_000)
+    answer = node.answers.get_nowait()
+    assert 7 == answer.id
+    assert {"mailbox_full", "not_applied"} <= set(answer.trailers.values())
