@@ -14,11 +14,12 @@ from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.log.checkpoint import Checkpoints
 from crdtmesh.replication.messages import Repair
+from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.transfer.merge import Merge
 from crdtmesh.replication.transfer.receiver import Staging, Stagings
 from crdtmesh.replication.transfer.sender import OutgoingTransfer
-from tests.property.histories import History
+from tests.property.histories import SETS, History
 from tests.unit.crdtmesh.replication import mesh
 
 HISTORIES = 2_000 if os.environ.get("TESTS_HYPOTHESIS_PROFILE") == "deep" else 200
@@ -166,7 +167,6 @@ FAULTS: list[Callable[[pytest.MonkeyPatch], None]] = [
     repair_as_if_nothing_was_kept,
     repair_below_the_trim_mark,
     take_over_with_the_first_chunk,
-    take_over_without_the_known,
     keep_what_the_sender_lacks,
     forget_what_changed_meanwhile,
     trim_above_what_was_applied,
@@ -189,3 +189,34 @@ def test_planted_fault_is_noticed(plant: Callable[[pytest.MonkeyPatch], None], m
             print(f"{plant.__name__}: noticed by history {seed}: {problems[0]}")
             return
     pytest.fail(f"{plant.__name__} was not noticed within {CAUGHT_WITHIN} histories")
+
+
+def after_removal_above_the_trim_point() -> set[Any]:
+    """Returns what "b" shows after a shard transfer from "a", which has removed an element that it still indexes."""
+    both = mesh.Mesh("ab", options=ReplicationOptions(shards=1))
+    both.connect_all()
+    both.update("a", SETS[0], mesh.add("shared"))  # otherwise "b" counts as a new node, and gets all dots
+    both.settle()
+    both.update("a", SETS[0], mesh.add("trimmed"))
+    both["a"].sync()
+    both.forget_all("a")
+    both.update("b", SETS[1], mesh.add("removed"), mesh.add("kept"))
+    both["b"].sync()
+    for message in both.take_sent("b"):
+        both.deliver("b", message)
+    assert {"kept", "removed"} == set(both.value("a", SETS[1]))
+    both.update("a", SETS[1], mesh.remove("removed"))
+    both["a"].sync()
+    both.take_sent("a")
+    for _ in range(5):
+        both.advance()
+        both.drain()
+    assert 1 == both["b"].replica.counters()["handover.taken"]
+    return set(both.value("b", SETS[1]))
+
+
+def test_transfer_without_the_known_set_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    # This history is too rare for the random ones: 400 of them may miss the fault.
+    assert {"kept"} == after_removal_above_the_trim_point()
+    take_over_without_the_known(monkeypatch)
+    assert {"kept", "removed"} == after_removal_above_the_trim_point()
