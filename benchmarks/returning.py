@@ -32,6 +32,7 @@ from simulations.restarts.mesh import RestartingMesh
 CASES: Final = ("minute", "hours", "hours_expiring", "minute_hot")
 
 KEYS_MAX: Final = 300_000
+_KEYS_MIN: Final = 4_096  # a small index is never trimmed, so there would be no shard transfer
 _SYSTEM: Final = "shop"
 _TTL_MS: Final = 7 * 86_400_000
 _WRITES_PER_STEP: Final = 64
@@ -131,23 +132,24 @@ def returned(case: str, count: int, options: ReplicationOptions) -> SteppedMesh:
 
 def run(children: Children, options: Options) -> Iterator[Line]:
     """Yields a line for each case and node."""
-    count = min(options.keys, KEYS_MAX)
+    count = min(max(options.keys, _KEYS_MIN), KEYS_MAX)
     shards = max(1, ReplicationOptions().shards * count // KEYS_MAX)
     for case in filter(options.wants, CASES):
         progress(f"returning {case}: writing {count:,} keys twice")
         mesh = returned(case, count, ReplicationOptions(shards=shards, offload_bytes_min=OFFLOAD_BYTES_MIN))
+        progress(f"returning {case}: {count / mesh.total_s:,.0f} keys a second")
         for name, role in (("a", "stayed"), ("b", "returned")):
             yield Line(
                 bench="returning",
-                case=case,
+                case=f"{case}, longest step of the node that {role}",
                 base=None,
-                subject=f"the node that {role}: longest step {1e3 * mesh.longest_s[name]:.0f} ms",
+                subject="crdtmesh",
                 concurrency=1,
                 ratio=None,
                 base_rate=None,
-                subject_rate=count / mesh.total_s,
+                subject_rate=1e3 * mesh.longest_s[name],
                 server_cpu=None,
                 p50_ms=None,
                 p99_ms=None,
-                max_ms=1e3 * mesh.longest_s[name],
+                unit="ms",
             )
