@@ -216,6 +216,10 @@ class Chooser:
         present = [name for name in self._engine.replica.voters(MESH_SYSTEM) if name in ranks]
         return self._reaches_majority(ranks) and present[0] == self._node
 
+    def _has_turn(self, change: Change, due_for_s: float) -> bool:
+        turn = int(math.sqrt(due_for_s / _TURN_S))
+        return change.proposers[turn % len(change.proposers)] == self._node
+
     async def _propose(self) -> None:
         """Makes one attempt at the change that is due, if it is this node's turn."""
         change, listed = self._next_change(), self._engine.replica.voter_list()
@@ -224,8 +228,7 @@ class Chooser:
             return
         if self._due is None or self._due[0] != listed.configuration_id:
             self._due = listed.configuration_id, self._clock()
-        turn = int(math.sqrt((self._clock() - self._due[1]) / _TURN_S))
-        if change.proposers[turn % len(change.proposers)] != self._node or self._node not in self._candidates.by_name:
+        if not self._has_turn(change, self._clock() - self._due[1]) or self._node not in self._candidates.by_name:
             return
 
         def is_due() -> bool:

@@ -246,6 +246,8 @@ class Voters:
         if self._is_listed and not was_listed:
             for system in self._replica.systems():  # a system may have had entries before there were voters
                 self.changed(system)
+        if is_limited and was_listed and not self._is_listed:
+            self._replica.reconcile()
         if self._is_listed or is_limited or not self._votes:
             self._update_non_voters()
         elif (was_listed or was_limited) and not self.has_left:

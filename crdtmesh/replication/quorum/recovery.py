@@ -204,6 +204,8 @@ class Recovery:
         self.follow()  # update the request's list id first; peers never respond under an outdated list
         if not self._registrations.is_listed:  # it was removed, so it will register as a first-time voter
             self._has_history, self._times_registered = False, 0
+            if self._kernel.node in self._voters.non_voters():  # it was demoted, and may register after a restart
+                self._store()
         self._is_reconciled = self._has_met = False
         self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR))
         self._ask_all()

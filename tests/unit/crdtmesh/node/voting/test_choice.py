@@ -9,8 +9,8 @@ from crdtmesh.errors import ConfigError
 from crdtmesh.node.voting.candidates import Candidate
 from crdtmesh.node.voting.choice import Change, Rank, next_change
 from crdtmesh.node.voting.voters import Voters
-from crdtmesh.replication.levels import MESH_SYSTEM
-from tests.unit.crdtmesh.replication.mesh import Mesh
+from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
+from tests.unit.crdtmesh.replication.mesh import Mesh, add
 
 
 def ranks(ordinary: str, *, unfit: str = "", preferred: str = "") -> dict[str, Rank]:
@@ -96,6 +96,26 @@ def test_pushed_demotion_waits_for_the_promotion_that_preceded_it() -> None:
 
     mesh.settle()
     assert ["b", "c", "d"] == mesh["c"].replica.voters(MESH_SYSTEM)
+
+
+def test_demoted_node_that_adds_itself_after_a_restart_catches_up_with_a_majority() -> None:
+    # A node that has rolled back to an earlier release adds itself without a promotion.
+    mesh, lists = limited_mesh("abcd", "abcd")
+    lists["a"].changed(MESH_SYSTEM)
+    lists["a"].remove("a")
+    lists["a"].changed(MESH_SYSTEM)
+    mesh.settle()
+    mesh.restart("a")
+    mesh.connect("a", "b")
+    mesh.settle()
+
+    mesh.update("a", voters_key(MESH_SYSTEM), add("a"))
+    mesh.settle()
+    assert not mesh["a"].replica.is_reconciled
+
+    mesh.connect("a", "c")
+    mesh.settle()
+    assert mesh["a"].replica.is_reconciled
 
 
 @pytest.mark.parametrize(
