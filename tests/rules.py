@@ -80,7 +80,10 @@ ROWS: Final = (
     ),
     Row(
         "Who counts in a majority?",
-        "The voters on a replicated list. The failure detector never shortens it.",
+        (
+            "The voters on a replicated list. The failure detector never shortens it. With `voters_max`, a majority "
+            "replaces the voters that stop or fail."
+        ),
         "crdtmesh/replication/levels.py",
         (
             "tests/unit/crdtmesh/replication/quorum/test_writes.py::test_link_that_is_down_does_not_make_the_majority_smaller"

@@ -58,8 +58,9 @@ class NodeRights:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_TIMEOUT_S):
                 await node.engine.drain()
+        await node.chooser.hand_over()
         staying = heirs(self.voters, sorted(node.gossip.present().keys() - {node.name}))
-        is_voter = node.name in self.voters.of(MESH_SYSTEM)
+        is_voter = node.name in self.voters.of(MESH_SYSTEM) or (node.votes and self.voters.is_limited)
         await counter_rights.transfer_rights(node.engine, staying, wall_ms=node.wall_ms(), will_return=is_voter)
         with contextlib.suppress(CommitLost):
             await node.engine.committed()

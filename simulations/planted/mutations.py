@@ -33,6 +33,7 @@ from simulations.planted.state import PLANTED as PLANTED_STATE
 from simulations.planted.stock import PLANTED as PLANTED_STOCK
 from simulations.planted.stops import PLANTED as PLANTED_STOPS
 from simulations.planted.tasks import PLANTED as PLANTED_TASKS
+from simulations.planted.voters import PLANTED as PLANTED_VOTERS
 from simulations.runs.drawing import draw_plan
 from simulations.runs.rerun import elsewhere
 from simulations.runs.run import RunResult, collect_rarely, execute
@@ -67,6 +68,7 @@ BUGS: Final = (
     *PLANTED_BOOTSTRAP,
     *PLANTED_HANDOVERS,
     *PLANTED_RESTARTS,
+    *PLANTED_VOTERS,
 )
 """All that can be planted."""
 

@@ -27,6 +27,7 @@ FAULTS: Final = {
     "disk_hangs": "no commit finishes for up to 50 s, on one node or on all, and then the node resumes",
     "disk_refuses": "like `disk_hangs`, but the disk reports an error and the store repeats the commit",
     "duplication": "a packet is duplicated",
+    "evening": "under `voters_max`, several nodes stop in order, and one may lose power during a handover",
     "firewall": "a firewall resets and refuses the connections of a live process",
     "host_crash": "the process with the actors ends, and the node does not",
     "hostile_garbage": "a peer sends noise",
@@ -63,6 +64,7 @@ FAULTS: Final = {
     "reordering": "a packet is held back for up to ten times the longest delay",
     "restart": "a node comes back",
     "retransmission": "a segment of a link was lost, and later segments wait for it",
+    "rollback": "under `voters_max`, a voter stops while another member announces the previous release",
     "slow_node": "every iteration of a process's event loop takes longer",
     "snapshot_started": "a node starts on a snapshot that was taken while it ran",
     "start_refused": "a node would not start on such a disk, and got an empty one",
@@ -70,6 +72,7 @@ FAULTS: Final = {
     "sync_slow": "a sync takes seconds",
     "torn_write": "a crash leaves half of the last record",
     "unsynced_lost": "a crash loses unsynced writes",
+    "voter_outage": "under `voters_max`, one or two voters are down for long enough to be replaced",
 }
 """All kinds of fault that are counted, with their descriptions."""
 

@@ -45,6 +45,7 @@ from simulations.runs.marks import watching
 from simulations.runs.plan import RunPlan, WorkloadPlan
 from simulations.tasks.workload import TaskWork
 from simulations.voters.choice import VoterChoice, await_formation
+from simulations.voters.plans import sometimes_limited
 from simulations.world.cluster import Cluster
 from simulations.world.inspection import all_reports, digests, final_states, have_applied_the_same, member_tables
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
@@ -479,7 +480,8 @@ def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
     """Returns the plan that a seed and the options determine."""
     options = options or RunOptions()
     plan = _small_plan(seed, options) if small_plans.is_small(seed, options.size) else _full_plan(seed, options)
-    return with_ageing(plan, SeedStreams(seed).stream("plan", "ageing"))
+    plan = with_ageing(plan, SeedStreams(seed).stream("plan", "ageing"))
+    return sometimes_limited(plan, SeedStreams(seed).stream("plan", "voters_max"), may_grow=options.nodes is None)
 
 
 def _small_plan(seed: int, options: RunOptions) -> RunPlan:

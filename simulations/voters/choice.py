@@ -13,7 +13,9 @@ from functools import partial
 from typing import Final
 
 from crdtmesh.engine.ports import CommitLost
-from simulations.runs.plan import RunPlan
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.quorum.voter_registrations import LIST_KEY
+from simulations.runs.plan import PathShape, RunPlan
 from simulations.voters.plans import is_calm
 from simulations.world.cluster import Cluster
 from simulations.world.node import REPLACE_AFTER_S, SimulatedNode
@@ -22,7 +24,7 @@ from simulations.world.workloads import Workload
 
 SAMPLE_S: Final = 0.25
 DRAIN_TIMEOUT_S: Final = 5.0
-FORMING_S_MAX: Final = 60
+FORMING_S_MAX: Final = 20
 # The time between two stops: none, less than a handover takes, or more.
 GAPS_S: Final = (0.0, 0.02, 1.0)
 # Share of the evenings in which a machine loses power during the first handover.
@@ -35,13 +37,16 @@ Pauses = Iterator[float]
 
 
 def await_formation(cluster: Cluster) -> None:
-    """Lets time pass until the mesh has chosen its voters.
+    """Lets time pass until the mesh has chosen its voters. The network is good meanwhile, so that this is quick.
 
     `expected_nodes` is at most `voters_max`, so it cannot keep new nodes in a partition from forming a second mesh.
     """
+    shapes = cluster.network.shape, cluster.links.shape, cluster.payload_loss
+    cluster.network.shape, cluster.links.shape, cluster.payload_loss = PathShape(), PathShape(), None
     until_ns = cluster.scheduler.now_ns + FORMING_S_MAX * SECOND_NS
     while cluster.scheduler.now_ns < until_ns and unsettled(cluster):
         cluster.scheduler.run_until(cluster.scheduler.now_ns + int(SAMPLE_S * SECOND_NS))
+    cluster.network.shape, cluster.links.shape, cluster.payload_loss = shapes
 
 
 def unsettled(cluster: Cluster) -> list[str]:
@@ -109,17 +114,32 @@ class VoterChoice(Workload):
         self._rng = rng
         self._is_calm = is_calm(plan)
         self._has_evenings = plan.faults.has_evenings
-        self._is_stopped = False
+        self._has_formed = self._is_stopped = False
         self._stopping: list[SimulatedNode] = []
         self._counts: Counter[str] = Counter()
         self._violations: list[str] = []
 
     def start(self) -> None:
         """Starts the faults and the checks, if the mesh has formed."""
-        if not unsettled(self._cluster):
+        if not (problems := unsettled(self._cluster)):
+            self._has_formed = True
             self._resume(self._sample())
             if self._has_evenings:
                 self._resume(self._episodes())
+        elif self._is_calm:
+            self._violate(f"the mesh has not formed: {problems[0]}")
+
+    def opened(self, node: SimulatedNode) -> None:
+        """Checks each change of a node's list in a calm run, because concurrent promotions are too brief to sample."""
+        node_changed = node.engine.hooks.changed
+
+        def changed(key: EntryKey) -> None:
+            node_changed(key)
+            if key == LIST_KEY and self._has_formed:
+                self._check_one_at_a_time()
+
+        if self._is_calm:
+            node.engine.hooks.changed = changed
 
     def stop(self) -> None:
         """Ends the current episode, and restarts the nodes that it has left stopping or on an older version."""
@@ -128,7 +148,7 @@ class VoterChoice(Workload):
 
     def pending_problems(self) -> list[str]:
         """Returns how the lists differ from those of a mesh at rest."""
-        return unsettled(self._cluster)
+        return [] if self._violations else unsettled(self._cluster)
 
     def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the first violation."""
@@ -144,7 +164,12 @@ class VoterChoice(Workload):
             self._cluster.scheduler.after(int(pause_s * SECOND_NS), partial(self._resume, script))
 
     def _violate(self, text: str) -> None:
+        """Records a violation and ends all changes of the list, because nodes that undo each other's never rest."""
         self._violations.append(f"voters: at {self._cluster.scheduler.now_ns / SECOND_NS:.2f} s, {text}")
+        self._is_stopped = True
+        for node in self._cluster.nodes.values():
+            if node.is_ready:
+                node.loop.call_soon(node.chooser.close)
 
     # --- safety
 
@@ -172,6 +197,15 @@ class VoterChoice(Workload):
             self._violate(f"{node.name} has the voters {voters}")
         if former := _former_members(cluster, node):
             self._violate(f"{node.name} does not count {former} as members")
+
+    def _check_one_at_a_time(self) -> None:
+        promoted: dict[frozenset[bytes], str] = {}
+        for name, node in self._cluster.nodes.items():
+            registrations = node.replica.voter_list().registrations
+            if name in registrations and len(registrations) > _size(self._cluster) and not node.replica.is_reconciled:
+                base = frozenset(registrations.values()) - {registrations[name]}
+                if (other := promoted.setdefault(base, name)) != name:
+                    self._violate(f"{other} and {name} were promoted at once")
 
     # --- episodes
 

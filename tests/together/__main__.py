@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 
 from tests.together.findings import PATIENCE_S, Finding
+from tests.together.nursery import PLANTED
 from tests.together.scenarios import Coverage, Scenario, Step, previous_variables, reduce, versions
 from tests.together.world import Versions
 
@@ -32,6 +33,7 @@ def parse() -> argparse.Namespace:
     option("--patience", type=float, default=PATIENCE_S.get(), help="seconds that the mesh may take to settle")
     option("--keep-going", action="store_true", help="after a failure, continue without the check that found it")
     option("--previous", action="store_true", help="test the previous release instead of this checkout")
+    option("--planted", default="", metavar="BUG", help="plant a bug of simulations/planted/voters.py in all nodes")
     return parser.parse_args()
 
 
@@ -82,6 +84,7 @@ def main() -> int:
             environment = {**os.environ, **previous_variables(Path(release)), IS_PREVIOUS: "1"}
             return subprocess.call([sys.executable, "-m", "tests.together", *sys.argv[1:]], env=environment)
     print(f"seed {options.seed}", flush=True)
+    os.environ[PLANTED] = options.planted
     PATIENCE_S.set(options.patience)
     folder, began_s = Path(tempfile.mkdtemp(prefix="together.")), time.monotonic()
     with versions(folder, upgrades=not options.previous, is_previous_tested=options.previous) as installed:

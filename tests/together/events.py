@@ -6,16 +6,18 @@ import asyncio
 import copy
 import dataclasses
 import functools
+import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from crdtmesh.sdk import CallError
 from tests.e2e.disks import HANGS_MS, is_ready
 from tests.together.features import OUTAGE, SLOWNESS, TIMEOUT_S, Clients
-from tests.together.findings import until
+from tests.together.findings import Finding, until
 from tests.together.machines import Machine, variables_of
 from tests.together.model import ACCOUNTS, DELETED_MEMBERS, DORMANT, LEDGERS, Release
-from tests.together.world import MACHINES_MAX, MACHINES_MIN, Backup, World
+from tests.together.nursery import REPLACE_AFTER_S
+from tests.together.world import MACHINES_MAX, MACHINES_MIN, VOTERS_MAX, Backup, World, voters_at
 
 BURST_CALLS = 300
 PATIENT = ("--timeout", "60")
@@ -114,8 +116,11 @@ async def night(world: World, clients: Clients) -> None:
     end = world.random.choice((Machine.stop, Machine.stop, Machine.kill))
     machines = world.random.sample(world.machines, len(world.machines))
     for machine in (world.office, *machines):
+        if machine is machines[-1]:
+            voters = await voters_at(machine)
         await end(machine)
-    majority = len(machines) // 2 + 1
+    machines.sort(key=lambda machine: machine.name not in voters)
+    majority = len(voters) // 2 + 1
     await asyncio.gather(*map(world.start, machines[:majority]))
     if not world.is_old:
         await trade(world, machines[0], clients, -1)
@@ -249,6 +254,52 @@ async def revoke_node(world: World, _: Clients) -> None:
     await machine.kill()
 
 
+async def voters_max(world: World, _: Clients) -> None:
+    """A rolling restart switches the setting on or off."""
+    if not world.is_limited:
+        await spare_machine(world)
+    world.is_limited = not world.is_limited
+    for machine in world.random.sample(world.machines, len(world.machines)):
+        await machine.stop()
+        await world.start(machine)
+
+
+async def evening(world: World, _: Clients) -> None:
+    """Two of three voters are shut down. Only the first can hand its vote over, so the rest keeps a majority."""
+    await spare_machine(world)
+    voters = await voters_at(world.first)
+    stopping = world.random.sample([machine for machine in world.machines if machine.name in voters], 2)
+    for machine in stopping:
+        await machine.stop()
+    staying = [machine for machine in world.machines if machine not in stopping]
+
+    async def check() -> None:
+        found = await voters_at(staying[0])
+        assert VOTERS_MAX == len(found), f"the voters are {found}"
+        assert {machine.name for machine in staying} <= found, f"the voters are {found}"
+        await staying[0].client.state.swap("shop", "evening", next(world.numbers))
+
+    await until("handover", check)
+    await asyncio.gather(*map(world.start, stopping))
+
+
+async def voter_outage(world: World, _: Clients) -> None:
+    """A voter loses power, and is replaced after a while. It returns as a member without a vote."""
+    await spare_machine(world)
+    voters = await voters_at(world.first)
+    machine = world.random.choice([each for each in world.machines[1:] if each.name in voters])
+    began_s = time.monotonic()
+    await machine.kill()
+
+    async def check() -> None:
+        assert {each.name for each in world.others(machine)} == await voters_at(world.first)
+
+    await until("replacement", check)
+    if time.monotonic() < began_s + REPLACE_AFTER_S:
+        raise Finding("replacement", f"{machine.name} was replaced too early")
+    await world.start(machine)
+
+
 async def upgrade(world: World, _: Clients) -> None:
     for machine in world.random.sample(world.machines, len(world.machines)):
         await machine.stop()
@@ -279,5 +330,8 @@ EVENTS: dict[str, Event] = {
     "remove_node": Event(remove_node, loses_disk=True),
     "replace_node": Event(replace_node, loses_disk=True),
     "revoke_node": Event(revoke_node, loses_disk=True),
+    "voters_max": Event(voters_max, OUTAGE, lambda world: world.has_new_commands),
+    "evening": Event(evening, OUTAGE, lambda world: world.is_limited),
+    "voter_outage": Event(voter_outage, OUTAGE, lambda world: world.is_limited),
     "upgrade": Event(upgrade, OUTAGE, lambda world: world.is_old),
 }

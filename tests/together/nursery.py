@@ -21,6 +21,11 @@ PR_SET_PDEATHSIG = 1
 # Packages whose modules nodes, hosts and commands would import as they need them.
 PRELOADED = ("crdtmesh.cli", "crdtmesh.identity", "crdtmesh.mirror", "crdtmesh.sdk", "gossip")
 
+# Replaces the minutes after which `voters_max` replaces an unreachable voter.
+REPLACE_AFTER_S = 10.0
+# The variable that names a bug of `simulations.planted.voters`, to plant in every node.
+PLANTED = "TOGETHER_PLANTED"
+
 
 class Nursery:
     """`variables` select the version, and apply to every fork."""
@@ -51,6 +56,16 @@ class Nursery:
         self._process.wait()
 
 
+def _adapt_voters_max() -> None:
+    """Shortens the wait for an unreachable voter, and plants the bug that the environment names."""
+    if chooser := sys.modules.get("crdtmesh.node.voting.chooser"):  # the previous release has none
+        chooser.Chooser.__init__.__kwdefaults__["replace_after_s"] = REPLACE_AFTER_S
+        if bug := os.environ.get(PLANTED):
+            from simulations.planted import patching, voters
+
+            getattr(voters, bug)(patching.Patch())
+
+
 def main() -> None:
     from tests.nursery import process  # noqa: I001 - first, as it explains
     from crdtmesh.cli.node.up import command as up
@@ -63,6 +78,7 @@ def main() -> None:
         for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
             if not module.name.endswith("__main__"):
                 importlib.import_module(module.name)
+    _adapt_voters_max()
     gc.collect()
     gc.freeze()
     arguments = process.serve(socket.socket(fileno=int(sys.argv[1])))

@@ -15,6 +15,7 @@ from tests.together.nursery import Nursery
 
 MACHINES_MIN = 3
 MACHINES_MAX = 4
+VOTERS_MAX = 3
 
 
 @dataclass(frozen=True)
@@ -36,11 +37,16 @@ class Backup:
     model: Model
 
 
+async def voters_at(machine: Machine) -> set[str]:
+    return {*(await machine.client.status()).majority.voters}
+
+
 class World:
     """Attributes:
     machines: the members. The first one has the CA's key, and is never lost.
     callers: the release whose names the clients use.
     is_old: a member runs the previous version, whose known faults are not looked for.
+    is_limited: the machines start with `voters_max`, and the first one is a preferred voter.
     findings: those that did not end the step at once.
     """
 
@@ -53,6 +59,7 @@ class World:
         self.office = Machine(folder / "office", "office", versions.tested)
         self.backup: Backup | None = None
         self.is_old = False
+        self.is_limited = False
         self.findings: list[Finding] = []
         self.numbers = itertools.count(1)
         self._all = [self.office]
@@ -90,6 +97,8 @@ class World:
         if machine is not self.office:
             arguments = [f"--remote=office={self.office.grpc}"]
             arguments += [f"--join={other.gossip}" for other in self.others(machine)]
+            if self.is_limited:
+                arguments += [f"--voters-max={VOTERS_MAX}", *["--voter-preferred"] * (machine is self.first)]
         await machine.start(self.model.release, arguments)
 
     async def add(self) -> None:
@@ -104,9 +113,14 @@ class World:
 
     async def agree_on_voters(self) -> None:
         async def check() -> None:
+            voters = {each.name for each in self.machines}
+            if self.is_limited:
+                voters &= await voters_at(self.first)
+                assert VOTERS_MAX == len(voters), f"the running voters are {voters}"
+                assert self.first.name in voters, f"the preferred machine is not among {voters}"
             for machine in self.machines:
                 majority = (await machine.client.status()).majority
-                assert {each.name for each in self.machines} == {*majority.voters}, f"{machine.name}: {majority}"
+                assert voters == {*majority.voters}, f"{machine.name}: {majority}"
                 assert ((), False) == (majority.missing, majority.is_lost), f"{machine.name}: {majority}"
 
         await until("voters", check)
