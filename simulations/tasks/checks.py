@@ -62,9 +62,7 @@ def repeated_only_after_a_failure(task_history: TaskHistory, history: History, f
     del finals
     for task in task_history.tasks:
         for first, second in pairwise(task.runs):
-            if not (
-                first.has_raised or task.target == VAULT or _may_repeat(task_history, history, task, first, second)
-            ):
+            if not (first.has_raised or _may_repeat(task_history, history, task, first, second)):
                 yield f"call {task.number} of {task.target} ran on {first.node}, which did not fail, and {second.node}"
 
 
@@ -194,6 +192,9 @@ def _may_repeat(task_history: TaskHistory, history: History, task: Task, first: 
     # A call is sent to another node if its actor is stateless or has no local host. It is repeated if that link breaks.
     may_be_routed = task.target == PORTER or task_history.hostless.anywhere(since_ns, second.began_ns)
     if may_be_routed and not task_history.is_fault_free(since_ns, second.began_ns):
+        return True
+    # A single-writer actor moves between two tasks, unless a partition keeps its new node from asking the old one.
+    if task.target == VAULT and task_history.unlinked.anywhere(since_ns, second.began_ns):
         return True
     if not task_history.failed.during(second.node, second.began_ns - IN_FLIGHT_NS, second.began_ns):
         return False
