@@ -110,6 +110,7 @@ def test_the_files_that_a_page_names_are_there(page: Path) -> None:
     assert [] == [path for path in named if not (ROOT / path).exists()]
 
 
+@pytest.mark.slow
 def test_the_pages_that_the_code_names_are_there() -> None:
     sources = [path for name in ("crdtmesh", "gossip", "simulations") for path in (ROOT / name).rglob("*.py")]
     named = {(path.name, page) for path in sources for page in re.findall(r"\bdocs/[\w/-]+(?:\.md)?", path.read_text())}

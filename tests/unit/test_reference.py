@@ -91,6 +91,7 @@ def test_every_error_class_is_exported():
     assert {name for name in errors.__all__ if inspect.isclass(getattr(errors, name))} <= set(sdk.__all__)
 
 
+@pytest.mark.slow
 def test_every_class_that_the_client_returns_is_exported():
     returned = set(
         re.findall(r"\b[A-Z]\w+", " ".join(re.findall(r"^(?:client\..*|job\..*)?\) -> (.*)", TEXT, re.MULTILINE)))

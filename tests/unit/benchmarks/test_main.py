@@ -31,6 +31,7 @@ def test_no_pairs_are_refused(capsys: pytest.CaptureFixture[str]) -> None:
     assert "--pairs of at least 1 expected, got 0" in refusal(["floors", "--pairs", "0"], capsys)
 
 
+@pytest.mark.slow
 def test_list_names_every_benchmark_and_its_cases(capsys: pytest.CaptureFixture[str]) -> None:
     assert 0 == main(["list"])
     output = capsys.readouterr().out

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from gossip.diagram import mermaid
 from gossip.rules import TRANSITIONS
 
@@ -20,6 +22,7 @@ def test_the_diagram_is_drawn_from_the_table() -> None:
     assert len(TRANSITIONS) + 1 == len(mermaid().splitlines())
 
 
+@pytest.mark.slow
 def test_the_program_prints_what_the_page_says() -> None:
     command = [sys.executable, "-c", blocks("python")[0]]
     done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=60)

@@ -2,6 +2,8 @@
 
 from random import Random
 
+import pytest
+
 from gossip.codec import encode
 from gossip.config import LAN
 from gossip.identity import Endpoint, NodeName
@@ -19,6 +21,7 @@ def accuse(swim: Swim, *, now_ns: int) -> None:
     swim.receive(encode(claim), SOURCE, now_ns=now_ns)
 
 
+@pytest.mark.slow
 def test_a_flood_of_accusations_is_refuted_at_a_bounded_rate() -> None:
     swim = World().add("a")
     for number in range(10_000):

@@ -64,6 +64,7 @@ def test_a_crashed_member_is_declared_dead_by_all_in_time(seed: int) -> None:
     assert took < 24
 
 
+@pytest.mark.slow
 def test_a_lossy_network_alone_kills_nobody() -> None:
     world = World(5, loss=0.2)
     swims = world.cluster(6)
@@ -251,6 +252,7 @@ def test_join_without_any_response_still_returns() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_the_halves_of_a_partitioned_cluster_find_each_other_again() -> None:
     world = World(16)
     swims = world.cluster(6)
@@ -274,6 +276,7 @@ def test_departed_members_are_forgotten() -> None:
     assert state_of(swims[0], "n3") is None
 
 
+@pytest.mark.slow
 def test_equal_seeds_give_equal_runs() -> None:
     def run(seed: int) -> list[object]:
         world = World(seed, loss=0.1)

@@ -56,6 +56,7 @@ print(*(len(context.get_ca_certs()) for context in (connector._SSL_CONTEXT_VERIF
     assert "0 1\n" == ran.stdout
 
 
+@pytest.mark.slow
 def test_an_unknown_command_names_the_nearest() -> None:
     ran = subprocess.run([sys.executable, "-m", "crdtmesh.cli", "membres"], capture_output=True, text=True, check=False)
 
@@ -63,6 +64,7 @@ def test_an_unknown_command_names_the_nearest() -> None:
     assert "did you mean 'members'" in ran.stderr
 
 
+@pytest.mark.slow
 def test_an_unknown_option_names_the_nearest() -> None:
     ran = subprocess.run(
         [sys.executable, "-m", "crdtmesh.cli", "config", "show", "--grpc-prot", "1"],

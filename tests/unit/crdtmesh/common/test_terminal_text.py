@@ -29,6 +29,7 @@ def test_intended_line_breaks_are_kept() -> None:
     assert "a\n    b\\x1b" == visible_lines("a\n\tb\x1b")
 
 
+@pytest.mark.slow
 def test_a_terminal_that_lacks_a_character_gets_its_json_escape() -> None:
     program = (
         "import sys; sys.argv = ['crdtmesh', 'config', 'show', '--data-dir', 'k\\u00fcche-\\U0001f642']\n"

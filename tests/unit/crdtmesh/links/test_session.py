@@ -201,6 +201,7 @@ def test_parked_peer_that_is_never_admitted_is_dropped_at_the_handshake_timeout(
     assert CloseReason.HANDSHAKE_TIMEOUT is pair.closed(pair.acceptor).reason
 
 
+@pytest.mark.slow
 def test_idle_link_stays_up_for_an_hour_and_measures_the_round_trip(make_pair: MakePair) -> None:
     pair = make_pair()
     pair.advance(3600)

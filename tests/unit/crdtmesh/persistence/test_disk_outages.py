@@ -82,6 +82,7 @@ def test_writes_wait_for_a_full_disk_and_are_stored_once(disk):
     assert [LARGE, LogRecord(b"later")] == disk.stored()
 
 
+@pytest.mark.slow
 def test_store_that_is_closed_on_a_full_disk_reports_the_lost_write(disk):
     disk.fill()
     disk.store.write(1, [LARGE])

@@ -98,11 +98,13 @@ def machine(library: Path, tmp_path: Path) -> Machine:
     return Machine(library, tmp_path / "store", tmp_path / "disk")
 
 
+@pytest.mark.slow
 def test_what_was_acknowledged_survives_and_what_was_not_synced_does_not(machine: Machine) -> None:
     assert ["", "done", "done"] == machine.run("milk", "eggs")
     assert "milk eggs" == machine.cut_power()
 
 
+@pytest.mark.slow
 def test_what_a_store_shows_after_a_kill_in_a_sync_is_on_disk(machine: Machine) -> None:
     machine.run("milk")
     (shown, *_) = machine.run()
@@ -110,11 +112,13 @@ def test_what_a_store_shows_after_a_kill_in_a_sync_is_on_disk(machine: Machine) 
     assert shown == machine.cut_power()
 
 
+@pytest.mark.slow
 def test_commit_that_is_repeated_after_a_failed_sync_is_on_disk_once(machine: Machine) -> None:
     assert ["", "done", "done", "done"] == machine.run("milk", "fail", "retried", "tea")
     assert "milk retried tea" == machine.cut_power()
 
 
+@pytest.mark.slow
 def test_what_a_store_shows_after_a_failed_sync_is_on_disk(machine: Machine) -> None:
     assert ["", "done", "failed", "failed"] == machine.run("milk", "fail", "eggs", "tea")
     (shown, *_) = machine.run()

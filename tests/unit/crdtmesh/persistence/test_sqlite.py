@@ -399,6 +399,7 @@ for seq in (1, 2):
 """
 
 
+@pytest.mark.slow
 def test_commit_without_memory_is_reported_as_failed(tmp_path: Path) -> None:
     program = [sys.executable, "-c", OUT_OF_MEMORY, str(tmp_path)]
     ran = subprocess.run(program, check=False, capture_output=True, text=True)

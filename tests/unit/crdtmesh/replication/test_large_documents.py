@@ -36,6 +36,7 @@ def picture(client: int, size_bytes: int = PICTURE_BYTES) -> Operation:
     return Operation("merge", (pack(Update({client: [block]}, {})),))
 
 
+@pytest.mark.slow
 def test_a_document_larger_than_a_repair_reaches_a_node_that_lacks_all_of_it() -> None:
     mesh = Mesh("ab")
     for client in range(1, 10):
@@ -55,6 +56,7 @@ def test_a_document_larger_than_a_repair_reaches_a_node_that_lacks_all_of_it() -
     assert value == mesh.value("b", KEY)
 
 
+@pytest.mark.slow
 def test_picture_just_below_8_mib_reaches_peers_by_push_and_by_repair() -> None:
     mesh = Mesh("abc")
     mesh.connect("a", "b")

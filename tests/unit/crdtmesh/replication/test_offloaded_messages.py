@@ -103,6 +103,7 @@ def test_large_messages_for_one_entry_are_applied_in_order() -> None:
     assert [{"l": tuple(range(length))} for length in (6_000, 7_000, 8_000)] == seen
 
 
+@pytest.mark.slow
 def test_large_message_that_hits_a_corrupt_row_does_not_affect_later_messages() -> None:
     mesh = Mesh("ab", options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN, checkpoint_log_rows=1))
     mesh.connect_all()
@@ -222,6 +223,7 @@ def test_large_message_is_joined_with_a_large_entry_in_a_thread(
     assert mesh.agree()
 
 
+@pytest.mark.slow
 def test_large_entry_is_encoded_for_a_peer_in_a_thread_from_a_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = Mesh("ab", options=APART)
     mesh.update("a", DOCUMENT, *LONG)
@@ -245,6 +247,7 @@ def test_large_entry_is_encoded_for_a_peer_in_a_thread_from_a_snapshot(monkeypat
     assert {"l": "short"} == mesh.value("b", DOCUMENT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_cold", [True, False])
 def test_large_entries_of_a_shard_transfer_are_encoded_and_decoded_in_a_thread(
     monkeypatch: pytest.MonkeyPatch, *, is_cold: bool

@@ -180,6 +180,7 @@ def test_offloaded_update_is_recomputed_if_its_entry_changed() -> None:
     assert {"by": "long", "l": tuple(range(6_000))} == mesh.value("a", DOCUMENT)
 
 
+@pytest.mark.slow
 def test_rejected_large_update_reports_why_and_changes_nothing() -> None:
     mesh = Mesh("a")
     update = begun(mesh, Update(DOCUMENT, (*LONG, Operation("move", (["none"], 0, 1)))))

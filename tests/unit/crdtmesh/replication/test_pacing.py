@@ -84,6 +84,7 @@ def test_repair_changes_few_entries_in_each_pass_of_its_receiver():
     assert max(changed) <= (options.repair_chunks_in_flight + 1) * STEP
 
 
+@pytest.mark.slow
 def test_long_chain_of_multi_key_events_is_sent_as_a_shard_transfer():
     mesh = Mesh("ab", options=ReplicationOptions(shards=1))
     for start in range(0, 1_100, 60):
@@ -123,6 +124,7 @@ def test_checkpoint_of_a_busy_node_pauses_between_small_slices():
     assert 1 == sum(type(each) is TrimLog for records in commits for each in records)
 
 
+@pytest.mark.slow
 def test_checkpoints_keep_up_with_a_load_that_outpaces_their_paused_slices():
     mesh = Mesh("a", options=ReplicationOptions(checkpoint_log_rows=10, checkpoint_slice_entries=16))
     busy_commits(mesh, 6, 200)

@@ -379,6 +379,7 @@ def test_snapshot_of_a_new_key_is_bottom_and_no_entry() -> None:
 # --- loading
 
 
+@pytest.mark.slow
 def test_acknowledged_updates_are_there_after_a_crash_and_others_are_not() -> None:
     mesh = Mesh("a")
     mesh.update("a", STOCK, increment(2))

@@ -173,6 +173,7 @@ async def test_one_way_call_reaches_the_actor_that_waits_for_its_sender(kit: Act
     assert ["red", "yes!"] == await kit.actor(Clerk, "clerk").note()
 
 
+@pytest.mark.slow
 async def test_long_chain_of_one_way_calls_ends_before_the_call_returns(kit: ActorTestKit) -> None:
     await kit.actor(Clerk, "clerk").count_down(600)
     assert ["red", "zero"] == await kit.actor(Clerk, "clerk").note()

@@ -56,6 +56,7 @@ class Report:
         return ctx.now
 
 
+@pytest.mark.slow
 async def test_actor_that_reschedules_itself_follows_the_clock_of_the_kit():
     async with ActorTestKit.running(system, now=NEW_YEAR) as kit:
         await kit.actor(Order, "ann").subscribe()
@@ -64,6 +65,7 @@ async def test_actor_that_reschedules_itself_follows_the_clock_of_the_kit():
         assert NEW_YEAR + timedelta(days=31) == await kit.actor(Report, "report").time()
 
 
+@pytest.mark.slow
 async def test_handlers_list_and_query_the_instances_of_the_kit():
     async with ActorTestKit.running(system, now=NEW_YEAR) as kit:
         await kit.actor(Order, "ann").charge(5)

@@ -163,6 +163,7 @@ async def test_failing_work_is_retried_with_its_backoff_and_becomes_a_dead_lette
         assert "no route" in letter.reason
 
 
+@pytest.mark.slow
 async def test_advancing_runs_every_occurrence_of_schedules_and_timers():
     timed = System("timed")
 
@@ -189,6 +190,7 @@ async def test_client_schedule_starts_at_the_time_of_the_kit():
     assert ["tick"] * 5 == runs
 
 
+@pytest.mark.slow
 async def test_advancing_skips_the_periodic_checks_of_waiting_work():
     async with ActorTestKit.running(system) as kit:
         await kit.submit("app", "worker", "record", "job", delay=30 * 86_400)

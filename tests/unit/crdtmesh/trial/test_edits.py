@@ -37,6 +37,7 @@ def test_both_changes_of_a_text_are_kept(base: str, mine: str, theirs: str, expe
     assert expected == merged(base, mine, theirs)
 
 
+@pytest.mark.slow
 @given(before=TEXTS, after=TEXTS)
 def test_a_change_leads_from_one_text_to_the_other(before: str, after: str) -> None:
     assert after == edit_between(before, after).apply(before)
@@ -44,6 +45,7 @@ def test_a_change_leads_from_one_text_to_the_other(before: str, after: str) -> N
     assert after == merged(before, before, after)
 
 
+@pytest.mark.slow
 @given(base=TEXTS, mine=TEXTS, theirs=TEXTS)
 def test_what_others_inserted_is_never_removed(base: str, mine: str, theirs: str) -> None:
     inserted = edit_between(base, theirs).inserted
@@ -52,6 +54,7 @@ def test_what_others_inserted_is_never_removed(base: str, mine: str, theirs: str
     assert all(merged(base, mine, theirs).count(letter) >= inserted.count(letter) for letter in set(inserted))
 
 
+@pytest.mark.slow
 def test_the_page_merges_as_the_nodes_do() -> None:
     if shutil.which("node") is None:
         pytest.skip("needs node")

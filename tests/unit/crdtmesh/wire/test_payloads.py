@@ -62,6 +62,7 @@ def test_bytes_come_back(value: bytes) -> None:
     assert value == payloads.decode(*payloads.encode(value))
 
 
+@pytest.mark.slow
 @given(TEXT.filter(bool) | st.sampled_from(["x" * 127, "x" * 128, "x" * 16_384, "é" * 64]))
 def test_wrapper_bytes_are_those_of_protobuf(text: str) -> None:
     assert protocol_pb2.JSONType(content=text).SerializeToString() == payloads.wrap(text.encode())

@@ -69,6 +69,7 @@ def test_values_that_python_holds_equal_stay_apart_in_remembered_mutations() -> 
         assert value == operations[0].arguments[0]
 
 
+@pytest.mark.slow
 def test_remembered_mutations_are_bounded() -> None:
     for number in range(10_000):
         values.mutations_from_bytes(values.mutations_to_bytes([Operation("increment", (number,))]))

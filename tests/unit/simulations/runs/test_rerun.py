@@ -59,6 +59,7 @@ def test_hash_is_the_same_in_a_process_whose_strings_hash_differently() -> None:
     assert [] == [text for text in result.failures if text.startswith("reproducible")]
 
 
+@pytest.mark.slow
 def test_seed_that_is_another_run_elsewhere_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(workers, "simulate", lambda seed, options: RunResult(seed=seed, trace_hash="here"))
     monkeypatch.setattr(workers, "hash_elsewhere", lambda seed, options: "there")

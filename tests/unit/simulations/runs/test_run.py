@@ -24,6 +24,7 @@ def test_forged_bits_excuse_no_fault_of_the_code_and_no_loss(failure: str) -> No
     assert not may_be_forged(failure)
 
 
+@pytest.mark.slow
 def test_disk_of_a_node_that_crashes_while_leaving_is_lost_permanently() -> None:
     run = Run(RunPlan(seed=1, nodes=1, faulty_ns=0))
     run.start()

@@ -1,5 +1,6 @@
 """Small plans, and the ranges of fresh seeds that use them."""
 
+import pytest
 from click.testing import CliRunner
 
 from simulations.runs import fresh
@@ -19,6 +20,7 @@ def test_short_range_covers_each_workload_by_itself():
     assert {(), *((part,) for part in PARTS)} == workloads
 
 
+@pytest.mark.slow
 def test_range_of_a_few_minutes_has_old_disks_non_voters_and_nights():
     plans = [plan_of(seed, MIXED) for seed in range(fresh.FIRST_SEED, fresh.FIRST_SEED + 200)]
 

@@ -22,6 +22,7 @@ def test_second_ctrl_c_warns_of_keys_without_sync_durability(mode, is_qualified,
     assert is_qualified == ("except" in said)
 
 
+@pytest.mark.slow
 def test_sighup_does_not_kill_a_node_that_is_still_importing(tmp_path):
     # The default action is restored first, because the tests may run under `nohup`.
     program = (

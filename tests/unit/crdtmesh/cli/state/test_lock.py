@@ -37,6 +37,7 @@ def test_no_child_of_the_command_is_left(script: str, told: signal.Signals | Non
         os.kill(child, 0)
 
 
+@pytest.mark.slow
 def test_children_of_the_program_that_runs_the_command_are_left_alone() -> None:
     program = f"import subprocess; own = subprocess.Popen(['cat'], stdin=-1); {RUN}"
     program = program.replace("sys.exit(asyncio", "code = (asyncio") + "; sys.exit(code + (own.poll() is not None))"

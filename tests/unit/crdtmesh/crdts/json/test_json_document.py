@@ -238,6 +238,7 @@ def test_elements_of_replicas_whose_ids_begin_alike_do_not_mix(index: int | None
     assert names in {"a" * 10 + "b" * 10, "b" * 10 + "a" * 10}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("index", [0, -1], ids=["at the start", "at the end"])
 def test_two_replicas_can_alternate_inserts_indefinitely(index: int) -> None:
     documents = replicas(2, {"l": []})
@@ -300,6 +301,7 @@ def test_list_that_two_replicas_replace_has_the_elements_of_both() -> None:
     assert meet(a, b)["l"] in {("a", "b", "a", "c"), ("a", "c", "a", "b")}, "the lists do not interleave"
 
 
+@pytest.mark.slow
 def test_inserts_in_the_middle_of_a_growing_list_keep_positions_short() -> None:
     """Inserts on alternating sides of the newest element. Halving the gap each time would need 280 bytes."""
     (doc,) = replicas(1, {"l": []})

@@ -207,6 +207,7 @@ def test_deletion_whose_update_would_not_fit_a_frame_is_refused_and_changes_noth
     assert "x" + "b" * 30 == str(text.value)
 
 
+@pytest.mark.slow
 def test_node_without_the_library_keeps_and_passes_on_what_it_can_not_read() -> None:
     (text,) = replicas(1, "text")
     program = (

@@ -111,6 +111,7 @@ def test_update_is_taken_apart_and_put_together() -> None:
     assert update == pack(runs, deleted)
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=60))
 def test_random_bytes_never_crash(data: bytes) -> None:
     try:

@@ -87,6 +87,7 @@ def test_part_cannot_be_merged_directly() -> None:
         replica(ReplicaTable(), "a").apply(merge(part))
 
 
+@pytest.mark.slow
 def test_too_many_roots_are_refused_and_the_document_is_as_it_was() -> None:
     state = replica(ReplicaTable(), "a")
     state.apply(merge(with_roots(ROOTS_MAX)))
@@ -100,6 +101,7 @@ def test_too_many_roots_are_refused_and_the_document_is_as_it_was() -> None:
     assert state.apply(merge(with_roots(3, client=10))) is not None
 
 
+@pytest.mark.slow
 def test_keys_of_a_map_are_no_roots() -> None:
     from pycrdt import Map
 

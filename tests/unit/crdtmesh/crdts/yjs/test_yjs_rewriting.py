@@ -6,6 +6,7 @@ import random
 from itertools import permutations
 from typing import Any
 
+import pytest
 from pycrdt import Array, Doc, Text
 
 from crdtmesh.crdts import Y_DOCUMENT, Operation, ReplicaTable, State
@@ -45,6 +46,7 @@ def rewrite(state: State[Any], *others: State[Any]) -> int:
     return count
 
 
+@pytest.mark.slow
 def test_rewritten_document_has_the_size_of_the_library_encoding() -> None:
     rng = random.Random(3)
     table = ReplicaTable()

@@ -60,6 +60,7 @@ def registered() -> protocol_pb2.RegistrationRequest:
     return protocol_pb2.RegistrationRequest(actor_system=actor_pb2.ActorSystem(name="shop", registry=registry))
 
 
+@pytest.mark.slow
 def test_contract_declares_the_sources_of_a_projection(tmp_path: Path) -> None:
     (tmp_path / "shop.proto").write_text(CONTRACT)
     transcoding = Transcoding(read_protos(tmp_path))
@@ -102,6 +103,7 @@ def declared(name, **changes):
     return next(replace(each, **changes) for each in definitions_from(registered()) if each.address.name == name)
 
 
+@pytest.mark.slow
 def test_grpc_host_gets_the_same_definitions_as_an_http_host(option_of):
     for expected in definitions_from(with_options(registered(), option_of)):
         name = expected.address.name

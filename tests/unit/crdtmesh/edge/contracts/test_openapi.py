@@ -67,6 +67,7 @@ def test_document_is_valid_openapi(document: Any) -> None:
     validate(document)
 
 
+@pytest.mark.slow
 def test_document_lists_every_route_of_a_method(document: Any) -> None:
     called = {(verb, path) for path, verbs in document["paths"].items() for verb in verbs}
 
@@ -78,6 +79,7 @@ def test_document_lists_every_route_of_a_method(document: Any) -> None:
     } == called
 
 
+@pytest.mark.slow
 def test_resource_name_is_expanded_to_its_path(tmp_path: Path) -> None:
     (tmp_path / "library.proto").write_text(
         'syntax = "proto3"; import "google/api/annotations.proto"; message Name { string name = 1; }'
@@ -154,12 +156,14 @@ def contract(folder: Path, rule: str) -> Transcoding:
     return Transcoding(read_protos(folder))
 
 
+@pytest.mark.slow
 def test_query_lists_neither_fields_of_the_body_nor_free_form_messages(tmp_path: Path) -> None:
     contract(tmp_path, 'put: "/{name}" body: "seat"')
 
     assert ["name", "floor"] == [each["name"] for each in printed(tmp_path)["paths"]["/{name}"]["put"]["parameters"]]
 
 
+@pytest.mark.slow
 def test_schema_allows_the_response_for_an_unset_response_body(tmp_path: Path) -> None:
     files = contract(tmp_path, 'get: "/seat" response_body: "seat"')
     found = printed(tmp_path)
@@ -170,12 +174,14 @@ def test_schema_allows_the_response_for_an_unset_response_body(tmp_path: Path) -
     jsonschema.validate(response, {**schema, "components": found["components"]})
 
 
+@pytest.mark.slow
 def test_parameter_of_a_one_letter_collection_has_a_name(tmp_path: Path) -> None:
     contract(tmp_path, 'get: "/{name=s/*}"')
 
     assert "/s/{s}" in printed(tmp_path)["paths"]
 
 
+@pytest.mark.slow
 def test_path_with_a_nested_body_field_is_reported_as_not_served(tmp_path: Path) -> None:
     files = contract(tmp_path, 'put: "/row" body: "seat.row"')
 
@@ -183,6 +189,7 @@ def test_path_with_a_nested_body_field_is_reported_as_not_served(tmp_path: Path)
     assert "top-level field" in files.unserved["Hall.Take"]
 
 
+@pytest.mark.slow
 def test_path_with_a_nested_response_body_is_reported_as_not_served(tmp_path: Path) -> None:
     files = contract(tmp_path, 'get: "/row" response_body: "seat.row" additional_bindings { get: "/place" }')
 
@@ -212,6 +219,7 @@ service Stock {
 """
 
 
+@pytest.mark.slow
 def test_paging_headers_are_documented_for_views_without_their_own_limit(tmp_path: Path) -> None:
     (tmp_path / "stock.proto").write_text(VIEWS)
     found = printed(tmp_path)

@@ -40,6 +40,7 @@ def test_missing_google_package_is_named(tmp_path: Path, monkeypatch: pytest.Mon
         read_protos(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["-shop.proto", "@shop.proto", "Der Laden ü.proto", "SHOP.PROTO"])
 def test_files_may_have_any_name(tmp_path: Path, name: str) -> None:
     (tmp_path / name).write_text('syntax = "proto3"; message Crate {}')
@@ -48,6 +49,7 @@ def test_files_may_have_any_name(tmp_path: Path, name: str) -> None:
     assert [name] == [file.name for file in read_protos(tmp_path / name).file]
 
 
+@pytest.mark.slow
 def test_googles_services_are_read_and_other_copies_of_its_files_are_not(tmp_path: Path) -> None:
     bell = tmp_path / "google/bell/v1/bell.proto"
     for name, text in {

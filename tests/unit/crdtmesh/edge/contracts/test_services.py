@@ -6,6 +6,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
 
+import pytest
+
 from crdtmesh.edge.contracts.contract_call import ContractCall
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.services import Contracts
@@ -71,6 +73,7 @@ async def test_a_call_belongs_to_the_trace_of_its_request(tmp_path: Path) -> Non
     assert [None, "00-1-2-01"] == [each.metadata.get("traceparent") for each in calls]
 
 
+@pytest.mark.slow
 def test_files_without_a_service_are_reported(tmp_path: Path) -> None:
     assert [] == contracts_of(tmp_path, HALL).warnings
     assert ["no service" in warning for warning in contracts_of(tmp_path, 'syntax = "proto3";').warnings] == [True]

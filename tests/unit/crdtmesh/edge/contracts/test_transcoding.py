@@ -242,6 +242,7 @@ def test_two_methods_of_one_path_are_refused(tmp_path: Path, path: str) -> None:
         Transcoding(read_protos(tmp_path))
 
 
+@pytest.mark.slow
 def test_files_that_cannot_be_compiled_are_named(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"\.proto files expected"):
         read_protos(tmp_path)

@@ -147,6 +147,7 @@ def test_waiters_that_keep_their_own_tickets_take_turns_with_those_of_the_node(r
     run(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wait_s", [0.5, 30])
 def test_waiter_that_times_out_or_is_cancelled_leaves_the_queue(run: Run, wait_s: float) -> None:
     async def story(mesh: LockNode) -> None:

@@ -122,6 +122,7 @@ async def served(request: pytest.FixtureRequest) -> AsyncIterator[Served]:
         await server.stop(grace_s=0)
 
 
+@pytest.mark.slow
 async def test_calls_switch_to_the_stream_after_the_first_few(served: Served) -> None:
     many = [str(number) for number in range(2 * IN_FLIGHT_MAX)]
 
@@ -191,6 +192,7 @@ async def test_engine_runs_between_large_messages_that_arrive_together(
     assert ["taken", "turn"] * 2 == seen
 
 
+@pytest.mark.slow
 async def test_simultaneous_calls_wait_for_the_stream(served: Served) -> None:
     async with grpc.aio.insecure_channel(f"127.0.0.1:{served.server.port}") as channel:
         served.calls, before = UnaryCalls(channel), served.words.by_grpc
@@ -201,6 +203,7 @@ async def test_simultaneous_calls_wait_for_the_stream(served: Served) -> None:
         served.calls.close()
 
 
+@pytest.mark.slow
 async def test_simultaneous_calls_are_never_refused_at_random(served: Served) -> None:
     async with grpc.aio.insecure_channel(f"127.0.0.1:{served.server.port}") as channel:
         get = state_pb2_grpc.StateStub(channel).Get
@@ -210,6 +213,7 @@ async def test_simultaneous_calls_are_never_refused_at_random(served: Served) ->
         assert [request.key.key for request in requests] == [answer.token for answer in answers]
 
 
+@pytest.mark.slow
 async def test_a_response_longer_than_a_message_comes_whole(served: Served) -> None:
     head = len(pb.GetStateResponse(found=True, token="x" * PIECE_BYTES_MAX).SerializeToString()) - PIECE_BYTES_MAX
 
@@ -217,6 +221,7 @@ async def test_a_response_longer_than_a_message_comes_whole(served: Served) -> N
         assert size == len(await served.get(f"x{size}"))
 
 
+@pytest.mark.slow
 async def test_simultaneous_large_requests_stay_below_the_message_limit(served: Served) -> None:
     words = [f"{number} {'x' * (STREAMED_BYTES_MAX - 100)}" for number in range(MESSAGE_SIZE_BYTES_MAX // 10**6 + 4)]
 

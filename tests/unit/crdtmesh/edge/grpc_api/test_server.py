@@ -84,6 +84,7 @@ async def test_shutdown_waits_for_calls_and_not_for_streams(tmp_path: Path) -> N
             await stopped
 
 
+@pytest.mark.slow
 async def test_a_call_that_comes_when_the_server_ends_is_answered(tmp_path: Path) -> None:
     slow = Slow()
     slow.may_answer.set()

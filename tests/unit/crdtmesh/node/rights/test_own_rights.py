@@ -187,6 +187,7 @@ async def test_a_run_that_never_started_pushes_no_other_one_off_the_list(tmp_pat
     assert [FIRST, own.hex()] == begin_run(NodeFiles(tmp_path), bytes.fromhex(SECOND))
 
 
+@pytest.mark.slow
 async def test_a_run_that_is_the_heir_of_an_earlier_one_stays_on_the_list(tmp_path: Path) -> None:
     engine = engines("a")["a"]
     enlist(engine, "a")
@@ -199,6 +200,7 @@ async def test_a_run_that_is_the_heir_of_an_earlier_one_stays_on_the_list(tmp_pa
     assert [own.hex()] == begin_run(NodeFiles(tmp_path), bytes.fromhex(SECOND))
 
 
+@pytest.mark.slow
 async def test_claims_of_many_runs_share_a_few_registers() -> None:
     engine = engines("a")["a"]
     enlist(engine, "a")
@@ -281,6 +283,7 @@ async def three_voters(partition: Partition) -> dict[str, Engine]:
     return nodes
 
 
+@pytest.mark.slow
 async def test_claim_of_the_previous_release_is_respected_before_it_has_arrived() -> None:
     partition = Partition()
     nodes = await three_voters(partition)
@@ -296,6 +299,7 @@ async def test_claim_of_the_previous_release_is_respected_before_it_has_arrived(
     assert 0 == await take(nodes["a"], [FIRST])
 
 
+@pytest.mark.slow
 async def test_original_stops_selling_once_it_learns_that_its_clone_has_the_rights() -> None:
     # To the majority, a partitioned original looks like a crashed run, and its clone like the next run.
     partition = Partition()
@@ -318,6 +322,7 @@ async def test_original_stops_selling_once_it_learns_that_its_clone_has_the_righ
         change(original, KEY, "decrement", 1)
 
 
+@pytest.mark.slow
 async def test_full_giver_serves_a_node_whose_earlier_run_has_no_rights_left(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(counter_bounded, "RECEIVERS_MAX", 64)
     giver, till = engines("a", "b").values()
@@ -368,6 +373,7 @@ async def test_disk_that_is_never_copied_reclaims_without_a_majority_what_it_has
     assert expected == counter_shares.own_rights(engine.replica, KEY)
 
 
+@pytest.mark.slow
 async def test_many_counters_are_scanned_and_reclaimed_in_bounded_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     engine = engines("a")["a"]
     enlist(engine, "a")

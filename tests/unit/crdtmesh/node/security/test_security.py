@@ -246,6 +246,7 @@ def test_a_machine_without_the_authoritys_key_is_told_how_it_gets_another_certif
         machine.node(name="hall", certificate=machine.folder / "nodes/kitchen.pem", bind=EXPOSED)
 
 
+@pytest.mark.slow
 async def test_trust_changes_with_the_authority_and_not_with_a_renewal(machine: Machine, tmp_path: Path) -> None:
     machine.whole()
     node = machine.node()
@@ -345,6 +346,7 @@ async def test_invited_machine_gets_the_files_that_the_settings_name(machine: Ma
     assert (keys.read_bytes(), authority.read_bytes()) == (granted.gossip_keys, granted.authority)
 
 
+@pytest.mark.slow
 async def test_saving_gossip_keys_does_not_hide_a_change_of_another_file(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -396,6 +398,7 @@ def _grpc_certificate(port: int) -> str:
         return fingerprint(ssl.DER_cert_to_PEM_cert(connection.getpeercert(binary_form=True)).encode())
 
 
+@pytest.mark.slow
 async def test_endpoints_keep_their_certificate_until_a_valid_one_replaces_it(machine: Machine, tmp_path: Path) -> None:
     machine.whole()
     other = Machine(tmp_path / "other")

@@ -55,6 +55,7 @@ def separate(nodes: dict[str, Engine], one: str) -> None:
             nodes[one].peer_down(name)
 
 
+@pytest.mark.slow
 async def test_concurrent_removals_at_two_nodes_are_serialized() -> None:
     nodes = await mesh(*"abcde")
     seen: set[tuple[str, ...]] = set()
@@ -88,6 +89,7 @@ async def test_last_voter_stays_on_the_list() -> None:
     assert ("a",) == nodes["a"].replica.voter_list().voters
 
 
+@pytest.mark.slow
 async def test_non_voter_withdraws_once_a_majority_is_reachable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(removals, "REQUEST_TIMEOUT_NS", SECOND_NS // 5)
     monkeypatch.setattr(removals, "_WITHDRAWAL_PAUSE_S", 0.05)
@@ -104,6 +106,7 @@ async def test_non_voter_withdraws_once_a_majority_is_reachable(monkeypatch: pyt
     own.close()
 
 
+@pytest.mark.slow
 async def test_recorded_but_unfinished_removal_is_completed_before_the_next(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -117,6 +120,7 @@ async def test_recorded_but_unfinished_removal_is_completed_before_the_next(
     await agree(nodes, *"ab")
 
 
+@pytest.mark.slow
 async def test_voter_that_confirms_a_removal_has_all_earlier_writes_and_promises() -> None:
     nodes = await mesh(*"abc")
     separate(nodes, "a")

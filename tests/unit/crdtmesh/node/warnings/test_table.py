@@ -7,6 +7,8 @@ import string
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from crdtmesh.node.warnings.table import Condition
 
 NODE = Path(__file__).parents[5] / "crdtmesh" / "node"
@@ -22,6 +24,7 @@ def told(source: str) -> Iterator[tuple[str, set[str]]]:
                 yield row.attr, {keyword.arg or "" for keyword in call.keywords}
 
 
+@pytest.mark.slow
 def test_each_warning_is_raised_with_its_fields() -> None:
     found = [each for path in NODE.rglob("*.py") for each in told(path.read_text())]
     # For these warnings, the caller picks one of several and passes the fields of all of them.

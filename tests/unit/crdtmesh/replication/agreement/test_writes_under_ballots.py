@@ -1,5 +1,7 @@
 """Writes under ballots, among voters that restart and preempt each other."""
 
+import pytest
+
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.options import SECOND_NS
@@ -62,6 +64,7 @@ def test_write_takes_effect_although_one_of_three_voters_promised_a_higher_ballo
     assert "write" in mesh["a"].committed
 
 
+@pytest.mark.slow
 def test_write_that_its_own_node_refuses_is_decided_without_waiting() -> None:
     mesh = voting("abc")
     first = promised(mesh, "a", "first")

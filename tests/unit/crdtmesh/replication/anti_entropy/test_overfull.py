@@ -69,6 +69,7 @@ def test_entry_size_limit_also_applies_to_removals_that_leave_state() -> None:
         mesh.update("a", key, remove("one more".ljust(ELEMENT_BYTES)))
 
 
+@pytest.mark.slow
 def test_batches_linked_by_one_entry_are_repaired_whatever_their_total_size() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
@@ -95,6 +96,7 @@ def test_batches_linked_by_one_entry_are_repaired_whatever_their_total_size() ->
     assert [] == mesh.alarms("a")
 
 
+@pytest.mark.slow
 def test_rewritten_large_value_reaches_peers_by_push_repair_and_shard_transfer() -> None:
     mesh = Mesh("abc")
     key = EntryKey("shop", "plan", "LWWRegister")

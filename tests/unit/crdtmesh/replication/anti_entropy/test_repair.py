@@ -349,6 +349,7 @@ def test_node_restarted_without_its_disk_is_repaired() -> None:
     assert [("a", "c")] * 3 == mesh.values(LIST)
 
 
+@pytest.mark.slow
 def test_replica_at_its_session_limit_ignores_further_vectors() -> None:
     mesh = Mesh("abcde", options=ReplicationOptions(repair_sessions_max=2))
     for number in range(60):
@@ -385,6 +386,7 @@ def both(mesh: Mesh, name: str, elements: tuple[str, str] = ("left", "right")) -
     return payload_of(shard.table, ONE, event)
 
 
+@pytest.mark.slow
 def test_event_of_several_keys_is_repaired_in_one_message() -> None:
     mesh = Mesh("abx")
     mesh.connect("a", "x")

@@ -66,6 +66,7 @@ def test_second_vector_is_sent_as_changes() -> None:
     assert len(mesh.shard("b", LIST).applied) == len(told_to_a(mesh))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("forgetful", ["a", "b"])
 def test_full_vector_is_sent_when_one_side_has_dropped_its_cache(forgetful: str) -> None:
     mesh = meshed()

@@ -75,6 +75,7 @@ def test_original_with_unsent_events_of_a_folded_run_is_refused_and_lists_them()
     assert [2, 4] == [count(mesh, name) for name in "ab"]
 
 
+@pytest.mark.slow
 def test_snapshot_from_beyond_the_lag_is_merged_with_its_new_updates() -> None:
     mesh = mesh_of("ab")
     snapshot = copy.deepcopy(mesh.disks["a"])

@@ -121,12 +121,14 @@ def aged_mesh(starts: int, members: str = "ab") -> RestartingMesh:
     return mesh
 
 
+@pytest.mark.slow
 def test_counter_keeps_one_total_for_each_start_within_the_lag() -> None:
     counter = aged_mesh(LAG_STARTS + 3).replicas["b"].read(STOCK)
     assert LAG_STARTS == len(counter.store)
     assert LAG_STARTS + 4 == counter.value()
 
 
+@pytest.mark.slow
 def test_node_that_is_alone_folds_after_ten_minutes_or_once_eight_runs_are_due() -> None:
     mesh = aged_mesh(LAG_STARTS + 6, members="a")
     assert LAG_STARTS + 7 == totals_after_an_update(mesh)
@@ -149,6 +151,7 @@ def test_node_with_other_members_folds_only_while_it_has_a_link(mesh: Restarting
     assert 1 == totals_after_an_update(mesh)
 
 
+@pytest.mark.slow
 def test_one_check_computes_a_bounded_number_of_digests(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = RestartingMesh(1, ReplicationOptions(shards=1), lag=1)
     for name in "abcdefg":

@@ -5,6 +5,8 @@ from __future__ import annotations
 import queue
 from pathlib import Path
 
+import pytest
+
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.persistence.base import StateRecord, StateRows, records_of
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
@@ -40,6 +42,7 @@ def test_state_and_log_come_back_from_sqlite(tmp_path: Path) -> None:
     assert replica.digest("shop") == loaded.digest("shop")
 
 
+@pytest.mark.slow
 def test_entries_with_gaps_in_their_numbers_are_loaded_across_several_reads(tmp_path: Path) -> None:
     options = SqliteOptions(directory=tmp_path, node="a", cluster="shops")
     store = SqliteStore(options, lambda seq, error: None)

@@ -95,6 +95,7 @@ def _moved(event: Event, shard: Shard) -> tuple[KeyDelta, ...]:
     return moved.parts
 
 
+@pytest.mark.slow
 def test_coalesced_events_survive_a_restart() -> None:
     mesh = connected()
     for number in range(20):

@@ -49,6 +49,7 @@ def passed(mesh: Mesh) -> Counter[tuple[str, str]]:
     return Counter((name, message.peer) for name, message in mesh.drain() if kind_of(message) is messages.Kind.PUSH)
 
 
+@pytest.mark.slow
 @given(st.sets(st.text(max_size=3), min_size=1, max_size=40))
 def test_neighbours_form_a_tree(names: set[str]) -> None:
     links = {name: tree_neighbours(name, names - {name}) for name in names}
@@ -205,6 +206,7 @@ def test_quorum_write_does_not_wait_for_the_push_interval() -> None:
     assert [2] * 5 == mesh.values(STOCK)
 
 
+@pytest.mark.slow
 def test_quorum_operations_do_not_reset_the_backoff_of_rounds() -> None:
     mesh = quiet("abc", TREE)
     mesh.enlist(*"abc")

@@ -82,6 +82,7 @@ def test_new_nodes_partitioned_from_a_mesh_do_not_bootstrap_another() -> None:
     assert all(acknowledges(mesh, name) for name in "ad")
 
 
+@pytest.mark.slow
 def test_operator_lets_new_nodes_bootstrap_without_a_mesh_that_is_gone() -> None:
     mesh = joined_too_early()
     voters = Voters("d", mesh["d"].replica, wall_ms=lambda: mesh.wall_ms)

@@ -492,6 +492,7 @@ def lagging() -> Mesh:
     return mesh
 
 
+@pytest.mark.slow
 @pytest.mark.stand_in
 @pytest.mark.parametrize("reader", "ab")
 def test_read_repair_of_one_entry_visits_only_it_and_the_entries_tied_to_it(reader, monkeypatch) -> None:

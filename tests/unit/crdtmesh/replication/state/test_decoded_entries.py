@@ -64,6 +64,7 @@ def test_entry_of_a_running_turn_is_not_packed():
     assert 2 == mesh.value("a", STOCK)
 
 
+@pytest.mark.slow
 def test_overwritten_values_stay_within_the_budget_for_recent_changes():
     mesh = Mesh("a")
     tracemalloc.start()

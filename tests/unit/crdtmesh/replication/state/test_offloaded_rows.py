@@ -168,6 +168,7 @@ def test_checkpoint_encodes_a_row_itself_if_the_thread_failed() -> None:
     assert 601 == len(mesh.value("a", LONG))
 
 
+@pytest.mark.slow
 def test_hashing_step_takes_fewer_entries_if_they_are_large() -> None:
     steps = []
     for elements in (ELEMENTS[:1], ELEMENTS[:200]):

@@ -104,6 +104,7 @@ def packed(entries: EntryTable) -> list[str]:
     return sorted(name[0] for name, number in entries.names() if isinstance(entries._numbered[number], bytes))
 
 
+@pytest.mark.slow
 def test_entries_stay_packed_until_they_are_read(mesh: Mesh) -> None:
     entries = reloaded(mesh)
     assert ["gone", "list", "stock"] == packed(entries)

@@ -111,6 +111,7 @@ def _typos(mesh: Mesh, count: int) -> None:
         mesh.drain()
 
 
+@pytest.mark.slow
 def test_empty_systems_do_not_count_toward_the_system_limit() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()

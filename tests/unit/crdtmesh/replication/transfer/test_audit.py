@@ -45,6 +45,7 @@ def test_audit_of_equal_replicas_counts_no_mismatch() -> None:
     assert 0 == sum(each["audit.mismatches"] for each in counters)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loser", "abc")
 def test_entry_that_one_of_three_replicas_has_lost_is_restored(loser: str) -> None:
     mesh = Mesh("abc", options=ONE_SHARD)

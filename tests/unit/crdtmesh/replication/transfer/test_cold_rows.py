@@ -140,6 +140,7 @@ def altered(mesh: Mesh, message: SendTo, row: bytes) -> SendTo:
     return message._replace(payload=message.payload[:1] + head + body)
 
 
+@pytest.mark.slow
 def test_chunk_with_a_malformed_row_is_rejected_and_changes_nothing() -> None:
     mesh = filled()
     mesh.connect("a", "b")

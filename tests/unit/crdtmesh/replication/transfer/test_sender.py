@@ -190,6 +190,7 @@ def keys_of_buckets(buckets: int, each: int) -> list[EntryKey]:
     return [EntryKey("shop", key, "ORSet") for keys in found.values() for key in keys[:each]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("each", [4, 12])
 def test_bucket_shares_no_chunk_with_a_part_of_another(each: int) -> None:
     """This lets any receiver, also of an earlier release, keep or drop whole buckets only."""
@@ -442,6 +443,7 @@ def test_duplicate_offer_is_ignored() -> None:
     assert before == list(stagings.values())
 
 
+@pytest.mark.slow
 def test_transfer_in_preparation_schedules_the_next_tick_soon() -> None:
     mesh = Mesh("ab")
     for number in range(2_000):

@@ -158,6 +158,7 @@ def test_changes_within_the_interval_come_together_and_are_not_called_lagged() -
     assert {STOCK: 3} == reader.shown, "after an idle interval, a change is sent at once"
 
 
+@pytest.mark.slow
 def test_changes_that_are_too_many_for_one_batch_come_without_a_pause() -> None:
     desk, reader = Desk(), Reader()
     watch = desk.open(interval_ms=50)

@@ -386,6 +386,7 @@ def test_schedule_ends_if_its_instance_is_deleted_while_the_schedule_is_being_cr
     assert [] == list(node.runtime.crons)
 
 
+@pytest.mark.slow
 def test_failed_claim_is_retried_soon_on_an_idle_node(monkeypatch) -> None:
     a, b = two_voters()
     run(MINUTE_MS - a.wall_ms % MINUTE_MS, a, b)

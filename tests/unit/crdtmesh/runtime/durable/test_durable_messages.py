@@ -143,6 +143,7 @@ def test_each_subscriber_has_its_own_copy_of_a_message() -> None:
     assert "bills" in block.key
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "steps"), [(1, 2), (200_000, 14)])
 def test_messages_acknowledged_close_together_are_removed_together(size: int, steps: int) -> None:
     node = keeping()
@@ -161,6 +162,7 @@ def test_messages_acknowledged_close_together_are_removed_together(size: int, st
     assert len(waiting) <= steps
 
 
+@pytest.mark.slow
 def test_backlog_is_delivered_in_publishing_order() -> None:
     node = keeping()
     shop, bills = node.connect(*SHOP), node.connect(listening(in_order=frozenset({"echo"})))
@@ -203,6 +205,7 @@ def overtaken() -> tuple[Node, Node, Host]:
     return publisher, listener, bills
 
 
+@pytest.mark.slow
 def test_ordered_message_waits_for_an_earlier_message_however_long_its_repair_takes() -> None:
     publisher, listener, bills = overtaken()
     for _ in range(30):

@@ -1,5 +1,7 @@
 """Durable calls that one node dispatches and another node runs."""
 
+import pytest
+
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.options import RuntimeOptions
 from tests.unit.crdtmesh.runtime.mesh import ECHO, TYPE_URL, Node, definition, deliver, link, run
@@ -34,6 +36,7 @@ def skip(ms, a, b):
     deliver(a, b)
 
 
+@pytest.mark.slow
 def test_time_behind_earlier_calls_does_not_count_toward_the_timeout_of_a_forwarded_call():
     a, b, host = without_majority()
     for number in range(6):
@@ -50,6 +53,7 @@ def test_time_behind_earlier_calls_does_not_count_toward_the_timeout_of_a_forwar
     assert [] == host.take()
 
 
+@pytest.mark.slow
 def test_hung_forwarded_call_times_out_on_time():
     a, b, host = without_majority()
     submit(a)
@@ -62,6 +66,7 @@ def test_hung_forwarded_call_times_out_on_time():
     assert [hung.number] == host.cancelled
 
 
+@pytest.mark.slow
 def test_forwarded_call_whose_reply_is_lost_is_retried():
     a, b, host = without_majority()
     submit(a)
@@ -74,6 +79,7 @@ def test_forwarded_call_whose_reply_is_lost_is_retried():
     assert 1 == len(host.take())
 
 
+@pytest.mark.slow
 def test_call_needs_no_majority_after_its_actor_was_redeployed_elsewhere_without_a_state():
     a, b, host = without_majority(former=definition(ECHO, is_stateful=True))
     submit(a)

@@ -58,6 +58,7 @@ class Stall:
         return len(self.cluster.turns[self.owner]), len(self.cluster.turns[self.stand_in])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("task_ms", [1_000, 7_000])
 def test_resumed_node_waits_for_the_task_that_runs_elsewhere(task_ms):
     stall = Stall()
@@ -76,6 +77,7 @@ def test_resumed_node_waits_for_the_task_that_runs_elsewhere(task_ms):
     assert [] == list(stall.cluster[stall.owner].runtime.pending_work())
 
 
+@pytest.mark.slow
 def test_resumed_node_waits_until_an_idle_stand_in_has_noticed_its_return():
     stall = Stall()
     stall.finish(stall.owner)
@@ -90,6 +92,7 @@ def test_resumed_node_waits_until_an_idle_stand_in_has_noticed_its_return():
     assert stall.cluster[stall.owner].reply(read)
 
 
+@pytest.mark.slow
 def test_resumed_node_stops_waiting_when_the_stand_in_fails():
     stall = Stall()
     stall.finish(stall.owner)

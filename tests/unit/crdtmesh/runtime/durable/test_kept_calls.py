@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
@@ -65,6 +67,7 @@ def test_outbox_calls_stay_embedded_until_a_majority_confirms_the_state() -> Non
     assert node.outcome(call) is not None
 
 
+@pytest.mark.slow
 def test_turn_may_request_more_calls_than_fit_into_one_event() -> None:
     node, host = keeping(definition(TILL, is_stateful=True), definition(STOCK, "PNCounter"), definition(ECHO))
     node.enlist("a")

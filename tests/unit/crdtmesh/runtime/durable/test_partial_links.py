@@ -1,5 +1,7 @@
 """A connected majority makes progress although links are missing between nodes that gossip keeps alive."""
 
+import pytest
+
 from tests.unit.crdtmesh.runtime.durable.helpers import later
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.mesh import ECHO
@@ -33,6 +35,7 @@ def owned_by_a_without_hosts(names):
     return cluster
 
 
+@pytest.mark.slow
 def test_job_of_an_owner_that_reaches_too_few_voters_is_taken_over():
     cluster = GossipingCluster("abcd")
     cluster.submit("a")
@@ -45,6 +48,7 @@ def test_job_of_an_owner_that_reaches_too_few_voters_is_taken_over():
     assert b"done" == cluster.outcome("c")
 
 
+@pytest.mark.slow
 def test_owner_with_a_majority_keeps_its_job_although_it_lacks_a_link():
     cluster = GossipingCluster()
     cluster.submit("a")
@@ -54,6 +58,7 @@ def test_owner_with_a_majority_keeps_its_job_although_it_lacks_a_link():
     assert [1, 0, 0] == cluster.started()
 
 
+@pytest.mark.slow
 def test_owner_without_a_host_passes_its_work_to_a_node_that_it_does_not_reach():
     cluster = owned_by_a_without_hosts("abc")
     cluster.leave_one_link("a", "b")
@@ -64,6 +69,7 @@ def test_owner_without_a_host_passes_its_work_to_a_node_that_it_does_not_reach()
     assert 2 == len(cluster.turns["c"])
 
 
+@pytest.mark.slow
 def test_queue_is_taken_from_an_owner_that_restarted_without_a_host_and_reaches_only_its_heir():
     cluster = owned_by_a_without_hosts("abcd")
     cluster.unannounced = "a"

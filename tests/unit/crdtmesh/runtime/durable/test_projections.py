@@ -237,6 +237,7 @@ def test_events_of_a_source_whose_node_is_gone_are_still_delivered() -> None:
     assert [b"1"] == [turn.payload for turn in follower.take()]
 
 
+@pytest.mark.slow
 def test_projection_with_routes_gets_the_states_of_selected_actions() -> None:
     node = agreeing()
     follow = Follow("", "cart", from_start=True, routes=(("add", "echo"),))

@@ -55,6 +55,7 @@ def test_call_whose_reply_was_lost_is_applied_once_after_its_operation_id_has_ex
     assert 0 == shop.pending()
 
 
+@pytest.mark.slow
 def test_call_is_applied_once_after_a_failover_in_both_meshes() -> None:
     office = Office("abc")
     shop = Shop(office, "abc")
@@ -77,6 +78,7 @@ def test_call_is_applied_once_after_a_failover_in_both_meshes() -> None:
     assert 0 == shop.pending()
 
 
+@pytest.mark.slow
 def test_confirmed_receipts_are_dropped_with_the_next_call() -> None:
     shop = Shop(Office(), "abc")
     shop.sell(20)
@@ -117,6 +119,7 @@ def test_attempt_that_arrives_after_its_confirmation_is_not_applied() -> None:
     assert sales == shop.office.booked()
 
 
+@pytest.mark.slow
 def test_partitioned_node_does_not_repeat_a_call_that_the_majority_has_confirmed() -> None:
     shop, name = Shop(Office(), "abc"), "a"
     shop.runtime(name).remote_changed("office", "no node answers")
@@ -140,6 +143,7 @@ def test_partitioned_node_does_not_repeat_a_call_that_the_majority_has_confirmed
     assert 0 == shop.pending(name)
 
 
+@pytest.mark.slow
 def test_receipt_of_a_call_that_only_an_absent_node_has_is_not_confirmed() -> None:
     shop = Shop(Office(), "abc")
     shop.isolate("a")
@@ -161,6 +165,7 @@ def test_receipt_of_a_call_that_only_an_absent_node_has_is_not_confirmed() -> No
     assert 0 == shop.pending()
 
 
+@pytest.mark.slow
 def test_confirmations_that_crashes_have_lost_are_repaired(small_bound: int) -> None:
     shop = Shop(Office())
     sales = []
@@ -173,6 +178,7 @@ def test_confirmations_that_crashes_have_lost_are_repaired(small_bound: int) -> 
     assert shop.office.receipts() <= small_bound
 
 
+@pytest.mark.slow
 def test_site_without_a_majority_waits_at_the_bound_and_delays_no_other_site(small_bound: int) -> None:
     office = Office()
     north, south = Shop(office, "ab"), Shop(office, name="south")
@@ -364,6 +370,7 @@ def run_with_faults(seed: int, steps: int) -> None:
     assert sorted(sales) == office.booked()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "steps"), [(0, 15), (43, 30)])
 @pytest.mark.usefixtures("small_bound")
 def test_each_sale_is_booked_once_under_random_faults(seed: int, steps: int) -> None:

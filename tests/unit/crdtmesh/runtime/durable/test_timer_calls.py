@@ -226,6 +226,7 @@ def test_a_node_that_drains_is_not_woken_for_timers() -> None:
     assert wanted_ns is None or wanted_ns > node.now_ns
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", ["a", "b"])
 @pytest.mark.parametrize("is_stateful", [False, True])
 def test_timer_fires_once_after_a_node_has_joined(first, is_stateful):

@@ -1,5 +1,7 @@
 """Verdicts about a node while its peers stop or are overloaded."""
 
+import pytest
+
 from crdtmesh.common.silence import Silence
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode
@@ -32,6 +34,7 @@ def refuse_connections_of(cluster, *names):
     cluster.announce = lambda: None  # gossip has not given its verdict
 
 
+@pytest.mark.slow
 def test_node_does_not_count_its_own_vote_for_a_stopping_peer():
     cluster = cluster_with_a_job_at_c()
     refuse_connections_of(cluster, "a")
@@ -43,6 +46,7 @@ def test_node_does_not_count_its_own_vote_for_a_stopping_peer():
     assert [0, 0, 1] == cluster.started()
 
 
+@pytest.mark.slow
 def test_backlog_of_calls_for_one_peer_does_not_stop_the_failover_of_another():
     cluster = cluster_with_a_job_at_c()
     cluster["b"].connect(definition(OUTBOX))

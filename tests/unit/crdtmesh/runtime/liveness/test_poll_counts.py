@@ -1,5 +1,7 @@
 """Which peers are polled about a node in a mesh with non-voters. Only the reports of voters count."""
 
+import pytest
+
 from crdtmesh.common.silence import Silence
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 
@@ -38,6 +40,7 @@ def test_voter_asks_only_voters_about_a_missing_link():
     assert {"b", "c"} == polled_by(cluster, "a")
 
 
+@pytest.mark.slow
 def test_non_voter_learns_that_a_peer_lacks_links_to_a_majority():
     cluster = Cluster("abcde", voters="abc")
     unlink_e(cluster, "ab")

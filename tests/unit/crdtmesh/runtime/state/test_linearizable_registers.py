@@ -165,6 +165,7 @@ def test_expiry_of_a_losing_value_does_not_hide_the_winning_value() -> None:
         assert ["bob"] * 3 == mesh.values()
 
 
+@pytest.mark.slow
 def test_versions_grow_across_removal_and_expiry_of_the_entry() -> None:
     mesh = Seats()
     calls = [("a", mesh.ask("a", "swap", 1))]

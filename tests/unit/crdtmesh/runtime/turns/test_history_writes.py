@@ -83,6 +83,7 @@ def test_actor_that_the_previous_layout_blocked_works_after_the_upgrade(monkeypa
     assert written == stored(node)
 
 
+@pytest.mark.slow
 def test_turns_with_megabytes_of_events_succeed_after_at_most_one_retry():
     node, host = keeping(history_ms=DAY_MS)
     payloads = pictures(70)

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import TurnEffects
@@ -32,6 +34,7 @@ def test_write_is_resolved_if_its_successor_was_preempted_by_a_ballot_that_never
     assert Outcome.NOT_APPLIED == mesh.nodes["a"].failure(call).outcome
 
 
+@pytest.mark.slow
 def test_outbox_calls_are_relayed_if_the_preempted_activation_has_ended():
     mesh = Cluster(replace(DEFINITION, deactivation_timeout_ms=1_000))
     writer = mesh.nodes["a"]
@@ -48,6 +51,7 @@ def test_outbox_calls_are_relayed_if_the_preempted_activation_has_ended():
     assert (0, 1) == (len(writer.history(TILL_KEY).calls), len(list(writer.replica.kept_calls())))
 
 
+@pytest.mark.slow
 def test_confirmed_turn_succeeds_if_only_the_relay_of_its_outbox_calls_is_lost(monkeypatch):
     mesh = Cluster()
     writer = mesh.nodes["a"]

@@ -200,6 +200,7 @@ def test_a_folder_is_not_taken_for_a_module(tmp_path: Path, monkeypatch: pytest.
         load_system("sdk_loading_folder:system")
 
 
+@pytest.mark.slow
 def test_declaring_actors_loads_neither_grpc_nor_protobuf() -> None:
     code = (
         "import sys; from crdtmesh.sdk import System, action, Context, ORSet, PNCounter, LWWRegister;"

@@ -124,6 +124,7 @@ async def host(node, tmp_path):
     hosted.stream.close()
 
 
+@pytest.mark.slow
 async def test_cancelled_job_is_answered_only_when_its_thread_has_ended(host):
     await host.start()
     await host.send(1, "work")
@@ -135,6 +136,7 @@ async def test_cancelled_job_is_answered_only_when_its_thread_has_ended(host):
     assert ["begin", "end"] == host.log()
 
 
+@pytest.mark.slow
 async def test_thread_left_from_an_earlier_stream_counts_toward_the_limit(host):
     await host.start()
     await host.send(1, "work")
@@ -149,6 +151,7 @@ async def test_thread_left_from_an_earlier_stream_counts_toward_the_limit(host):
     assert ["begin", "end", "begin", "end"] == host.log()
 
 
+@pytest.mark.slow
 async def test_failed_job_reports_the_traceback_of_its_handler(host):
     await host.start()
     await host.send(1, "fail")
@@ -168,6 +171,7 @@ async def test_invalid_argument_is_final_only_for_an_action_with_a_retry_policy(
     assert [True, False] == finals
 
 
+@pytest.mark.slow
 async def test_terminating_a_fork_ends_the_fork_and_not_the_host(host):
     await host.start()
     await host.send(1, "fork")

@@ -127,6 +127,7 @@ async def test_a_step_has_the_state_that_its_actor_has_by_then() -> None:
     assert later is streams.route(later, pb.TurnExtra(metadata={"crdtmesh.stream": "next:a"}))
 
 
+@pytest.mark.slow
 async def test_longest_idle_stream_is_evicted() -> None:
     closed.clear()
     streams = Streams()

@@ -122,6 +122,7 @@ def test_roll_back_restores_what_commit_left(name: str, data: st.DataObject) -> 
     assert [] == state.pending
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(LIVE_TYPES))
 @few
 @given(data=st.data())
@@ -181,6 +182,7 @@ def test_unknown_type_names_the_nearest() -> None:
         live_type("PNCountr")
 
 
+@pytest.mark.slow
 @given(st.lists(ELEMENTS), st.lists(ELEMENTS))
 def test_set_keeps_apart_what_the_mesh_keeps_apart(added: list[Any], removed: list[Any]) -> None:
     state = ORSet[Any]()

@@ -23,6 +23,7 @@ def crash_non_voter_with_a_job(*, is_local):
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("is_local", "attempts"), [(False, 2), (True, 1)])
 def test_job_is_taken_over_after_the_lease_unless_its_owner_may_have_decided_it_alone(is_local, attempts):
     cluster = crash_non_voter_with_a_job(is_local=is_local)

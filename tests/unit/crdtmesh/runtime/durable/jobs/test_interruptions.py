@@ -62,6 +62,7 @@ def test_survivor_of_two_voters_waits_for_the_backoff_of_a_job_that_the_owner_wa
     assert [1, 2] == cluster.started()
 
 
+@pytest.mark.slow
 def test_job_accepted_without_a_majority_is_taken_over_when_its_owner_is_removed():
     cluster = accepted_without_a_majority_at_a()
     cluster.run(GRACE_MS)

@@ -1,5 +1,7 @@
 """The outcome of a job that a non-voter has accepted without a majority."""
 
+import pytest
+
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.update import Update
@@ -26,6 +28,7 @@ def leak_an_offline_job(cluster):
     assert cluster.job("b").is_local
 
 
+@pytest.mark.slow
 def test_outcome_of_an_absent_non_voter_is_not_replaced():
     cluster = cluster_with_a_non_voter()
     leak_an_offline_job(cluster)
@@ -38,6 +41,7 @@ def test_outcome_of_an_absent_non_voter_is_not_replaced():
     assert {b"offline"} == cluster.outcomes()
 
 
+@pytest.mark.slow
 def test_offline_job_is_taken_over_once_its_non_voter_is_removed():
     cluster = cluster_with_a_non_voter()
     leak_an_offline_job(cluster)

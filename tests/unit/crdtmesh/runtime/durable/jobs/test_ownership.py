@@ -66,6 +66,7 @@ def test_cancellation_that_races_with_the_result_leaves_one_outcome(is_result_fi
     assert {b"done" if is_result_first else "cancelled"} == cluster.outcomes()
 
 
+@pytest.mark.slow
 def test_isolated_owner_neither_reports_its_result_nor_replaces_that_of_the_majority():
     cluster = running_at_a()
     cluster.isolate("a")
@@ -79,6 +80,7 @@ def test_isolated_owner_neither_reports_its_result_nor_replaces_that_of_the_majo
     assert {b"majority"} == cluster.outcomes()
 
 
+@pytest.mark.slow
 def test_former_owner_cancels_its_handler_and_the_takeover_counts_no_crash():
     cluster = running_at_a()
     cluster.isolate("a")
@@ -90,6 +92,7 @@ def test_former_owner_cancels_its_handler_and_the_takeover_counts_no_crash():
     assert (JobPhase.RUNNING, 0, 2) == (job.phase, job.run.lost_count, job.attempt)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_taken", [False, True])
 def test_isolated_node_takes_a_healthy_job_after_healing_only_if_it_trusts_its_own_view(monkeypatch, is_taken):
     if is_taken:
@@ -129,6 +132,7 @@ def test_id_of_a_finished_job_does_not_run_again_at_a_node_that_is_behind(delay_
     assert None is cluster["a"].value(key)
 
 
+@pytest.mark.slow
 def test_isolated_node_runs_and_reports_the_jobs_that_it_accepts():
     cluster = Cluster()
     cluster.isolate("a")
@@ -338,6 +342,7 @@ def test_draining_node_transfers_its_running_job():
     assert ([1, 1], True, 0) == (cluster.started(), cluster["a"].runtime.is_drained, cluster.job("b").run.lost_count)
 
 
+@pytest.mark.slow
 def test_idle_node_reads_no_record_of_the_waiting_jobs_of_another_node(monkeypatch):
     cluster = Cluster(limits=ONE_SLOT)
     for number in range(30):

@@ -73,6 +73,7 @@ def test_result_is_delivered_once(result):
     assert not any(map(shop["b"].replica.peek, shop["b"].replica.kept_calls()))
 
 
+@pytest.mark.slow
 def test_refusal_is_delivered_and_then_the_result_of_the_retried_dead_letter():
     shop = Shop()
     shop.pay()
@@ -169,6 +170,7 @@ def test_repeated_submission_is_answered_once():
     assert [] == shop.replies()
 
 
+@pytest.mark.slow
 def test_submission_during_a_partition_gets_the_outcome_that_the_majority_has_decided():
     shop = Shop()
     shop.submit("b")

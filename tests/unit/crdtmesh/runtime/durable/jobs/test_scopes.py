@@ -27,6 +27,7 @@ def count_effects(cluster):
     return host.copies[STOCK]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_new", [True, False], ids=["retried by the SDK", "chosen id"])
 def test_effect_of_a_job_that_ran_on_both_sides_of_a_partition_is_applied_once(is_new):
     cluster = Cluster()

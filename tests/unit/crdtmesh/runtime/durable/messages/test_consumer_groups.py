@@ -40,6 +40,7 @@ def consume(hosts, step, rounds=30):
     return got
 
 
+@pytest.mark.slow
 def test_hosts_of_one_node_get_equal_shares():
     node = keeping()
     hosts = [node.connect(listening()) for _ in range(3)]
@@ -64,6 +65,7 @@ def test_hosts_of_two_nodes_share_and_the_survivor_gets_what_the_other_held():
     assert [*range(20, 40)] == sorted(number for _, number in got)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stuck_count", [1, 6])
 def test_consumer_that_never_acknowledges_delays_only_its_own_messages(stuck_count):
     node = keeping()

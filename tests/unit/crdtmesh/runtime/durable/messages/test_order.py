@@ -38,6 +38,7 @@ def wait(node, seconds):
         node.advance(200)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_restarted", [False, True])
 def test_order_survives_a_short_partition_during_a_slow_repair(has_restarted):
     publisher, listener, host = stalled(has_restarted=has_restarted)
@@ -50,6 +51,7 @@ def test_order_survives_a_short_partition_during_a_slow_repair(has_restarted):
     assert [b"first"] == [turn.payload for turn in host.take()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_restarted", [False, True])
 def test_message_goes_first_15_seconds_after_the_peer_with_its_predecessor_became_unreachable(has_restarted):
     publisher, listener, host = stalled(has_restarted=has_restarted)

@@ -82,6 +82,7 @@ def test_a_call_that_changes_nothing_is_no_event() -> None:
     assert [(1, "")] == names(node)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [PART - 1, PART, PART + 1, 3 * PART + 5, BLOCK, BLOCK + 1, 2 * BLOCK + 3 * PART])
 def test_events_are_read_from_blocks_parts_and_the_tail(count: int) -> None:
     node, host = keeping()
@@ -93,6 +94,7 @@ def test_events_are_read_from_blocks_parts_and_the_tail(count: int) -> None:
     assert PART + 1 > len(events_after(node.replica, CART_KEY, tail_in(node.replica, CART_KEY).first - 1).events)
 
 
+@pytest.mark.slow
 def test_full_block_replaces_its_parts() -> None:
     node, host = keeping()
     for number in range(BLOCK + PART + 2):
@@ -205,6 +207,7 @@ def test_direct_state_update_is_recorded_in_the_history() -> None:
     assert [(1, "add"), (2, UPDATED), (3, "add")] == [(place, event.action) for place, event in events]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [100, 10 * BLOCK])
 def test_histories_take_little_more_than_their_lines_compressed(count: int) -> None:
     """Uses shuffled carts with `count` events each."""
@@ -236,6 +239,7 @@ def test_a_block_reads_as_it_was_written() -> None:
     assert unpacked(packed(parts[0][1:])) == []
 
 
+@pytest.mark.slow
 def test_search_by_time_checks_both_ends_of_the_history_first(monkeypatch: pytest.MonkeyPatch) -> None:
     node, host = keeping(history_ms=0)
     for number in range(BLOCK + 3 * PART + 3):
@@ -269,6 +273,7 @@ def test_parts_that_earlier_builds_have_written_are_read() -> None:
     assert found == names(node)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("actions", [{"add"}, {"add", FOLD_ACTION}], ids=["calls", "folded"])
 def test_events_of_an_idle_actor_expire(actions: set[str]) -> None:
     node, host = keeping(actions=frozenset(actions))
@@ -324,6 +329,7 @@ def test_expiry_runs_neither_init_nor_the_timers_of_a_stopped_actor() -> None:
     assert ["add"] == [turn.action for turn in host.take()]
 
 
+@pytest.mark.slow
 def test_blocks_are_removed_with_their_expired_state() -> None:
     node, host = keeping(history_ms=3_600_000)
     for number in range(BLOCK + PART + 3):
