@@ -48,6 +48,7 @@ BENCHMARKS: Final = (
     "holds",
     "overload",
     "idle_cluster",
+    "large_mesh",
     "actor_calls",
     "key_value",
     "failover",
@@ -95,6 +96,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             cases=frozenset(given.case),
             keys=given.keys,
             jobs=given.jobs,
+            nodes=given.nodes,
             minutes=given.minutes,
             scratch_parent=given.scratch,
         )
@@ -139,6 +141,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seconds", type=float, default=2.0, help="length of one sample (default: 2)")
     parser.add_argument("--keys", type=int, default=1_000_000, help="keys of `scale` (default: 1,000,000)")
     parser.add_argument("--jobs", type=int, default=100_000, help="waiting jobs of `growth` (default: 100,000)")
+    parser.add_argument("--nodes", type=int, default=30, help="nodes of `large_mesh` (default: 30)")
     parser.add_argument("--minutes", type=float, default=5.0, help="length of the steady run of `growth` (default: 5)")
     parser.add_argument(
         "--scratch", type=Path, default=Path("/var/tmp"), help="where data directories are made (default: /var/tmp)"
