@@ -99,6 +99,7 @@ test-deep: setup  ## 100,000 examples for each CRDT, half an hour a type; TYPES=
 
 e2e: setup  ## real nodes on 3, 5 and 9 hosts under faults, over an hour; CELLS='3-*'
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts --durable survivor upgrade rollback faults saturated)
+	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m simulations.large evening)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts.years)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts.sites)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m pytest tests/e2e/rolling_release.py tests/e2e/hanging_disk.py tests/e2e/mixed_failover.py tests/sdks/node_versions.py)

@@ -190,6 +190,8 @@ class BlackBoxWork(Workload):
             failed=mesh.failed,
         )
         self._mesh = SimulatedMesh(mesh, self._loop, scheduler=scheduler, trace=trace)
+        self._mesh.names = self._mesh.names[:: plan.stride]
+        self._skipped = frozenset(mesh.names).difference(self._mesh.names)
         self._work = BlackBox(
             plan, self._mesh, self.record, stream=lambda kind, number: streams.stream("blackbox", kind, number)
         )
@@ -209,7 +211,8 @@ class BlackBoxWork(Workload):
 
     def opened(self, node: SimulatedNode) -> None:
         """Tells the clients that a node has started."""
-        self._loop.call_soon(self._work.opened, node.name)
+        if node.name not in self._skipped:
+            self._loop.call_soon(self._work.opened, node.name)
 
     def lost(self, node: SimulatedNode) -> None:
         """Breaks the connections to a node whose process has ended."""

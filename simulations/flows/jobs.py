@@ -197,6 +197,9 @@ class JobWork(Workload):
 
     def _reported(self, order: Order, node: SimulatedNode, job: Job) -> None:
         self._note_leases()
+        self._add_report(order, node, job)
+
+    def _add_report(self, order: Order, node: SimulatedNode, job: Job) -> None:
         voters = len(node.engine.replica.lease.voters)
         report = Report(
             node=node.name,
@@ -390,21 +393,20 @@ class JobWork(Workload):
             return False
         if any(each.engine.replica.lease.state is LeaseState.ISOLATED for each in self._ready_nodes()):
             return True
-        is_protected = (
-            self._is_local(order, job)
-            and job.node not in self._mesh.nodes
-            and len(node.engine.replica.lease.voters) > 2
-        )
+        voters = node.engine.replica.lease.voters
+        has_survivor = len(voters) <= 2 and job.node in voters
+        is_protected = self._is_local(order, job) and job.node not in self._mesh.nodes and not has_survivor
         return is_protected or (not job.is_final and node.engine.replica.peek(job.call_key) is None)
 
     def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the violated guarantees."""
         found = list(self._violations)
+        self._note_leases()
         for order in self._orders:
             for node in self._ready_nodes():
                 job = node.engine.runtime.jobs.find(order.id)
                 if job is not None and job.is_final:
-                    self._reported(order, node, job)
+                    self._add_report(order, node, job)
             self._apply_limits(order)
             found += self._unfinished(order)
             found += job_checks.justified_outcomes(order)

@@ -364,6 +364,7 @@ class BlackBoxPlan:
         timeout_s_max: the longest timeout of actor calls. It exceeds most partitions, so that calls outlast them.
         later: share of the actor calls that are delayed.
         later_s_max: the longest delay.
+        stride: the clients call only every Nth node. All of these read the same registers at once when the run ends.
     """
 
     promises: tuple[str, ...]
@@ -374,6 +375,7 @@ class BlackBoxPlan:
     timeout_s_max: float = 30.0
     later: float = 0.1
     later_s_max: float = 5.0
+    stride: int = 1
 
 
 _GROUPS: Final = (

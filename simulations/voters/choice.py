@@ -103,7 +103,8 @@ def _voters(cluster: Cluster) -> set[str]:
 
 
 def _former_members(cluster: Cluster, node: SimulatedNode) -> list[str]:
-    return [name for name in cluster.names if not node.replica.succession.is_member(name)]
+    members = node.replica.succession._members()  # once, because a large mesh has many names
+    return [name for name in cluster.names if name not in members]
 
 
 class VoterChoice(Workload):

@@ -1,6 +1,7 @@
-"""The costs of a mesh for each node, as the mesh grows."""
+"""The costs of a mesh for each node as the mesh grows, and a small variant of the largest simulated mesh."""
 
 from simulations.large.costs import call_cost, start_cost
+from simulations.large.evening import run_evening
 
 
 def test_start_costs_each_node_linearly_and_idle_non_voters_the_same() -> None:
@@ -14,3 +15,10 @@ def test_start_costs_each_node_linearly_and_idle_non_voters_the_same() -> None:
 
 def test_single_writer_call_waits_for_no_non_voter() -> None:
     assert call_cost(3, 3) == call_cost(6, 3)
+
+
+def test_mesh_keeps_its_guarantees_while_most_nodes_are_switched_off() -> None:
+    result = run_evening(7, 4, voters_max=3)
+    assert [] == result.failures
+    assert result.reports["job.submitted"] > 0
+    assert result.reports["blackbox.requests"] > 0
