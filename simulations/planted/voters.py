@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
+from crdtmesh.node import departure
 from crdtmesh.node.voting import chooser
 from crdtmesh.node.voting.choice import Change, Rank, next_change
 from crdtmesh.node.voting.chooser import Chooser
@@ -78,12 +79,12 @@ def change_voters_beside_an_older_member(patch: Patch) -> None:
 def treat_a_demotion_as_a_removal(patch: Patch) -> None:
     """Violates: a demoted node stays a member."""
 
-    def enrol(self: Voters, node: str) -> None:
-        if node not in self.candidates.by_name and not self.systems_of(node):
-            original(self, node)
+    def complete(self: Removals, target: str, event: str) -> None:
+        original(self, target, event)
+        departure._forget(self, target)
 
-    original = Voters.enrol
-    patch.setattr(Voters, "enrol", enrol)
+    original = Removals._complete
+    patch.setattr(Removals, "_complete", complete)
 
 
 def let_a_demoted_node_add_itself(patch: Patch) -> None:
