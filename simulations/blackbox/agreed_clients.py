@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import math
 from typing import Any, Final
 
 from crdtmesh.sdk.errors import CallError, CallTimeout, LockLost, LockTaken
@@ -67,6 +68,13 @@ class SeatClient(Client):
         raise AssertionError("the last attempt returns or raises")
 
 
+class _LoopTimeLock(Lock):
+    """A lock whose lease ends by the loop's clock alone, because a simulation may run slower than real time."""
+
+    def _has_expired(self) -> bool:
+        return self._until_monotonic != math.inf and asyncio.get_running_loop().time() >= self._until
+
+
 class LockClient(Client):
     """Holds locks for a while, renews them elsewhere if its node fails, and loses some in partitions."""
 
@@ -76,7 +84,7 @@ class LockClient(Client):
         rng, mesh = self._rng, self._mesh
         request = self._request(Kind.HOLD, f"{mesh.prefix}lock-{rng.randrange(self._plan.targets)}")
         ttl_s = rng.uniform(LOCK_TTL_S_MIN, LOCK_TTL_S_MAX)
-        lock = Lock(
+        lock = _LoopTimeLock(
             *(mesh.state(request.node), None, (mesh.system, request.target)),
             ttl=ttl_s,
             wait=rng.uniform(0.0, self._plan.timeout_s_max),
