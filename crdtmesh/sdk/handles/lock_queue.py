@@ -148,6 +148,12 @@ class LockQueue:
             if is_free:
                 idle_s += clock() - began_at
 
+    async def find_idle_ticket(self) -> None:
+        """Records the first ticket for `leave` if the lock is free. In the node's queue, the waiter has not seen it."""
+        if self.node is not None and self._ticket and await self._is_free():
+            ahead = await self._tickets_ahead()
+            self._idle_ticket = ahead[0] if ahead else ""
+
     async def leave(self) -> None:
         """Ends the watch and removes the ticket. If that fails, the next waiter removes it.
 

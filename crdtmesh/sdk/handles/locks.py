@@ -258,6 +258,7 @@ class Lock:
                 queue.node = None
             if await queue.must_wait():
                 return None
+        await queue.find_idle_ticket()
         return await self._write(None, self._me, operation_id=self._me)
 
     async def _write(self, expected: str | None, value: str | None, *, operation_id: str = "") -> Swapped[str]:
