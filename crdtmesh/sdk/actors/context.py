@@ -100,7 +100,7 @@ class Context(Generic[StateT]):
         if now is not None and not (isinstance(now, datetime) and now.tzinfo):
             raise ValueError(f"now: expected a datetime with a time zone, got {now!r:.64}")
         self._now = now
-        self.state = state
+        self.state: StateT = state
         self.ref = ref
         self.action = action
         self.metadata = metadata
