@@ -14,5 +14,8 @@ UNIX_ONLY='crdtmesh/(node|edge|persistence|trial|embedding|wire/gen)/'
 UNIX_ONLY+='|cli/node/(up|embedded_node|sd_notify)\.py|identity/files\.py|sdk/host/child_processes\.py'
 UNIX_ONLY+='|observability/(descriptors|memory_limits)\.py'
 
-check darwin -p crdtmesh -p gossip -p examples
-check win32 -p crdtmesh --follow-imports silent --exclude "$UNIX_ONLY"
+# Cores do no I/O, so they are the same on every platform.
+CORES='crdtmesh/(crdts|replication|runtime)/'
+
+check darwin -p crdtmesh -p gossip -p examples --follow-imports silent --exclude "$CORES"
+check win32 -p crdtmesh --follow-imports silent --exclude "$UNIX_ONLY|$CORES"
