@@ -47,7 +47,7 @@ def test_every_schedule_occurrence_runs_without_faults() -> None:
     plan = with_actors(RunPlan(seed=1, nodes=4, faulty_ns=20_000_000_000), ActorPlan(outbox_share=0.5))
     result = execute(plan)
     assert [] == result.failures
-    assert 20 == result.reports["actor.ticks"]
+    assert result.reports["actor.ticks"] in (19, 20)  # depends on when in its second the schedule is stored
 
 
 def test_claims_are_recorded_if_methods_of_cores_cannot_be_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
