@@ -181,6 +181,7 @@ class Parts:
             router=self.router,
             requests=self.requests,
             liveness=self.liveness,
+            in_doubt=self.in_doubt_writes,
             take_ballot=self.turns.state_access.ask,
         )
         self.commands = Commands(

@@ -27,6 +27,7 @@ from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.routing.peers import MS_NS
 from crdtmesh.runtime.routing.router import Router
+from crdtmesh.runtime.turns.in_doubt_writes import InDoubtWrites
 from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS
 
 MOVING_NS: Final = 60_000_000_000
@@ -74,6 +75,7 @@ class Handoffs:
         router: Router,
         requests: PeerRequests,
         liveness: Liveness,
+        in_doubt: InDoubtWrites,
         take_ballot: Callable[..., None],
     ) -> None:
         self._kernel = kernel
@@ -83,6 +85,7 @@ class Handoffs:
         self._router = router
         self._requests = requests
         self._liveness = liveness
+        self._in_doubt = in_doubt
         self._take_ballot = take_ballot
         self._moving_until_ns = 0
         self._linking_until_ns = 0
@@ -120,6 +123,8 @@ class Handoffs:
         """Answers a peer's `HANDOFF`. A node that cannot finish its tasks, or waits itself, must not hold others up."""
         actor = request.actor
         if actor in self._waits or not self._lease.is_current:
+            return Response()
+        if self._in_doubt.has_write_of(actor):  # only the actor's new node can decide it, so both would wait forever
             return Response()
         # Until this node notices that the peer is back, it may start the actor's next task at any time.
         stands_in = self._liveness.is_lost(request.peer.name) and self._router.owns(actor)

@@ -37,6 +37,8 @@ from typing import Final
 from crdtmesh.replication.agreement.ballots import ballot_of
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask, TurnKind
@@ -127,6 +129,10 @@ class InDoubtWrites:
         """Handles a change of an entry: its new value may show whether unconfirmed writes took effect."""
         if key in self._turns:
             self._ask(key, now_ns)
+
+    def has_write_of(self, actor: ActorAddress) -> bool:
+        """Whether a write of an actor's state is in doubt."""
+        return EntryKey(actor.system, state_key(actor), OPAQUE_TYPE) in self._turns
 
     def fail_all(self) -> None:
         """Fails all unconfirmed writes as `unknown`. Used when this node joins another mesh, with other voters."""

@@ -3,6 +3,7 @@
 import pytest
 
 from crdtmesh.common.silence import Silence
+from crdtmesh.runtime.durable.dispatcher import Dispatcher
 from crdtmesh.runtime.durable.handoffs import MOVING_NS
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
@@ -102,6 +103,22 @@ def test_resumed_node_stops_waiting_when_the_stand_in_fails():
     stall.cluster.isolate(stall.stand_in)
     stall.cluster.run(5_000)
     assert (2, 2) == stall.started()
+
+
+@pytest.mark.slow
+def test_resumed_node_does_not_wait_for_a_task_whose_write_it_has_preempted(monkeypatch):
+    stall = Stall()
+    stall.finish(stall.owner)
+    stall.notice_the_return()
+    with monkeypatch.context() as patch:  # the stand-in's task starts just after it has answered the poll
+        patch.setattr(Dispatcher, "runs_tasks", lambda *_: False)
+        stall.cluster.run(500)
+    stall.finish(stall.stand_in)
+    stall.cluster.run(250)
+    for _ in range(3):
+        stall.finish(stall.owner)
+        stall.cluster.run(5_000)
+    assert [] == list(stall.cluster[stall.owner].runtime.pending_work())
 
 
 def test_call_without_a_majority_fails_after_five_seconds_although_it_waits_for_links():
