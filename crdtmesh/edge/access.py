@@ -7,6 +7,8 @@ caller and its role, and an access ticket lists its rights. Policies restrict ca
 A node that is revoked refuses callers on other machines, because nothing that it stores can reach another node.
 
 Each refusal is counted, and logged at a limited rate as the audit event `access.refused`.
+
+The module is long because the table of all methods and their roles stands beside the checks that apply it.
 """
 
 from __future__ import annotations

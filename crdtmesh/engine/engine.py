@@ -5,6 +5,8 @@ iteration, so all inputs of that iteration share one commit, one write to each p
 cores are always driven from the same event loop.
 
 A finished commit is an input too, but it needs no pass if only updates without a turn have waited for it.
+
+The module is long because it has a method for each input, and one pass whose order all of them rely on.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ and starts the HTTP endpoint.
 
 The stop runs in reverse: running jobs finish, new calls are rejected, calls in flight finish, the leave is announced,
 and then everything is closed and the disk is synced.
+
+The module is long because the order of both sequences has to be readable in one place.
 """
 
 from __future__ import annotations

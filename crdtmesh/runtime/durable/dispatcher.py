@@ -6,6 +6,8 @@ covers conditions that depend on time alone, and any missed wake-up.
 
 A *task list* has the due tasks for one target actor. A *queue* is the unit of ownership, and contains one or more task
 lists. A *suspect* is a task that may be crashing its hosts (`registry.crash_blame`).
+
+The module is long because starting, recalling and ending a task all maintain the same counts of tasks in flight.
 """
 
 from collections import Counter, deque
