@@ -188,7 +188,7 @@ class BoundedCounter(DotFunType[Sums]):
 
     def _rank(self, store: BoundedStore, own_id: bytes, gone: bytes) -> int:
         """Returns a rank that makes a new claim win over all known claims, or 0 if this replica is already the heir."""
-        claims = Claims(slots(store).values())
+        claims = _claims(store)
         if claims.holder(gone) == own_id:
             return 0
         _require_present(claims, own_id)
@@ -205,7 +205,7 @@ class BoundedCounter(DotFunType[Sums]):
         if self.held(store, own_id) >= amount or self.debts_to_pay(store, own_id).get(receiver, 0) >= amount:
             return
         rights = self.rights(store)
-        _require_present(Claims(slots(store).values()), own_id)
+        _require_present(_claims(store), own_id)
         if (count := sum(rights.values())) < amount:
             raise SoldOut(
                 f"{self.name}.{operation.name} of {amount} exceeds the count of {max(0, count)}; increment first"
@@ -237,7 +237,7 @@ class BoundedCounter(DotFunType[Sums]):
 
     def holder(self, store: BoundedStore, replica_id: bytes) -> bytes:
         """Returns the replica that has reclaimed the rights of this replica, or else that replica itself."""
-        return Claims(slots(store).values()).holder(replica_id)
+        return _claims(store).holder(replica_id)
 
     def reusable_accounts(self, store: BoundedStore, replica_id: bytes) -> set[bytes]:
         """Returns the holders of the receivers in large rows that cannot credit this replica without growing.
@@ -247,7 +247,7 @@ class BoundedCounter(DotFunType[Sums]):
         large = [row for row in store.values() if len(row[3]) >= _REUSED_RECEIVERS_MIN]
         if not large:
             return set()
-        claims = Claims(slots(store).values())
+        claims = _claims(store)
         found: set[bytes] = set()
         for _, _, _, transfers in large:
             holders = {claims.holder(run) for run in _reusable_receivers(dict(transfers))}
@@ -271,7 +271,7 @@ class BoundedCounter(DotFunType[Sums]):
 
     def debts_to_pay(self, store: BoundedStore, replica_id: bytes) -> dict[bytes, int]:
         """Returns the amounts that a replica may only transfer to those whose claims have lost to it."""
-        claims = _summary(store).claims if type(store) is Totals else Claims(slots(store).values())
+        claims = _claims(store)
         return assumed_debts(self.rights(store), claims, replica_id) if claims.losers else {}
 
     def value(self, store: BoundedStore) -> dict[str, PlainValue]:
@@ -349,6 +349,10 @@ def _summary(store: Totals) -> _Summary:
     return _summary(store)
 
 
+def _claims(store: BoundedStore) -> Claims:
+    return _summary(store).claims if type(store) is Totals else Claims(slots(store).values())
+
+
 def _folded(store: BoundedStore, own: Sums, predecessors: Predecessors, *, is_new: bool) -> tuple[Sums, list[Dot]]:
     """Returns a replica's row after folding, and the dots of the other rows that it includes.
 
@@ -389,7 +393,7 @@ def _with_transfer(store: BoundedStore, transfers: Transfers, receiver: bytes, a
     """
     given = dict(transfers)
     if receiver not in given and len(given) >= _REUSED_RECEIVERS_MIN:
-        claims = Claims(slots(store).values())
+        claims = _claims(store)
         reusable = [run for run in _reusable_receivers(given) if claims.holder(run) == receiver]
         receiver = min(reusable, default=receiver)
     return _with(transfers, receiver, given.get(receiver, 0) + amount)

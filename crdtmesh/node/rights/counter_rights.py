@@ -25,7 +25,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.state.counter_shares import own_rights
+from crdtmesh.runtime.state.counter_shares import own_rights, rights_in
 
 _LOG = logging.getLogger(__name__)
 
@@ -128,14 +128,14 @@ async def first_answer(engine: Engine, peers: Iterable[str], key: EntryKey) -> t
 
 
 async def scan(
-    replica: Replica, rights_in: RightsIn, counters: Sequence[EntryKey], runs: Sequence[str]
+    replica: Replica, find: RightsIn, counters: Sequence[EntryKey], runs: Sequence[str]
 ) -> dict[str, dict[EntryKey, int]]:
     """Returns the rights of these runs in these counters, and yields to the event loop in between."""
     found: dict[str, dict[EntryKey, int]] = {}
     for begin in range(0, len(counters), AT_ONCE):
         if begin:
             await asyncio.sleep(0)
-        for run, amounts in rights_in(replica, counters[begin : begin + AT_ONCE], runs).items():
+        for run, amounts in find(replica, counters[begin : begin + AT_ONCE], runs).items():
             found.setdefault(run, {}).update(amounts)
     return found
 
@@ -151,7 +151,8 @@ def reclaimable(
     """Returns the rights of the earlier runs (oldest first) that a starting node reclaims, by counter.
 
     A run without rights is included if a giver with many receivers could credit it instead of adding the current run.
-    Otherwise that giver would reach its limit of receivers while an absent member delays folding.
+    Otherwise that giver would reach its limit of receivers while an absent member delays folding. Only the newest
+    such run is included, because older ones would keep several chains of claims alive, whose rows are never folded.
     """
     found: dict[str, dict[EntryKey, int]] = {}
     runs = set(earlier)
@@ -187,14 +188,12 @@ def held_in(
 ) -> dict[str, dict[EntryKey, int]]:
     """Returns the rights that each of these replica ids holds in these counters. Ids without rights are omitted."""
     found: dict[str, dict[EntryKey, int]] = {}
-    runs = set(replica_ids)
+    runs = [bytes.fromhex(replica_id) for replica_id in replica_ids]
     for key in counters:
-        view = replica.read(key)
-        value = None if view is None else view.value()
-        rights = value["rights"] if isinstance(value, dict) else {}
-        for replica_id in runs.intersection(rights):
-            if rights[replica_id] > 0:
-                found.setdefault(replica_id, {})[key] = rights[replica_id]
+        rights = rights_in(replica, key)
+        for run in runs:
+            if rights.get(run, 0) > 0:
+                found.setdefault(run.hex(), {})[key] = rights[run]
     return found
 
 
