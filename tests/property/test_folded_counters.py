@@ -47,15 +47,16 @@ class Machine:
         self.state.apply(Operation(name, arguments))
 
     def reclaim(self) -> None:
-        holders = self._holders()
-        for run in self.runs[:-1]:
-            if run in holders:
+        """Reclaims the runs that have rights, and the newest reusable account, as a starting node does."""
+        *earlier, own = self.runs
+        rights = BOUNDED_COUNTER.rights(self.store)
+        accounts = BOUNDED_COUNTER.reusable_accounts(self.store, own)
+        reusable = [run for run in earlier if run in accounts]
+        for run in earlier:
+            if rights.get(run):
                 self.apply("reclaim", run.hex())
-                holders = self._holders()
-
-    def _holders(self) -> set[bytes]:
-        holders = {run for run, held in BOUNDED_COUNTER.rights(self.store).items() if held}
-        return holders | BOUNDED_COUNTER.reusable_accounts(self.store, self.runs[-1])
+        if reusable and reusable[-1] in BOUNDED_COUNTER.reusable_accounts(self.store, own):
+            self.apply("reclaim", reusable[-1].hex())
 
 
 def machines_of(data_type, rng: random.Random) -> list[Machine]:
@@ -139,6 +140,29 @@ def test_bounded_counter_whose_rights_are_traded_stops_growing_beyond_the_lag(id
     ranks = [rank for rank, _ in Claims(rows).winners.values()]
     assert len(machines) == ranks.count(bounded_folding._ANCHOR_RANK)
     assert 150 > sum(len(transfers) for *_, transfers in rows)
+
+
+def test_bounded_counter_that_aged_without_folding_shrinks_and_stays_small(monkeypatch: pytest.MonkeyPatch) -> None:
+    lag, upgrade_day = 4, 30
+    monkeypatch.setattr(counter_bounded, "_REUSED_RECEIVERS_MIN", 2 * lag)
+    first, second, third = machines = machines_of(BOUNDED_COUNTER, random.Random(1))
+    rows, transfers = [], []
+    for day in range(4 * upgrade_day):
+        first.apply("transfer", second.runs[-1].hex(), BOUNDED_COUNTER.held(first.store, first.runs[-1]))
+        for machine in machines:
+            machine.restart()
+        for machine, peer in pairwise([first, second, third, first]):
+            machine.reclaim()
+            machine.confirm(machines, lag if day >= upgrade_day else len(machine.runs))
+            machine.apply("increment", 10)
+            machine.apply("transfer", peer.runs[-1].hex(), 3)
+            peer.state.join(machine.state.delta())
+        rows.append(len(first.store))
+        transfers.append(sum(len(given) for *_, given in first.store.values()))
+    assert 3 * upgrade_day == rows[upgrade_day - 1]
+    assert 3 * 2 * lag >= max(rows[upgrade_day + 2 * lag :])
+    assert max(transfers[2 * upgrade_day : 3 * upgrade_day]) >= max(transfers[3 * upgrade_day :])
+    assert 30 * 4 * upgrade_day == first.state.value["value"]
 
 
 @pytest.mark.parametrize("data_type", [G_COUNTER, PN_COUNTER], ids=lambda each: each.name)
