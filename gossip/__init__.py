@@ -22,56 +22,70 @@ import importlib
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from gossip.agent import Agent
-    from gossip.agent_config import AgentConfig
-    from gossip.config import LAN, LOCAL, WAN, SwimConfig, Versions
-    from gossip.discovery.base import Announcement, Discovery
-    from gossip.discovery.dns import DnsDiscovery
-    from gossip.discovery.mdns import MdnsDiscovery
-    from gossip.discovery.static import StaticDiscovery
-    from gossip.driver import Core, CoreDriver
-    from gossip.errors import BroadcastTooLarge, ConfigError, GossipError, JoinError, PortTaken, RejectReason
-    from gossip.event_stream import EventStream
-    from gossip.identity import Endpoint, NodeName, parse_endpoint
-    from gossip.members import Member
-    from gossip.messages import MemberState
-    from gossip.outputs import (
-        CloseStream,
-        Established,
-        Event,
-        JoinFinished,
-        KeyringChanged,
-        LeaveFinished,
-        MemberChange,
-        MemberEvent,
-        NameConflict,
-        OpenStream,
-        Outgoing,
-        PacketRejected,
-        ProbeFinished,
-        ProbeOutcome,
-        Query,
-        QueryFinished,
-        QueryResponse,
-        Refuted,
-        SendDatagram,
-        SendStream,
-        StreamId,
-        UserEvent,
-        UserMessage,
-        UserState,
-    )
-    from gossip.recorder import Counters
-    from gossip.rules import TRANSITIONS, Claim
-    from gossip.security import Keyring
-    from gossip.serf import decode_tags, encode_tags
-    from gossip.serf.config import SerfConfig
-    from gossip.serf.intents import Status
-    from gossip.serf.layer import Serf
-    from gossip.swim import Swim
-    from gossip.transport.base import Receiver, Transport
-    from gossip.transport.memory import MemoryNetwork
-    from gossip.transport.sockets import SocketTransport
+    from gossip.agent import Agent as Agent
+    from gossip.agent_config import AgentConfig as AgentConfig
+    from gossip.config import LAN as LAN
+    from gossip.config import LOCAL as LOCAL
+    from gossip.config import WAN as WAN
+    from gossip.config import SwimConfig as SwimConfig
+    from gossip.config import Versions as Versions
+    from gossip.discovery.base import Announcement as Announcement
+    from gossip.discovery.base import Discovery as Discovery
+    from gossip.discovery.dns import DnsDiscovery as DnsDiscovery
+    from gossip.discovery.mdns import MdnsDiscovery as MdnsDiscovery
+    from gossip.discovery.static import StaticDiscovery as StaticDiscovery
+    from gossip.driver import Core as Core
+    from gossip.driver import CoreDriver as CoreDriver
+    from gossip.errors import BroadcastTooLarge as BroadcastTooLarge
+    from gossip.errors import ConfigError as ConfigError
+    from gossip.errors import GossipError as GossipError
+    from gossip.errors import JoinError as JoinError
+    from gossip.errors import PortTaken as PortTaken
+    from gossip.errors import RejectReason as RejectReason
+    from gossip.event_stream import EventStream as EventStream
+    from gossip.identity import Endpoint as Endpoint
+    from gossip.identity import NodeName as NodeName
+    from gossip.identity import parse_endpoint as parse_endpoint
+    from gossip.members import Member as Member
+    from gossip.messages import MemberState as MemberState
+    from gossip.outputs import CloseStream as CloseStream
+    from gossip.outputs import Established as Established
+    from gossip.outputs import Event as Event
+    from gossip.outputs import JoinFinished as JoinFinished
+    from gossip.outputs import KeyringChanged as KeyringChanged
+    from gossip.outputs import LeaveFinished as LeaveFinished
+    from gossip.outputs import MemberChange as MemberChange
+    from gossip.outputs import MemberEvent as MemberEvent
+    from gossip.outputs import NameConflict as NameConflict
+    from gossip.outputs import OpenStream as OpenStream
+    from gossip.outputs import Outgoing as Outgoing
+    from gossip.outputs import PacketRejected as PacketRejected
+    from gossip.outputs import ProbeFinished as ProbeFinished
+    from gossip.outputs import ProbeOutcome as ProbeOutcome
+    from gossip.outputs import Query as Query
+    from gossip.outputs import QueryFinished as QueryFinished
+    from gossip.outputs import QueryResponse as QueryResponse
+    from gossip.outputs import Refuted as Refuted
+    from gossip.outputs import SendDatagram as SendDatagram
+    from gossip.outputs import SendStream as SendStream
+    from gossip.outputs import StreamId as StreamId
+    from gossip.outputs import UserEvent as UserEvent
+    from gossip.outputs import UserMessage as UserMessage
+    from gossip.outputs import UserState as UserState
+    from gossip.recorder import Counters as Counters
+    from gossip.rules import TRANSITIONS as TRANSITIONS
+    from gossip.rules import Claim as Claim
+    from gossip.security import Keyring as Keyring
+    from gossip.serf import decode_tags as decode_tags
+    from gossip.serf import encode_tags as encode_tags
+    from gossip.serf.config import SerfConfig as SerfConfig
+    from gossip.serf.intents import Status as Status
+    from gossip.serf.layer import Serf as Serf
+    from gossip.swim import Swim as Swim
+    from gossip.transport.base import Receiver as Receiver
+    from gossip.transport.base import Transport as Transport
+    from gossip.transport.memory import MemoryNetwork as MemoryNetwork
+    from gossip.transport.sockets import SocketTransport as SocketTransport
 
 _HOMES = {
     "agent": ("Agent",),
@@ -128,75 +142,9 @@ _HOMES = {
 
 _HOME_OF = {name: home for home, names in _HOMES.items() for name in names}
 
-__all__ = [
-    "LAN",
-    "LOCAL",
-    "TRANSITIONS",
-    "WAN",
-    "Agent",
-    "AgentConfig",
-    "Announcement",
-    "BroadcastTooLarge",
-    "Claim",
-    "CloseStream",
-    "ConfigError",
-    "Core",
-    "CoreDriver",
-    "Counters",
-    "Discovery",
-    "DnsDiscovery",
-    "Endpoint",
-    "Established",
-    "Event",
-    "EventStream",
-    "GossipError",
-    "JoinError",
-    "JoinFinished",
-    "Keyring",
-    "KeyringChanged",
-    "LeaveFinished",
-    "MdnsDiscovery",
-    "Member",
-    "MemberChange",
-    "MemberEvent",
-    "MemberState",
-    "MemoryNetwork",
-    "NameConflict",
-    "NodeName",
-    "OpenStream",
-    "Outgoing",
-    "PacketRejected",
-    "PortTaken",
-    "ProbeFinished",
-    "ProbeOutcome",
-    "Query",
-    "QueryFinished",
-    "QueryResponse",
-    "Receiver",
-    "Refuted",
-    "RejectReason",
-    "SendDatagram",
-    "SendStream",
-    "Serf",
-    "SerfConfig",
-    "SocketTransport",
-    "StaticDiscovery",
-    "Status",
-    "StreamId",
-    "Swim",
-    "SwimConfig",
-    "Transport",
-    "UserEvent",
-    "UserMessage",
-    "UserState",
-    "Versions",
-    "decode_tags",
-    "encode_tags",
-    "parse_endpoint",
-]
-
 
 if not TYPE_CHECKING:  # hidden from type checkers, which would otherwise accept any misspelt name
+    __all__ = sorted(_HOME_OF)  # noqa: PLE0605 - type checkers read the imports above
 
     def __getattr__(name: str) -> object:
         """Imports a public name from its module when it is first used."""

@@ -13,237 +13,128 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from crdtmesh.crdts.core.operations import Operation
-    from crdtmesh.sdk.actors.applies import applies
-    from crdtmesh.sdk.actors.decorators import action, follows, listens, timer
-    from crdtmesh.sdk.actors.evolution import evolves
-    from crdtmesh.sdk.actors.retry import Retry
-    from crdtmesh.sdk.actors.status_error import StatusError
-    from crdtmesh.sdk.actors.system import System
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.cluster import (
-        ActionSchema,
-        ActionTimes,
-        ActorInfo,
-        EntryWriter,
-        Explanation,
-        MajorityStatus,
-        Member,
-        NodeStatus,
-        OpenCall,
-        PeerLag,
-        PeerStatus,
-        RemoteStatus,
-        SecurityStatus,
-        SourceLag,
-        StorageStatus,
-        SystemStatus,
-        UnheldStore,
-        WorkStatus,
-    )
-    from crdtmesh.sdk.client.jobs import Job, JobStatus, JobStep
-    from crdtmesh.sdk.client.kept_calls import KeptCall
-    from crdtmesh.sdk.client.live_copy import LiveCopy
-    from crdtmesh.sdk.client.subscriptions import ChannelMessage
-    from crdtmesh.sdk.client.tickets import TicketTerms
-    from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent
-    from crdtmesh.sdk.entries.history import HistoryEvent
-    from crdtmesh.sdk.entries.read_values import JsonState
-    from crdtmesh.sdk.entries.swaps import SwapOptions, Swapped
-    from crdtmesh.sdk.errors import (
-        CallError,
-        CallTimeout,
-        ConnectionLost,
-        DefinitionError,
-        Forbidden,
-        HandlerError,
-        HostLost,
-        InsufficientRights,
-        InvalidOperation,
-        InvalidRequest,
-        LimitReached,
-        LockLost,
-        LockTaken,
-        MailboxFull,
-        NodeDraining,
-        NoHost,
-        NotConnected,
-        NotTrusted,
-        PeerLost,
-        Refused,
-        RegistrationRefused,
-        RightsUnreachable,
-        SdkError,
-        SoldOut,
-        StorageFailed,
-        Undone,
-        UnknownAction,
-        UnknownActor,
-        UnknownJob,
-    )
-    from crdtmesh.sdk.handles.base import HandleOptions
-    from crdtmesh.sdk.handles.locks import Lock
-    from crdtmesh.sdk.handles.types import (
-        CounterHandle,
-        CounterMapHandle,
-        DocumentHandle,
-        FlagHandle,
-        MapHandle,
-        MixedMapHandle,
-        MultiMapHandle,
-        MultiValueHandle,
-        RegisterHandle,
-        SetHandle,
-        TextHandle,
-        VoteHandle,
-        YDocumentHandle,
-    )
-    from crdtmesh.sdk.host.context import Context
-    from crdtmesh.sdk.host.host import Host
-    from crdtmesh.sdk.live.counters import BoundedCounter, ExactCounter, GCounter, PNCounter, Vote
-    from crdtmesh.sdk.live.json_document import JsonDocument, JsonList, JsonObject
-    from crdtmesh.sdk.live.maps import LWWMap, ORMultiMap, PNCounterMap
-    from crdtmesh.sdk.live.mixed_maps import ORMap, RWMap, UWMap
-    from crdtmesh.sdk.live.registers import (
-        DWFlag,
-        EWFlag,
-        FWWRegister,
-        LWWRegister,
-        MaxRegister,
-        MinRegister,
-        MVRegister,
-    )
-    from crdtmesh.sdk.live.sets import GSet, ORSet, RWSet, TwoPhaseSet
-    from crdtmesh.sdk.live.text import Text
-    from crdtmesh.sdk.live.y_document import YDocument
-    from crdtmesh.sdk.modes import Awaited, Blocking
-    from crdtmesh.sdk.state import EntryUpdate, Session, StateEntry
-    from crdtmesh.sdk.transport.refs import ActorRef
-
-__all__ = [
-    "ActionSchema",
-    "ActionTimes",
-    "ActorInfo",
-    "ActorRef",
-    "Awaited",
-    "Blocking",
-    "BoundedCounter",
-    "CallError",
-    "CallTimeout",
-    "ChannelMessage",
-    "Client",
-    "ConnectionLost",
-    "Context",
-    "CounterHandle",
-    "CounterMapHandle",
-    "DWFlag",
-    "DefinitionError",
-    "DocumentHandle",
-    "EWFlag",
-    "EntryUpdate",
-    "EntryWriter",
-    "ExactCounter",
-    "Explanation",
-    "FWWRegister",
-    "FlagHandle",
-    "Forbidden",
-    "GCounter",
-    "GSet",
-    "HandleOptions",
-    "HandlerError",
-    "HistoryEvent",
-    "Host",
-    "HostLost",
-    "InsufficientRights",
-    "InvalidOperation",
-    "InvalidRequest",
-    "Job",
-    "JobStatus",
-    "JobStep",
-    "JsonDocument",
-    "JsonList",
-    "JsonObject",
-    "JsonState",
-    "KeptCall",
-    "LWWMap",
-    "LWWRegister",
-    "LimitReached",
-    "LiveCopy",
-    "Lock",
-    "LockLost",
-    "LockTaken",
-    "MVRegister",
-    "MailboxFull",
-    "MajorityStatus",
-    "MapChange",
-    "MapHandle",
-    "MaxRegister",
-    "Member",
-    "MinRegister",
-    "MixedMapHandle",
-    "MultiMapHandle",
-    "MultiValueHandle",
-    "NoHost",
-    "NodeDraining",
-    "NodeStatus",
-    "NotConnected",
-    "NotTrusted",
-    "ORMap",
-    "ORMultiMap",
-    "ORSet",
-    "OpenCall",
-    "Operation",
-    "PNCounter",
-    "PNCounterMap",
-    "PeerLag",
-    "PeerLost",
-    "PeerStatus",
-    "RWMap",
-    "RWSet",
-    "Refused",
-    "RegisterHandle",
-    "RegistrationRefused",
-    "RemoteStatus",
-    "Retry",
-    "RightsUnreachable",
-    "SdkError",
-    "SecurityStatus",
-    "Session",
-    "SetChange",
-    "SetHandle",
-    "SoldOut",
-    "SourceLag",
-    "StateEntry",
-    "StatusError",
-    "StorageFailed",
-    "StorageStatus",
-    "SwapOptions",
-    "Swapped",
-    "System",
-    "SystemStatus",
-    "Text",
-    "TextHandle",
-    "TicketTerms",
-    "TwoPhaseSet",
-    "UWMap",
-    "Undone",
-    "UnheldStore",
-    "UnknownAction",
-    "UnknownActor",
-    "UnknownJob",
-    "Vote",
-    "VoteHandle",
-    "WatchEvent",
-    "WorkStatus",
-    "YDocument",
-    "YDocumentHandle",
-    "action",
-    "applies",
-    "evolves",
-    "follows",
-    "listens",
-    "timer",
-]
+    from crdtmesh.crdts.core.operations import Operation as Operation
+    from crdtmesh.sdk.actors.applies import applies as applies
+    from crdtmesh.sdk.actors.decorators import action as action
+    from crdtmesh.sdk.actors.decorators import follows as follows
+    from crdtmesh.sdk.actors.decorators import listens as listens
+    from crdtmesh.sdk.actors.decorators import timer as timer
+    from crdtmesh.sdk.actors.evolution import evolves as evolves
+    from crdtmesh.sdk.actors.retry import Retry as Retry
+    from crdtmesh.sdk.actors.status_error import StatusError as StatusError
+    from crdtmesh.sdk.actors.system import System as System
+    from crdtmesh.sdk.client.client import Client as Client
+    from crdtmesh.sdk.client.cluster import ActionSchema as ActionSchema
+    from crdtmesh.sdk.client.cluster import ActionTimes as ActionTimes
+    from crdtmesh.sdk.client.cluster import ActorInfo as ActorInfo
+    from crdtmesh.sdk.client.cluster import EntryWriter as EntryWriter
+    from crdtmesh.sdk.client.cluster import Explanation as Explanation
+    from crdtmesh.sdk.client.cluster import MajorityStatus as MajorityStatus
+    from crdtmesh.sdk.client.cluster import Member as Member
+    from crdtmesh.sdk.client.cluster import NodeStatus as NodeStatus
+    from crdtmesh.sdk.client.cluster import OpenCall as OpenCall
+    from crdtmesh.sdk.client.cluster import PeerLag as PeerLag
+    from crdtmesh.sdk.client.cluster import PeerStatus as PeerStatus
+    from crdtmesh.sdk.client.cluster import RemoteStatus as RemoteStatus
+    from crdtmesh.sdk.client.cluster import SecurityStatus as SecurityStatus
+    from crdtmesh.sdk.client.cluster import SourceLag as SourceLag
+    from crdtmesh.sdk.client.cluster import StorageStatus as StorageStatus
+    from crdtmesh.sdk.client.cluster import SystemStatus as SystemStatus
+    from crdtmesh.sdk.client.cluster import UnheldStore as UnheldStore
+    from crdtmesh.sdk.client.cluster import WorkStatus as WorkStatus
+    from crdtmesh.sdk.client.jobs import Job as Job
+    from crdtmesh.sdk.client.jobs import JobStatus as JobStatus
+    from crdtmesh.sdk.client.jobs import JobStep as JobStep
+    from crdtmesh.sdk.client.kept_calls import KeptCall as KeptCall
+    from crdtmesh.sdk.client.live_copy import LiveCopy as LiveCopy
+    from crdtmesh.sdk.client.subscriptions import ChannelMessage as ChannelMessage
+    from crdtmesh.sdk.client.tickets import TicketTerms as TicketTerms
+    from crdtmesh.sdk.client.watch import MapChange as MapChange
+    from crdtmesh.sdk.client.watch import SetChange as SetChange
+    from crdtmesh.sdk.client.watch import WatchEvent as WatchEvent
+    from crdtmesh.sdk.entries.history import HistoryEvent as HistoryEvent
+    from crdtmesh.sdk.entries.read_values import JsonState as JsonState
+    from crdtmesh.sdk.entries.swaps import SwapOptions as SwapOptions
+    from crdtmesh.sdk.entries.swaps import Swapped as Swapped
+    from crdtmesh.sdk.errors import CallError as CallError
+    from crdtmesh.sdk.errors import CallTimeout as CallTimeout
+    from crdtmesh.sdk.errors import ConnectionLost as ConnectionLost
+    from crdtmesh.sdk.errors import DefinitionError as DefinitionError
+    from crdtmesh.sdk.errors import Forbidden as Forbidden
+    from crdtmesh.sdk.errors import HandlerError as HandlerError
+    from crdtmesh.sdk.errors import HostLost as HostLost
+    from crdtmesh.sdk.errors import InsufficientRights as InsufficientRights
+    from crdtmesh.sdk.errors import InvalidOperation as InvalidOperation
+    from crdtmesh.sdk.errors import InvalidRequest as InvalidRequest
+    from crdtmesh.sdk.errors import LimitReached as LimitReached
+    from crdtmesh.sdk.errors import LockLost as LockLost
+    from crdtmesh.sdk.errors import LockTaken as LockTaken
+    from crdtmesh.sdk.errors import MailboxFull as MailboxFull
+    from crdtmesh.sdk.errors import NodeDraining as NodeDraining
+    from crdtmesh.sdk.errors import NoHost as NoHost
+    from crdtmesh.sdk.errors import NotConnected as NotConnected
+    from crdtmesh.sdk.errors import NotTrusted as NotTrusted
+    from crdtmesh.sdk.errors import PeerLost as PeerLost
+    from crdtmesh.sdk.errors import Refused as Refused
+    from crdtmesh.sdk.errors import RegistrationRefused as RegistrationRefused
+    from crdtmesh.sdk.errors import RightsUnreachable as RightsUnreachable
+    from crdtmesh.sdk.errors import SdkError as SdkError
+    from crdtmesh.sdk.errors import SoldOut as SoldOut
+    from crdtmesh.sdk.errors import StorageFailed as StorageFailed
+    from crdtmesh.sdk.errors import Undone as Undone
+    from crdtmesh.sdk.errors import UnknownAction as UnknownAction
+    from crdtmesh.sdk.errors import UnknownActor as UnknownActor
+    from crdtmesh.sdk.errors import UnknownJob as UnknownJob
+    from crdtmesh.sdk.handles.base import HandleOptions as HandleOptions
+    from crdtmesh.sdk.handles.locks import Lock as Lock
+    from crdtmesh.sdk.handles.types import CounterHandle as CounterHandle
+    from crdtmesh.sdk.handles.types import CounterMapHandle as CounterMapHandle
+    from crdtmesh.sdk.handles.types import DocumentHandle as DocumentHandle
+    from crdtmesh.sdk.handles.types import FlagHandle as FlagHandle
+    from crdtmesh.sdk.handles.types import MapHandle as MapHandle
+    from crdtmesh.sdk.handles.types import MixedMapHandle as MixedMapHandle
+    from crdtmesh.sdk.handles.types import MultiMapHandle as MultiMapHandle
+    from crdtmesh.sdk.handles.types import MultiValueHandle as MultiValueHandle
+    from crdtmesh.sdk.handles.types import RegisterHandle as RegisterHandle
+    from crdtmesh.sdk.handles.types import SetHandle as SetHandle
+    from crdtmesh.sdk.handles.types import TextHandle as TextHandle
+    from crdtmesh.sdk.handles.types import VoteHandle as VoteHandle
+    from crdtmesh.sdk.handles.types import YDocumentHandle as YDocumentHandle
+    from crdtmesh.sdk.host.context import Context as Context
+    from crdtmesh.sdk.host.host import Host as Host
+    from crdtmesh.sdk.live.counters import BoundedCounter as BoundedCounter
+    from crdtmesh.sdk.live.counters import ExactCounter as ExactCounter
+    from crdtmesh.sdk.live.counters import GCounter as GCounter
+    from crdtmesh.sdk.live.counters import PNCounter as PNCounter
+    from crdtmesh.sdk.live.counters import Vote as Vote
+    from crdtmesh.sdk.live.json_document import JsonDocument as JsonDocument
+    from crdtmesh.sdk.live.json_document import JsonList as JsonList
+    from crdtmesh.sdk.live.json_document import JsonObject as JsonObject
+    from crdtmesh.sdk.live.maps import LWWMap as LWWMap
+    from crdtmesh.sdk.live.maps import ORMultiMap as ORMultiMap
+    from crdtmesh.sdk.live.maps import PNCounterMap as PNCounterMap
+    from crdtmesh.sdk.live.mixed_maps import ORMap as ORMap
+    from crdtmesh.sdk.live.mixed_maps import RWMap as RWMap
+    from crdtmesh.sdk.live.mixed_maps import UWMap as UWMap
+    from crdtmesh.sdk.live.registers import DWFlag as DWFlag
+    from crdtmesh.sdk.live.registers import EWFlag as EWFlag
+    from crdtmesh.sdk.live.registers import FWWRegister as FWWRegister
+    from crdtmesh.sdk.live.registers import LWWRegister as LWWRegister
+    from crdtmesh.sdk.live.registers import MaxRegister as MaxRegister
+    from crdtmesh.sdk.live.registers import MinRegister as MinRegister
+    from crdtmesh.sdk.live.registers import MVRegister as MVRegister
+    from crdtmesh.sdk.live.sets import GSet as GSet
+    from crdtmesh.sdk.live.sets import ORSet as ORSet
+    from crdtmesh.sdk.live.sets import RWSet as RWSet
+    from crdtmesh.sdk.live.sets import TwoPhaseSet as TwoPhaseSet
+    from crdtmesh.sdk.live.text import Text as Text
+    from crdtmesh.sdk.live.y_document import YDocument as YDocument
+    from crdtmesh.sdk.modes import Awaited as Awaited
+    from crdtmesh.sdk.modes import Blocking as Blocking
+    from crdtmesh.sdk.state import EntryUpdate as EntryUpdate
+    from crdtmesh.sdk.state import Session as Session
+    from crdtmesh.sdk.state import StateEntry as StateEntry
+    from crdtmesh.sdk.transport.refs import ActorRef as ActorRef
 
 _MODULES: Final = {
     "applies": "actors.applies",
@@ -371,6 +262,7 @@ _MODULES: Final = {
 
 # hidden from type checkers, because with a module `__getattr__` they would accept any misspelt name
 if not TYPE_CHECKING:
+    __all__ = sorted(_MODULES)  # noqa: PLE0605 - type checkers read the imports above
 
     def __getattr__(name: str) -> object:
         if name not in _MODULES:
@@ -379,4 +271,4 @@ if not TYPE_CHECKING:
 
 
 def __dir__() -> list[str]:
-    return sorted(__all__)
+    return sorted(_MODULES)

@@ -24,29 +24,19 @@ import importlib
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from crdtmesh.testing.actors import ActorTestKit, ProjectionFailed
-    from crdtmesh.testing.checks import check_convergence, check_laws
-    from crdtmesh.testing.histories import Event, History, Recorder
-    from crdtmesh.testing.product import Product
-    from crdtmesh.testing.strategies import operation
-    from crdtmesh.testing.system.kit import NotSettled, SystemKit
-    from crdtmesh.testing.worlds import Step, World
-
-__all__ = [
-    "ActorTestKit",
-    "Event",
-    "History",
-    "NotSettled",
-    "Product",
-    "ProjectionFailed",
-    "Recorder",
-    "Step",
-    "SystemKit",
-    "World",
-    "check_convergence",
-    "check_laws",
-    "operation",
-]
+    from crdtmesh.testing.actors import ActorTestKit as ActorTestKit
+    from crdtmesh.testing.actors import ProjectionFailed as ProjectionFailed
+    from crdtmesh.testing.checks import check_convergence as check_convergence
+    from crdtmesh.testing.checks import check_laws as check_laws
+    from crdtmesh.testing.histories import Event as Event
+    from crdtmesh.testing.histories import History as History
+    from crdtmesh.testing.histories import Recorder as Recorder
+    from crdtmesh.testing.product import Product as Product
+    from crdtmesh.testing.strategies import operation as operation
+    from crdtmesh.testing.system.kit import NotSettled as NotSettled
+    from crdtmesh.testing.system.kit import SystemKit as SystemKit
+    from crdtmesh.testing.worlds import Step as Step
+    from crdtmesh.testing.worlds import World as World
 
 _MODULES: Final = {
     "ActorTestKit": "actors",
@@ -66,6 +56,7 @@ _MODULES: Final = {
 
 
 if not TYPE_CHECKING:  # otherwise type checkers would accept any misspelt name
+    __all__ = sorted(_MODULES)  # noqa: PLE0605 - type checkers read the imports above
 
     def __getattr__(name: str) -> object:
         if name not in _MODULES:
