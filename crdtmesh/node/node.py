@@ -30,7 +30,10 @@ from crdtmesh.edge.user_functions.registrations import Registrations
 from crdtmesh.engine.commits import COMMIT_WAIT_S
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.engine.ports import CommitLost
-from crdtmesh.links import Channel, CloseReason, LinkIdentity, LinkManager, LinkOptions
+from crdtmesh.links.errors import CloseReason
+from crdtmesh.links.frames import Channel
+from crdtmesh.links.manager import LinkManager
+from crdtmesh.links.options import LinkIdentity, LinkOptions
 from crdtmesh.node import phases, views
 from crdtmesh.node.actors.announcer import Announcer, log_refusal
 from crdtmesh.node.actors.own_actors import OwnActors

@@ -12,7 +12,7 @@ from crdtmesh.config.settings import NodeConfig
 from crdtmesh.crdts.core.dots import REPLICA_CAPACITY_MAX
 from crdtmesh.edge.grpc_api.cluster import PeerSilent, TypeUnclear
 from crdtmesh.engine.engine import Engine, wall_clock_ms
-from crdtmesh.links import LinkManager
+from crdtmesh.links.manager import LinkManager
 from crdtmesh.node.members.membership import Membership
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.voting.bootstrapper import Bootstrapper

@@ -17,7 +17,8 @@ from contextlib import AsyncExitStack
 from typing import Any, Final
 
 import gossip
-from crdtmesh.links import LinkIdentity, LinkManager
+from crdtmesh.links.manager import LinkManager
+from crdtmesh.links.options import LinkIdentity
 from crdtmesh.links.tcp import Connection
 
 # Limit on the table of unreachable peers. Nine nodes, each with a name of 128 bytes and an address, take some 2 KiB.

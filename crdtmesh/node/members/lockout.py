@@ -19,8 +19,8 @@ from typing import Final
 import gossip
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.revocations import digest_of, encode_records, parse_records
-from crdtmesh.links import LinkManager
 from crdtmesh.links.greeting import Greeter
+from crdtmesh.links.manager import LinkManager
 from crdtmesh.node.background import end_task, start_task
 from crdtmesh.node.members.membership import Membership
 from crdtmesh.node.security.renewer import Renewer

@@ -19,7 +19,8 @@ from typing import Final
 import gossip
 from crdtmesh.config.settings import NodeConfig, how_to_set, split_address
 from crdtmesh.errors import ConfigError, StartError
-from crdtmesh.links import CloseReason, PeerAddress
+from crdtmesh.links.errors import CloseReason
+from crdtmesh.links.options import PeerAddress
 from crdtmesh.node.background import end_task, start_task
 from crdtmesh.node.members.gossip_port import GossipPort
 from crdtmesh.node.members.injected_partitions import InjectedPartitions

@@ -15,7 +15,7 @@ from crdtmesh.edge.grpc_api.subscription import Subscription
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.engine.watch_streams import WatchEnded, WatchStream
-from crdtmesh.links import Channel
+from crdtmesh.links.frames import Channel
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.levels import voters_key

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from crdtmesh import links
 from crdtmesh.links.errors import bounded
 from crdtmesh.links.options import LinkIdentity, LinkOptions
 from crdtmesh.links.security import is_loopback
@@ -53,13 +52,6 @@ def test_quoted_peer_text_is_bounded_and_escaped() -> None:
     for value in ("\n\x00\x1b" * 10_000, b"\xff" * 10_000, ["\n"] * 100, 10**60):
         assert len(bounded(value)) <= 64
         assert bounded(value).isprintable()
-
-
-def test_every_exported_name_exists() -> None:
-    for name in links.__all__:
-        assert getattr(links, name) is not None
-    with pytest.raises(AttributeError, match="no_such_name"):
-        _ = links.no_such_name
 
 
 def test_core_of_the_links_imports_no_input_or_output() -> None:

@@ -12,7 +12,9 @@ import pytest
 
 import gossip
 from crdtmesh.config.settings import NodeConfig
-from crdtmesh.links import Channel, LinkIdentity, LinkManager, LinkOptions, PeerAddress
+from crdtmesh.links.frames import Channel
+from crdtmesh.links.manager import LinkManager
+from crdtmesh.links.options import LinkIdentity, LinkOptions, PeerAddress
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
 
 

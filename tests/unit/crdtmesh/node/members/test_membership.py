@@ -14,7 +14,7 @@ import pytest
 import gossip
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError
-from crdtmesh.links import CloseReason
+from crdtmesh.links.errors import CloseReason
 from crdtmesh.node.members import membership, own_address
 from crdtmesh.node.members.membership import Membership, _agent_config
 from crdtmesh.node.mesh_tag import MeshTag

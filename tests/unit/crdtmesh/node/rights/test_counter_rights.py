@@ -11,7 +11,7 @@ import pytest
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.engine.engine import Engine
-from crdtmesh.links import Channel
+from crdtmesh.links.frames import Channel
 from crdtmesh.node.rights import counter_rights
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
