@@ -9,7 +9,7 @@ are stored or none is.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 FORMAT_VERSION: Final = 7
@@ -66,9 +66,6 @@ class StateRows(NamedTuple):
         return map(StateRecord, self.keys, self.contents)
 
 
-# Batch size of `StoreImage.load`. It is small, so that simulated restarts often cross batch boundaries.
-_ROWS_AT_ONCE: Final = 4
-
 Loaded = StateRows | LogRecord
 """The items that `Store.load` yields."""
 
@@ -85,15 +82,6 @@ def format_with(records: Iterable[Record], present: int) -> int:
         elif isinstance(record, StateRecord) and record.data is not None:
             present = max(present, _ADDED.get(record.key[:1], present))
     return present
-
-
-def records_of(loaded: Iterable[Loaded]) -> Iterator[Record]:
-    """Flattens the result of `Store.load` into individual records."""
-    for each in loaded:
-        if isinstance(each, StateRows):
-            yield from each.records()
-        else:
-            yield each
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,40 +145,3 @@ class Store(Protocol):
     def close(self) -> None:
         """Writes what is queued, then releases the store."""
         ...
-
-
-@dataclass(slots=True)
-class StoreImage:
-    """The contents of a disk after the commit groups applied so far. It is the reference for the semantics of records.
-
-    Attributes:
-        log: the log rows, oldest first.
-    """
-
-    state: dict[bytes, bytes] = field(default_factory=dict)
-    log: list[bytes] = field(default_factory=list)
-
-    def apply(self, records: Iterable[Record]) -> None:
-        """Applies one commit group. Complexity: O(records), plus O(rows in the log) when it trims."""
-        length = len(self.log)
-        for record in records:
-            if isinstance(record, LogRecord):
-                self.log.append(record.data)
-            elif isinstance(record, TrimLog):
-                count = min(record.rows, length)
-                del self.log[:count]
-                length -= count
-            elif isinstance(record, RequireFormat):
-                continue
-            elif record.data is None:
-                self.state.pop(record.key, None)
-            else:
-                self.state[record.key] = record.data
-
-    def load(self) -> Iterator[Loaded]:
-        """State rows in order of their key, then log rows."""
-        rows = sorted(self.state.items())
-        for start in range(0, len(rows), _ROWS_AT_ONCE):
-            yield StateRows(*zip(*rows[start : start + _ROWS_AT_ONCE], strict=True))
-        for data in self.log:
-            yield LogRecord(data)

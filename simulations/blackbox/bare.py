@@ -15,7 +15,6 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.agreement.registers import VERSION_BYTES
 from crdtmesh.replication.levels import voters_key
 from crdtmesh.replication.options import ReplicationOptions
@@ -36,6 +35,7 @@ from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.state.linearizable_registers import current
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+from simulations.world.store_image import StoreImage
 
 NAMES: Final = "abc"
 SEAT: Final = EntryKey("shop", "seat", "LWWRegister")

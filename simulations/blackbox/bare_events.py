@@ -9,7 +9,6 @@ import json
 from collections.abc import Callable
 from typing import Any, Final
 
-from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
@@ -21,6 +20,7 @@ from crdtmesh.runtime.state.history.recording import Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from simulations.blackbox.bare import TIMEOUT_MS, BareMesh, BareNode, Call
 from simulations.world.scheduler import MILLISECOND_NS
+from simulations.world.store_image import StoreImage
 
 LEDGER: Final = ActorAddress("shop", "ledger")
 KEY: Final = EntryKey("shop", "ledger", "LWWRegister")

@@ -7,10 +7,10 @@ every history must finish despite ballot contention.
 from typing import Any, Final
 
 from crdtmesh.node.voting.voters import Voters
-from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import CaughtUp, Changed, Reconciled
 from simulations.blackbox.bare import BareMesh, BareNode
+from simulations.world.store_image import StoreImage
 
 JOINING: Final = "de"
 

@@ -16,7 +16,6 @@ from itertools import count
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
@@ -24,6 +23,7 @@ from crdtmesh.replication.state.fingerprints import bucket_of
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.stability import prefixes
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+from simulations.world.store_image import StoreImage
 
 NODES: Final = "ab"
 JOINING: Final = "cd"

@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.rights.own_rights import RUNS_MAX
-from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.ended_runs.admission import Admission, Refusal
 from crdtmesh.replication.ended_runs.succession import LAG_STARTS
 from crdtmesh.replication.levels import MESH_SYSTEM, NON_VOTERS_KEY, voters_key
@@ -14,6 +13,7 @@ from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Committed, EntryKey, Event, EventRun, Persist
 from crdtmesh.replication.replica import Replica
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+from simulations.world.store_image import StoreImage
 
 
 @dataclass

@@ -9,11 +9,11 @@ began, the log that records the deletion is truncated when the checkpoint ends.
 import random
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.persistence.base import StoreImage
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
+from simulations.world.store_image import StoreImage
 
 BASKET = EntryKey("shop", "basket", "ORSet")
 PRICE = EntryKey("shop", "price", "LWWRegister")

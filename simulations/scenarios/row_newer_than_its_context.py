@@ -8,10 +8,10 @@ tombstone, so this node lost an acknowledged element. This affected sets that st
 import random
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
+from simulations.world.store_image import StoreImage
 
 SETS = (EntryKey("shop", "basket", "RWSet"), EntryKey("shop", "gone", "TwoPhaseSet"))
 WALL_MS = 1_750_000_000_000

@@ -3,9 +3,10 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
-from crdtmesh.persistence.base import Completion, Loaded, Record, StoreImage, StoreMeta
+from crdtmesh.persistence.base import Completion, Loaded, Record, StoreMeta
 from crdtmesh.persistence.errors import StoreInUse
 from crdtmesh.persistence.meta_checks import check_meta
+from simulations.world.store_image import StoreImage
 
 
 @dataclass(slots=True)

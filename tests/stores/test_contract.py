@@ -4,8 +4,9 @@ import random
 
 import pytest
 
-from crdtmesh.persistence.base import LogRecord, RequireFormat, StateRecord, StoreImage, TrimLog, records_of
+from crdtmesh.persistence.base import LogRecord, RequireFormat, StateRecord, TrimLog
 from crdtmesh.persistence.sql.tables import PART_BYTES
+from simulations.world.store_image import StoreImage, records_of
 from tests.contract import test_store as contract
 from tests.stores.stand import NEW_KEY
 

@@ -9,11 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.persistence.base import LogRecord, Record, StateRecord, records_of
+from crdtmesh.persistence.base import LogRecord, Record, StateRecord
 from crdtmesh.persistence.copies import copy_store
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreTooNew, StoreUnusable
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
+from simulations.world.store_image import records_of
 
 
 class Opened:

@@ -12,12 +12,13 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.persistence.base import LogRecord, records_of
+from crdtmesh.persistence.base import LogRecord
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
+from simulations.world.store_image import records_of
 
 PROGRAM = """
 import os, pathlib, queue, signal, sys
-from crdtmesh.persistence.base import LogRecord, records_of
+from crdtmesh.persistence.base import LogRecord
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 
 folder, disk, *steps = sys.argv[1:]
@@ -25,7 +26,7 @@ done = queue.Queue()
 options = SqliteOptions(directory=pathlib.Path(folder), node="a", cluster="c", awaits_disk="retried" in steps)
 store = SqliteStore(options, lambda seq, error: done.put(error))
 store.open()
-print(*(record.data.decode() for record in records_of(store.load())), flush=True)
+print(*(record.data.decode() for record in store.load()), flush=True)
 for seq, step in enumerate(steps, 1):
     if step == "fail":
         pathlib.Path(disk, step).touch()

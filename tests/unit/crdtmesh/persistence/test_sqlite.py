@@ -13,12 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.persistence.base import LogRecord, RequireFormat, StateRecord, TrimLog, records_of
+from crdtmesh.persistence.base import LogRecord, RequireFormat, StateRecord, TrimLog
 from crdtmesh.persistence.copies import copy_store
 from crdtmesh.persistence.directory_lock import LOCK_NAME
 from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, StoreForeign, StoreInUse, StoreTooNew, StoreTooOld
 from crdtmesh.persistence.sqlite import LOG_FILE_BYTES_KEPT, SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME, PAGE_SIZE_BYTES, log_of, read_meta
+from simulations.world.store_image import records_of
 
 LEAVES = (0x0A, 0x0D)
 """The first byte of a page that holds rows, of a table without row ids and of one with them."""
@@ -274,7 +275,7 @@ def test_trim_removes_rows_of_groups_in_the_same_transaction(tmp_path: Path) -> 
 WRITER = """
 import sys
 from pathlib import Path
-from crdtmesh.persistence.base import LogRecord, StateRecord, records_of, TrimLog
+from crdtmesh.persistence.base import LogRecord, StateRecord, TrimLog
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 
 done = 0

@@ -10,7 +10,6 @@ from typing import TypeVar
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication import messages
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.levels import MAJORITY, parse_level, voters_key
@@ -34,6 +33,7 @@ from crdtmesh.replication.state.keyspace import shard_number
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.stability import prefixes
 from crdtmesh.replication.update import UpdateResult
+from simulations.world.store_image import StoreImage
 
 E = TypeVar("E", bound=Event)
 

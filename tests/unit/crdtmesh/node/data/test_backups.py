@@ -13,7 +13,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.data import backups
 from crdtmesh.node.data.backups import back_up, restore
 from crdtmesh.node.rights.own_rights import begin_run, predecessors
-from crdtmesh.persistence.base import StateRecord, records_of
+from crdtmesh.persistence.base import StateRecord
 from crdtmesh.persistence.directory_lock import LOCK_NAME, lock
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreForeign, StoreInUse
 from crdtmesh.persistence.node_files import NodeFiles
@@ -23,6 +23,7 @@ from crdtmesh.replication.log.checkpoint import PEERS_KEY, PeersRow
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
+from simulations.world.store_image import records_of
 from tests.unit.crdtmesh.replication.mesh import with_all_features
 
 WALL_MS = 1_700_000_000_000

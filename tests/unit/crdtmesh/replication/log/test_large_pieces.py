@@ -10,11 +10,12 @@ from crdtmesh.crdts import Operation
 from crdtmesh.crdts.yjs.text_updates import pack_number
 from crdtmesh.crdts.yjs.yjs_reader import BINARY, STRING
 from crdtmesh.crdts.yjs.yjs_updates import Block, Update, pack
-from crdtmesh.persistence.base import Record, StateRecord, StoreImage
+from crdtmesh.persistence.base import Record, StateRecord
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.rows import write_row
+from simulations.world.store_image import StoreImage
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, increment
 
 KEY = EntryKey("shop", "letter", "YDocument")

@@ -10,7 +10,6 @@ from crdtmesh.edge.access import Access
 from crdtmesh.edge.site_calls import with_site
 from crdtmesh.identity.tokens import TokenEntry, hash_of
 from crdtmesh.node.remote.batches import Origin
-from crdtmesh.persistence.base import StoreImage
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
@@ -22,6 +21,7 @@ from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.state import opaque_state as opaque
+from simulations.world.store_image import StoreImage
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.mesh import CALLER, TYPE_URL, Node, Reply, definition
 
