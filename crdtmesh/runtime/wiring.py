@@ -74,7 +74,6 @@ class Parts:
     """Constructs all components of a `Runtime`, and registers the callbacks between them."""
 
     def __init__(self, kernel: Kernel, encode_state: StateEncoder) -> None:
-        self.kernel = kernel
         self.replies = Replies(kernel)
         self.hosts = Hosts(kernel.options.definitions_max, kernel.options.window_max)
         self.remote_offers = RemoteOffers()

@@ -10,7 +10,7 @@ import os
 import re
 import sys
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 import click
 
@@ -21,8 +21,6 @@ from crdtmesh.common.terminal_text import visible
 from crdtmesh.common.text_files import MARK, UnreadableText, decode
 from crdtmesh.config.sources import own_endpoint
 from crdtmesh.errors import ConfigError
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 TIMEOUT_DEFAULT_S: Final = 10.0
 

@@ -40,10 +40,6 @@ class SubscriptionSets:
         for key in sorted(kernel.replica.keys(MESH_SYSTEM, self._prefix, _TYPE)):
             self.changed(key, WHOLE)
 
-    def topics(self) -> Collection[Topic]:
-        """Returns the topics that have subscriptions."""
-        return self._by_topic.keys()
-
     def of_topic(self, topic: Topic) -> Iterable[Group]:
         """Returns the subscribers of a topic. An empty action stands for the default action."""
         return self._by_topic.get(topic, {}).values()

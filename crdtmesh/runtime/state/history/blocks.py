@@ -127,11 +127,6 @@ def numbered(entry: EntryView | None) -> dict[int, PlainValue]:
     return {int(name): kept for name, kept in held.items() if name.isdecimal()} if isinstance(held, Mapping) else {}
 
 
-def open_parts(entry: EntryView | None) -> dict[int, bytes]:
-    """Returns the archived events that do not fill a block yet, as a dict from part number to `PART` encoded events."""
-    return {number: part_of(kept) for number, kept in numbered(entry).items()}
-
-
 def _compressed(part: bytes) -> bytes:
     """Compresses one part (`PART` encoded events) for storage."""
     found = zlib.compressobj(zdict=_WORDS)

@@ -13,9 +13,6 @@ from crdtmesh.runtime.state.history.events import Event
 from crdtmesh.runtime.state.history.tail import Tail
 from crdtmesh.runtime.state.state_lineage import Lineage
 
-EVENTS_MAX: Final = 1_024
-"""The most history events that one turn may emit. A turn's side effects have the same limit."""
-
 UPDATED: Final = "crdtmesh.update"
 """The action name of an event for a change that bypassed the actor's handlers, such as `State.Update`."""
 

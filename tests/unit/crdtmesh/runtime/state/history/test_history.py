@@ -10,6 +10,7 @@ import pytest
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import FOLD_ACTION
 from crdtmesh.runtime.errors import ErrorCode
@@ -21,7 +22,6 @@ from crdtmesh.runtime.state.history.blocks import (
     beginnings_key,
     block_key,
     open_key,
-    open_parts,
     packed,
     unpacked,
 )
@@ -36,6 +36,11 @@ from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import one
 
 CART = ActorAddress(SYSTEM, "cart")
 CART_KEY = EntryKey(SYSTEM, "cart", "LWWRegister")
+
+
+def open_parts(entry: EntryView | None) -> dict[int, bytes]:
+    """Returns the archived events that do not fill a block yet, as a dict from part number to `PART` encoded events."""
+    return {number: blocks.part_of(kept) for number, kept in blocks.numbered(entry).items()}
 
 
 def keeping(**changes: Any) -> tuple[Node, Host]:
