@@ -11,7 +11,7 @@ from crdtmesh.cli.actors.schedules import schedule
 from crdtmesh.cli.support.client import JsonCommand, client_command, other_system, split_name
 from crdtmesh.cli.support.due_times import at_option, delay_option, parse_due
 from crdtmesh.cli.support.node_types import types_for
-from crdtmesh.cli.support.values import typed
+from crdtmesh.cli.support.values import call_argument
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk.entries.json_values import payload_json, unknown_type
@@ -75,12 +75,10 @@ async def command(  # noqa: PLR0913 - one for each option
     bytes are in "base64". A bytes result is printed in hexadecimal.
     """
     from crdtmesh.sdk.errors import UnknownActor
-    from crdtmesh.wire.payloads import NULL, PayloadError
+    from crdtmesh.wire.payloads import PayloadError
 
     system, name = split_name(actor)
-    value = None if argument is None else typed(argument)
-    if value is None and argument is not None:
-        value = NULL
+    value = call_argument(argument)
     if everywhere:
         if is_async or at or delay or call_id or cron or zone or operation_id or write or node or existing:
             raise ConfigError("--everywhere can't be combined with the other options of a call")

@@ -9,7 +9,7 @@ import click
 
 from crdtmesh.cli.support.client import JsonCommand, client_command, split_name
 from crdtmesh.cli.support.store_level import write_option
-from crdtmesh.cli.support.values import typed
+from crdtmesh.cli.support.values import call_argument
 from crdtmesh.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -36,12 +36,8 @@ async def command(
 
     VALUE is read as for crdtmesh invoke.
     """
-    from crdtmesh.wire.payloads import NULL
-
     if operation_id and not (keep or write):
         raise ConfigError("--operation-id identifies a durable message; add --keep")
-    value = None if argument is None else typed(argument)
-    if value is None and argument is not None:
-        value = NULL
+    value = call_argument(argument)
     await client.publish(*split_name(topic), value, keep=keep, write=write, operation_id=operation_id)
     click.echo(json.dumps({"published": True}) if output == "json" else "published")

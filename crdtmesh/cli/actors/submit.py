@@ -12,7 +12,7 @@ from crdtmesh.cli.actors.job import follow
 from crdtmesh.cli.support.client import JsonCommand, client_command, seconds, split_name
 from crdtmesh.cli.support.due_times import at_option, delay_option, parse_due
 from crdtmesh.cli.support.store_level import write_option
-from crdtmesh.cli.support.values import typed
+from crdtmesh.cli.support.values import call_argument
 from crdtmesh.common.terminal_text import visible
 
 if TYPE_CHECKING:
@@ -58,12 +58,8 @@ async def command(  # noqa: PLR0913 - one for each option
 
     VALUE is read as for crdtmesh invoke.
     """
-    from crdtmesh.wire.payloads import NULL
-
     system, name = split_name(actor)
-    value = None if argument is None else typed(argument)
-    if value is None and argument is not None:
-        value = NULL
+    value = call_argument(argument)
     time, delay_s = parse_due(at, delay)
     ttl_s = None if result_ttl is None else seconds("--result-ttl", result_ttl)
     timeout_s = None if job_timeout is None else seconds("--job-timeout", job_timeout)

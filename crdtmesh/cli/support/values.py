@@ -53,6 +53,16 @@ def typed(text: str) -> Any:
     return parse_json(text)  # raises, and says what is wrong
 
 
+def call_argument(text: str | None) -> Any:
+    """Parses the optional argument of a call or message as `typed` does. An explicit `null` differs from none."""
+    from crdtmesh.wire.payloads import NULL
+
+    if text is None:
+        return None
+    value = typed(text)
+    return NULL if value is None else value
+
+
 def _wrapper_of_json(text: str) -> str:
     """Names the code fence or comment that hides JSON in a text. Returns an empty string for other texts."""
     wrappers = []

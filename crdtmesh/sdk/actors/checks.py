@@ -12,7 +12,7 @@ from __future__ import annotations
 import dataclasses
 import enum
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Final, Literal, NamedTuple
 
 from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, conversion_for
@@ -255,12 +255,7 @@ def _typed_dict_of(kind: type, scope: _Scope) -> Check:
             raise _mismatch(f"an object for {kind.__name__}", value)
         if ignores_unknown:
             value = _known(value, checks)
-        for name in value:
-            if name not in checks:
-                raise Mismatch(f"{kind.__name__} has no field {name!r:.64}; {nearest(str(name), checks)}")
-        for name in required:
-            if name not in value:
-                raise Mismatch(f"{kind.__name__}: missing field {name!r}")
+        _check_field_names(kind, value, checks, required)
         return {name: _field(kind, name, checks[name], item) for name, item in value.items()}
 
     return check
@@ -282,6 +277,15 @@ def _where_it_fits(checks: dict[str, Check]) -> Check:
         return {name: converted(name, item) for name, item in value.items()} if type(value) is dict else value
 
     return check
+
+
+def _check_field_names(kind: type, value: dict[str, Any], checks: dict[str, Check], required: Iterable[str]) -> None:
+    for name in value:
+        if name not in checks:
+            raise Mismatch(f"{kind.__name__} has no field {name!r:.64}; {nearest(str(name), checks)}")
+    for name in required:
+        if name not in value:
+            raise Mismatch(f"{kind.__name__}: missing field {name!r}")
 
 
 def _known(value: dict[str, Any], checks: dict[str, Check]) -> dict[str, Any]:
@@ -312,12 +316,7 @@ def _dataclass_of(kind: type, scope: _Scope) -> Check:
             return make(**{name: checks[name](item) for name, item in value.items()})
         except (KeyError, TypeError, ValueError):
             pass  # fall through to the slower checks below, whose errors name the field
-        for name in value:
-            if name not in checks:
-                raise Mismatch(f"{kind.__name__} has no field {name!r:.64}; {nearest(name, checks)}")
-        for name in required:
-            if name not in value:
-                raise Mismatch(f"{kind.__name__}: missing field {name!r}")
+        _check_field_names(kind, value, checks, required)
         return _made(kind, make, {name: _field(kind, name, checks[name], item) for name, item in value.items()})
 
     return check
