@@ -52,7 +52,7 @@ class StateEntry:
         system: the actor system it belongs to.
         key: the full key. For an actor's state, see also `name` and `parent`.
         type_name: "ORSet", "PNCounter", ...; the same key may exist with two types.
-        value: the value that the state reads as; an opaque state as a dict (`JsonState`, which has its tags) or a
+        value: the value that the state reads as; a single-writer state as a dict (`JsonState`, which has its tags) or a
             message.
         expires_at: when it expires, in seconds since 1970; None for never. Only `get` sets it.
     """

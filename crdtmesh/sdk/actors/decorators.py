@@ -208,9 +208,9 @@ def follows(*sources: str, from_start: bool = False, was: str | Iterable[str] = 
         def sold(self, ctx: Context[Sales], event: ItemPut) -> None:
             ctx.state.items[event.item] = ctx.state.items.get(event.item, 0) + 1
 
-    The events of each source arrive in order, and each takes effect once in this actor's state, which must be opaque if
-    it has any. Events that were missed or that failed are redelivered. `ctx.caller` is the source. The annotation of
-    `event` selects the event classes, and `Any` accepts all.
+    The events of each source arrive in order, and each takes effect once in this actor's state, which must be
+    single-writer if it has any. Events that were missed or that failed are redelivered. `ctx.caller` is the source. The
+    annotation of `event` selects the event classes, and `Any` accepts all.
 
     Args:
         sources: names of actors of the same system, or of templates, for all of their instances.

@@ -193,21 +193,21 @@ class System:
             state: a CRDT class (`ORSet`) or its name ("ORSet"), to run the actor on all of its nodes at once. A
                 dataclass, TypedDict, Pydantic model, protobuf message class, `dict` or `dict[str, X]` gives
                 single-writer (opaque) state, so the actor runs on one node at a time. None for a stateless actor.
-            initial: the initial opaque state; by default the state class is called without arguments.
-            tags: the initial tags of an opaque state; see `Context.tags`.
+            initial: the initial single-writer state; by default the state class is called without arguments.
+            tags: the initial tags of a single-writer state; see `Context.tags`.
             write: the consistency level of a turn's changes: "local", "to(n)", "majority" or "all". The default is
-                "majority" for opaque state and "local" otherwise.
-            placement: "available" lets another node serve an opaque state while its owner is unreachable. Both nodes
-                may then write: the later write wins, and the other is saved as a losing sibling.
+                "majority" for single-writer state and "local" otherwise.
+            placement: "available" lets another node serve a single-writer state while its owner is unreachable. Both
+                nodes may then write: the later write wins, and the other is saved as a losing sibling.
             channels: topics whose messages run the action `receive`; see `listens`.
             idle_timeout: seconds without calls after which the actor is passivated; None for the node's default.
             unnamed: declares a template (Spawn's UNNAMED actor). Each instance has its own name and state, and is
                 created by `Client.spawn` or by a call that names the template as parent.
-            revisions: how many earlier opaque states to keep, up to 32, at most one for every two seconds.
+            revisions: how many earlier single-writer states to keep, up to 32, at most one for every two seconds.
                 `Client.spawn` can restore a revision.
             history: the retention period of the actor's event history, such as "90d". The history has the events that
-                its actions emit (`Context.emit`, `applies`), or else the calls that changed its state. Needs opaque
-                state.
+                its actions emit (`Context.emit`, `applies`), or else the calls that changed its state. Needs
+                single-writer state.
             was: earlier names of the actor. It keeps its state, instances, timers, history and queued work, and callers
                 may use any of its names, even after a rollback.
 

@@ -126,7 +126,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
                 the level that the actor declares.
             operation_id: an idempotency key. If the outcome is unknown, retry with the same id. A retry returns the
                 first result, or None if that exceeded 256 bytes.
-            node: the node that must run the call; any node if empty. Not allowed for actors with opaque state.
+            node: the node that must run the call; any node if empty. Not allowed for actors with single-writer state.
             existing: if the instance does not exist, raise `Refused` with the reason "unknown_instance".
             returns: the class of the result, such as a dataclass.
 

@@ -18,7 +18,7 @@ _TYPE_URL: Final = re.compile(r"[\w.-]+/[\w.]+")
 
 
 class JsonState(dict[str, Any]):
-    """An opaque state that is a JSON object; equal to the plain dict.
+    """A single-writer state that is a JSON object; equal to the plain dict.
 
     Attributes:
         type_url: the type URL with which the state was written.
