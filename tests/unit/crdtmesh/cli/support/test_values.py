@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.cli.support.values import readable, typed
+from crdtmesh.cli.support.values import call_argument, readable, typed
 from crdtmesh.errors import ConfigError
+from crdtmesh.wire.payloads import NULL
 
 
 @pytest.mark.parametrize(
@@ -56,3 +57,9 @@ def test_malformed_json_gets_an_explanation(text: str) -> None:
 )
 def test_sets_are_read_in_order_and_rights_are_left_out(type_name: str, value: Any, shown: str) -> None:
     assert shown == readable(type_name, value)
+
+
+def test_call_argument_tells_an_explicit_null_from_no_argument() -> None:
+    assert call_argument(None) is None
+    assert call_argument("null") is NULL
+    assert 0 == call_argument("0")
