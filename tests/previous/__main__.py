@@ -49,6 +49,8 @@ def unpack(folder: Path) -> None:
         packed.extractall(folder, members, filter="data")
     for package in PACKAGES:
         (folder / package).symlink_to(ROOT / package)
+    # A test installs from the checkout's git URL, and must get today's product too. The clone borrows its objects.
+    subprocess.run(["git", "clone", "--quiet", "--bare", "--shared", str(ROOT), str(folder / ".git")], check=True)
     for plugin in ("moved_names.py", "planted_check.py"):
         shutil.copy(HERE / plugin, folder)
 
