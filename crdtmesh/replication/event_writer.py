@@ -17,6 +17,7 @@ from crdtmesh.crdts.core.base import WHOLE
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.persistence.base import LogRecord, Record
 from crdtmesh.replication import messages
+from crdtmesh.replication.agreement.registers import REGISTER_TYPE, until_in
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.log.checkpoint import Checkpoints, clock_record, counted_bytes
@@ -27,13 +28,13 @@ from crdtmesh.replication.outputs import ROW_VERSION, Changed, ChangesDelayed, E
 from crdtmesh.replication.push.outbox import FrameEncoder
 from crdtmesh.replication.push.recent_frames import RecentFrames
 from crdtmesh.replication.push.tree import Relay, RelayBatch
-from crdtmesh.replication.state.durable_calls import JOB_PREFIX
+from crdtmesh.replication.state.durable_calls import JOB_PREFIX, is_outbox_call
 from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.operation_ids import EXPIRY_MARK, IDS_MARK, SEPARATOR
-from crdtmesh.replication.state.prepared_joins import ExpiryTimes
-from crdtmesh.replication.state.shard import Change, Shard
+from crdtmesh.replication.state.prepared_joins import PreparedJoins
+from crdtmesh.replication.state.shard import NO_ROWS, Change, Shard
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 _MILLISECOND_NS: Final = 1_000_000
@@ -44,6 +45,9 @@ _PAUSE_TIMER: Final = (Timer.WRITE, "pause")
 # `Changed` events of a shard transfer in one loop iteration. The runtime decodes each changed register, so a step takes
 # about 10 ms, and a large shard at once would take seconds.
 ANNOUNCED_PER_STEP: Final = 256
+
+# `prepare_transfer` checks this many entries in about the time of one join.
+_CHECKS_PER_ENTRY: Final = 4
 
 # The entries of `_mesh` whose number grows with the application: instances, their timers, clients' calls and jobs. The
 # runtime reads such an entry again before it acts on it, so a late `Changed` is like a late transfer.
@@ -214,7 +218,7 @@ class EventWriter:
         """Updates each entry's expiry schedule, the disk format that it needs, and its size estimate.
 
         The estimate grows by an equal share of the message's size. `scheduled` has the numbers of the entries whose
-        expiry times are already in the schedule.
+        expiry times the schedule has already got.
         """
         for entry, _ in changes:
             entry.size_bytes += size_bytes // len(changes)
@@ -222,51 +226,72 @@ class EventWriter:
                 self._expiry.on_changed(entry)
             self.formats.check(entry.name, entry.store)
 
+    def prepare_transfer(self, shard: Shard, prepared: PreparedJoins, size_bytes: int) -> Iterator[int]:
+        """Finds the routine changes of a transfer ahead of its commit, and checks their format. Yields costs.
+
+        Operation ids and registers that embed their expiry time are not routine: the schedule must see them at once.
+        """
+        for count, number in enumerate(list(prepared.stores)):
+            store = prepared.stores.get(number)
+            if store is not None and (entry := shard.entries.numbered(number)) is not None:
+                self.formats.check(entry.name, store)
+                versions = _delayed_in(prepared, entry.key)
+                embeds_time = entry.key.type_name == REGISTER_TYPE and until_in(store) is not None
+                if versions is not None and not embeds_time and not entry.key.key.endswith(IDS_MARK):
+                    prepared.routine[number] = versions
+            if count % _CHECKS_PER_ENTRY == 0:
+                yield 1
+        prepared.growth_bytes = size_bytes // max(1, len(prepared.routine))
+
     def announce_transfer(
-        self, shard: Shard, changes: Sequence[Change], rows: NamedRows, times: ExpiryTimes, size_bytes: int
+        self, shard: Shard, changes: Sequence[Change], rows: NamedRows, prepared: PreparedJoins, size_bytes: int
     ) -> None:
         """Emits `Changed` for the entries of a shard transfer: at once, or in steps if there are many.
 
-        Changes of outbox calls, of messages and of the rest of `_mesh` (see `_NUMEROUS`) are never delayed, because
-        they decide who votes, and in which order work runs.
+        Changes of messages and of the rest of `_mesh` (see `_NUMEROUS`) are never delayed, because they decide who
+        votes, and in which order work runs. Many outbox calls are reported together, in `ChangesDelayed`.
 
         Args:
             rows: further entries, which arrived as encoded rows.
-            times: the new expiry times that are already decoded.
+            prepared: has the routine changes, and the new expiry times that are already decoded.
         """
-        events = self._kernel.events
-        first = len(events)
-        for key, expires_ms in times.values():
-            self._expiry.schedule(key, expires_ms)
+        events, versions, calls = self._kernel.events, prepared.versions, prepared.calls
+        first, count = len(events), len(changes) + len(versions) + len(calls)
+        is_large = count + len(rows) > ANNOUNCED_PER_STEP
+        self._expiry.defer(dict(prepared.expiry_times.values()), versions)
         self.formats.check_rows(shard, rows)
-        is_mesh = shard.system == MESH_SYSTEM
-        if is_mesh:
-            self._kernel.recheck_voter_lists()
-        if len(changes) + len(rows) <= ANNOUNCED_PER_STEP:
-            self.announce(changes, size_bytes)
-            self._kernel.events.extend(_changes_of(shard.system, {}, rows))
-            return
-        self._record_changes(changes, times, size_bytes)
-        versions: dict[EntryKey, int] = {}
+        self._record_changes(changes, prepared.expiry_times, size_bytes * len(changes) // max(1, count))
         for entry, touched in changes:
-            if _may_be_delayed(entry.key.key, is_mesh):
-                versions[entry.key] = entry.version
+            self._expiry.refresh(entry.key)
+            if is_large and (delayed := _delayed_in(prepared, entry.key)) is not None:
+                delayed[entry.key] = entry.version
             else:
                 self._kernel.emit(Changed(entry.key, touched, False, entry.version))
-        if is_mesh:
+        if len(calls) <= ANNOUNCED_PER_STEP:
+            events.extend(_changes_of(shard.system, calls, NO_ROWS))
+            calls = {}
+        if shard.system == MESH_SYSTEM:
+            self._kernel.recheck_voter_lists()
+        if not is_large:
+            for key, _ in prepared.expiry_times.values():
+                self._expiry.refresh(key)
+            events.extend(_changes_of(shard.system, versions, rows))
+            return
+        if shard.system == MESH_SYSTEM:
             events.extend(_urgent_changes_of(rows))
         # The schedule has reported each expired entry that is visible again. After a long absence that may be all.
         events[first:] = [each for each in events[first:] if not (isinstance(each, Changed) and each.key in versions)]
-        self._kernel.emit(ChangesDelayed(shard.system, partial(_version_in, versions, rows)))
+        self._kernel.emit(ChangesDelayed(shard.system, partial(_version_in, versions, rows), calls))
         self._delayed.append(_changes_of(shard.system, versions, rows))
         self.announce_delayed()
 
     def announce_delayed(self) -> None:
-        """Emits the next few of the `Changed` events that `announce_transfer` has delayed."""
+        """Handles the next few of the `Changed` events and expiry times that `announce_transfer` has delayed."""
         kernel = self._kernel
+        has_times = self._expiry.schedule_deferred(ANNOUNCED_PER_STEP)
         changes = list(islice(self._delayed[0], ANNOUNCED_PER_STEP))
         kernel.events.extend(changes)
-        if len(changes) < ANNOUNCED_PER_STEP:
+        if len(changes) < ANNOUNCED_PER_STEP and not has_times:
             self._delayed.popleft()
         if self._delayed:
             kernel.timers.arm_by((Timer.ANNOUNCE, None), kernel.now_ns + _MILLISECOND_NS)
@@ -404,11 +429,16 @@ def _urgent_changes_of(rows: NamedRows) -> Iterator[Changed]:
                 yield Changed(EntryKey(MESH_SYSTEM, key.decode(), type_name), WHOLE, False, ROW_VERSION)
 
 
-def _may_be_delayed(key: str, is_mesh: bool) -> bool:
-    """Returns True for the key of an ordinary entry, an expiry time or operation ids. In `_mesh`, see `_NUMEROUS`."""
-    if is_mesh:
-        return key.startswith(_NUMEROUS)
-    return SEPARATOR not in key or EXPIRY_MARK in key or key.endswith(IDS_MARK)
+def _delayed_in(prepared: PreparedJoins, key: EntryKey) -> dict[EntryKey, int] | None:
+    """Returns where an entry's change waits for its announcement, or None if it must be announced at once.
+
+    Ordinary entries, expiry times, operation ids and outbox calls may wait. In `_mesh`, see `_NUMEROUS`.
+    """
+    if key.system == MESH_SYSTEM:
+        return prepared.versions if key.key.startswith(_NUMEROUS) else None
+    if SEPARATOR not in key.key or EXPIRY_MARK in key.key or key.key.endswith(IDS_MARK):
+        return prepared.versions
+    return prepared.calls if is_outbox_call(key) else None
 
 
 def _version_in(versions: dict[EntryKey, int], rows: NamedRows, key: EntryKey) -> int:

@@ -192,10 +192,12 @@ class ChangesDelayed(NamedTuple):
 
     Attributes:
         version_of: returns the new version of an entry, or 0 if the entry is not among them.
+        calls: the outbox calls that were stored or removed, with their versions. They get no `Changed` event.
     """
 
     system: str
     version_of: Callable[[EntryKey], int]
+    calls: dict[EntryKey, int] | None = None
 
 
 class CaughtUp(NamedTuple):

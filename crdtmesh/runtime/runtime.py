@@ -626,6 +626,8 @@ class Runtime:
         for key in [*self._lifecycle.by_key, *jobs]:
             if key.system == event.system and (version := event.version_of(key)):
                 self.state_changed(key, WHOLE, version)
+        if event.calls:
+            self._scheduler.calls_transferred(event.calls)
 
     def _aliases_changed(self) -> None:
         self.instances.aliases.load()

@@ -130,7 +130,9 @@ class Expiry:
         # For each hidden entry that holds operation ids, the monotonic time of its last change.
         self._ids: dict[EntryKey, int] = {}
         # The entries that `hide` has hidden. Without it, each new expiry time would have to look up its entry.
-        self._hidden: set[EntryKey] = set()
+        self._hidden: dict[EntryKey, Entry] = {}
+        # The times from shard transfers that `_due` lacks so far. Each is scheduled before its entry's time is used.
+        self._deferred: dict[EntryKey, int | None] = {}
         self.wall_ms, self.now_ns = wall_ms, now_ns
         self.due_ms = NEVER_DUE_MS
 
@@ -150,6 +152,7 @@ class Expiry:
 
     def of(self, key: EntryKey) -> int | None:
         """Returns when an entry expires, in milliseconds since 1970, or None if it does not expire."""
+        self.refresh(key)
         return self._due.get(key)
 
     # --- tracking changes
@@ -190,6 +193,7 @@ class Expiry:
         A register that is marked as deleted is hidden at once. Any other entry becomes visible again if its time has
         changed.
         """
+        self._deferred.pop(key, None)
         before_ms, embedded_ms = self._due.pop(key, None), self._embedded_ms(key)
         expires_ms = separate_ms if embedded_ms is None else embedded_ms
         is_gone = expires_ms == GONE_MS
@@ -204,6 +208,36 @@ class Expiry:
             self.hide(key, is_expired=False)
         elif expires_ms != before_ms:
             self._show(key)
+
+    def defer(self, times: dict[EntryKey, int | None], versions: dict[EntryKey, int]) -> None:
+        """Takes a shard transfer's times, to schedule them later. Hidden entries that got more time show at once.
+
+        Args:
+            versions: changed entries that embed no time, and that the caller announces. Their versions are updated.
+        """
+        self._deferred.update(times)
+        if not self._hidden:
+            return
+        for key in filter(self._hidden.__contains__, versions):
+            if (times.get(key) or 0) > self.wall_ms:
+                self._hidden.pop(key).is_hidden = False
+            elif (entry := self._systems.entry(key)) is not None:
+                self.on_changed(entry)
+                versions[key] = entry.version
+        for key in filter(self._hidden.__contains__, times):
+            self.refresh(key)
+
+    def refresh(self, key: EntryKey) -> None:
+        """Schedules an entry's deferred time, if it has one."""
+        if key in self._deferred:
+            self.schedule(key, self._deferred[key])
+
+    def schedule_deferred(self, most: int) -> bool:
+        """Schedules up to `most` of the deferred times. Returns True if some remain."""
+        for _ in range(min(most, len(self._deferred))):
+            key, separate_ms = self._deferred.popitem()
+            self.schedule(key, separate_ms)
+        return bool(self._deferred)
 
     def _stated_ms(self, key: EntryKey) -> int | None:
         """Returns an entry's expiry time, or None. A time embedded in the value overrides one stored separately."""
@@ -269,7 +303,7 @@ class Expiry:
 
         Also drops the recorded expiry time of a register that no longer expires.
         """
-        expires_ms = self._due.get(key)
+        expires_ms = self.of(key)
         if expires_ms is not None and key.type_name == REGISTER_TYPE and self._stated_ms(key) is None:
             del self._due[key]  # the register now has a value that does not expire
             return None
@@ -303,7 +337,7 @@ class Expiry:
         entry = self._systems.entry(key)
         if entry is not None and not entry.is_hidden and not entry.is_bottom:
             entry.is_hidden = True
-            self._hidden.add(key)
+            self._hidden[key] = entry
             entry.version += 1
             self._changed(Changed(key, WHOLE, False, entry.version, is_expired=is_expired))
 
@@ -314,9 +348,8 @@ class Expiry:
 
     def _show(self, key: EntryKey) -> None:
         """Unhides an entry. If its new expiry time has passed too, it is hidden again when it is dequeued."""
-        if key not in self._hidden:
+        if self._hidden.pop(key, None) is None:
             return
-        self._hidden.remove(key)
         entry = self._systems.entry(key)
         if entry is not None and entry.is_hidden:
             entry.is_hidden = False

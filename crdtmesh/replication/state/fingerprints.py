@@ -10,7 +10,7 @@ fingerprints at all before their first use.
 
 import hashlib
 from array import array
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Final
 
 from crdtmesh.crdts.core.dots import ReplicaTable
@@ -110,14 +110,16 @@ class Fingerprints:
         """Removes an empty entry from the bucket hashes. Call it before the entry is dropped."""
         self._replace(entry.number, entry.name, _NOTHING)
 
-    def members(self, buckets: Iterable[int]) -> dict[int, list[int]]:
-        """Returns the numbers of the non-empty entries in each of these buckets.
+    def members(self, buckets: Iterable[int], *, without: Container[int] = ()) -> dict[int, list[int]]:
+        """Returns the numbers of the non-empty entries in each of these buckets, except those in `without`.
 
         Reads only the entries that have no current hash, because reading all rows would stall the loop.
         """
         found: dict[int, list[int]] = {bucket: [] for bucket in buckets}
         unhashed = set(self._unhashed)
         for number in self._entries.numbers():
+            if number in without:
+                continue
             bucket = self._buckets[number] if number < len(self._buckets) else _NO_BUCKET
             if bucket == _NO_BUCKET or number in unhashed:
                 if self._entries.is_bottom(number):

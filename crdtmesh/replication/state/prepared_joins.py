@@ -15,14 +15,19 @@ class PreparedJoins:
     """Results that no reader sees until `Shard.take_over` installs all of them together.
 
     Attributes:
-        stores: the joined state of each entry, by number; None if the join changes nothing.
+        stores: the joined state of each entry, by number; None if the join changes nothing. After the commit, the
+            replaced states, which are freed in steps.
         expiry_times: the decoded times in `stores`, because decoding them in the commit would triple its length.
         changed: the numbers of the entries whose state or dots have changed since the merge began.
         dots: the dots of these entries that were unknown here and are above the sender's trim point.
         index: maps `dots` to their entries.
+        routine: the numbers of the entries whose change needs nothing but a later announcement, each with `versions` or
+            `calls`. The shard records the new version there, instead of returning the change.
+        versions, calls: the new versions of the entries that are announced later. Outbox calls are in `calls`.
+        growth_bytes: what the size estimate of each routine entry grows by.
     """
 
-    __slots__ = ("changed", "dots", "expiry_times", "index", "stores")
+    __slots__ = ("calls", "changed", "dots", "expiry_times", "growth_bytes", "index", "routine", "stores", "versions")
 
     def __init__(self, table: ReplicaTable) -> None:
         self.stores: Final[dict[int, Any]] = {}
@@ -30,6 +35,10 @@ class PreparedJoins:
         self.changed: Final[set[int]] = set()
         self.dots: Final = CausalContext(table)
         self.index: Final = DotIndex()
+        self.routine: Final[dict[int, dict[EntryKey, int]]] = {}
+        self.versions: Final[dict[EntryKey, int]] = {}
+        self.calls: Final[dict[EntryKey, int]] = {}
+        self.growth_bytes = 0
 
     def discard(self, number: int) -> None:
         """Drops the result for an entry whose state or dots have changed."""

@@ -405,7 +405,7 @@ class Shard:
             rows: further entries, still encoded. They must be new here, and the sender must have trimmed their dots.
 
         Returns:
-            The entries that changed, excluding those in `rows`.
+            The entries that changed, excluding those in `rows` and the routine ones of `prepared`.
 
         Raises:
             StaleOffer: the offer has dots whose entries were not sent; nothing was changed.
@@ -424,8 +424,8 @@ class Shard:
         scoped = offered.known.union(owned)
         stores = [state.store for state in states]
         present = {*prepared.stores, *[entry.number for entry in entries]}
-        members = self.fingerprints.members(buckets) if buckets else {}
-        for number in sorted(set(chain.from_iterable(members.values())) - present):
+        members = self.fingerprints.members(buckets, without=present) if buckets else {}
+        for number in sorted(chain.from_iterable(members.values())):
             entry = self.entries.numbered(number)
             if entry is not None:
                 entries.append(entry)
@@ -461,9 +461,15 @@ class Shard:
             assert entry is not None  # it is pinned
             if store is not None:
                 entry.detach()
+                prepared.stores[number] = entry.store
                 entry.store = store
                 entry.version += 1
-                changes.append((entry, WHOLE))
+                versions = prepared.routine.get(number)
+                if versions is None:
+                    changes.append((entry, WHOLE))
+                else:
+                    versions[entry.key] = entry.version
+                    entry.size_bytes += prepared.growth_bytes
             self._mark(entry)
         return changes
 

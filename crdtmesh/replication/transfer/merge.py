@@ -21,7 +21,7 @@ from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.events import EntryName, EntryState, Offered
 from crdtmesh.replication.state.expiry import expiring_key, latest_ms
 from crdtmesh.replication.state.named_rows import NamedRows
-from crdtmesh.replication.state.prepared_joins import ExpiryTimes, PreparedJoins
+from crdtmesh.replication.state.prepared_joins import PreparedJoins
 from crdtmesh.replication.state.rows import read_row
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.transfer import lost_parts
@@ -35,16 +35,14 @@ class Taken(NamedTuple):
     """The changes that a shard transfer made.
 
     Attributes:
-        changes: the entries that changed, excluding those in `cold`.
+        changes: the entries that changed, excluding those in `cold` and the routine ones of `Merge.prepared`.
         cold: the entries that were added in their disk format, without decoding.
         lost: the names of the entries whose lost parts were restored (`lost_parts`).
-        expiry_times: the new expiry times that were decoded ahead of the commit.
     """
 
     changes: list[Change]
     cold: NamedRows
     lost: list[EntryName]
-    expiry_times: ExpiryTimes
 
 
 class Merge:
@@ -57,6 +55,7 @@ class Merge:
 
     Attributes:
         takeover: the log row that commits the transfer. It is final once `commit` has run.
+        prepared: the results of `prepare`.
     """
 
     def __init__(
@@ -68,6 +67,7 @@ class Merge:
         spans: Iterable[tuple[Dot, Dot]],
     ) -> None:
         self.takeover = takeover
+        self.prepared: Final = PreparedJoins(shard.table)
         self._shard: Final = shard
         self._applied: Final = takeover.known.difference(takeover.unapplied)
         self._known_before: Final = shard.known.copy()
@@ -96,7 +96,7 @@ class Merge:
         """
         shard = self._shard
         shard.entries.require_room(len(self._states) + len(self._rows))
-        shard.prepared = prepared = PreparedJoins(shard.table)
+        shard.prepared = prepared = self.prepared
         for name in self._rows_to_join():
             self._open_row(name)
             yield 1
@@ -140,10 +140,10 @@ class Merge:
     def _prepare_removals(self, prepared: PreparedJoins) -> Iterator[int]:
         """Joins the entries that are empty at the sender: those of the transferred buckets that it did not send."""
         shard = self._shard
-        members = shard.fingerprints.members(self.takeover.buckets) if self.takeover.buckets else {}
-        unsent = [number for number in chain.from_iterable(members.values()) if number not in self._prepared_states]
+        buckets = self.takeover.buckets
+        members = shard.fingerprints.members(buckets, without=self._prepared_states) if buckets else {}
         yield len(shard.entries) // RANGES_PER_ENTRY
-        for number in unsent:
+        for number in chain.from_iterable(members.values()):
             entry = shard.entries.numbered(number)
             if entry is not None and entry.name not in self._states and not self._rows.has(*entry.name):
                 self._pin(entry)
@@ -174,7 +174,6 @@ class Merge:
         arrived = shard.known.difference(self._known_before).intersection(self.takeover.known)
         self.takeover = takeover = self.takeover._replace(late=self.takeover.late.union(arrived))
         detects_losses = lost_parts.can_detect(shard, takeover.low)
-        expiry_times = {} if shard.prepared is None else shard.prepared.expiry_times
         if shard.prepared is not None:
             self._take_back(shard.prepared, is_all=detects_losses != self._detects_losses)
         for name in self._rows_to_join():
@@ -192,7 +191,7 @@ class Merge:
         changes = shard.take_over(offered, found.states, buckets=buckets, rows=self._rows)
         changes += map(shard.put_back, found.whole)
         self._add_spans(len(self._spans))
-        return Taken(changes, self._rows, [state.name for state in found.whole], expiry_times)
+        return Taken(changes, self._rows, [state.name for state in found.whole])
 
     def _take_back(self, prepared: PreparedJoins, *, is_all: bool) -> None:
         """Leaves the entries to `commit` that have changed since their join, or all if the rules have changed."""
@@ -208,7 +207,9 @@ class Merge:
         """Ends the merge, whether or not it was committed, and lets its entries be packed again. Yields costs."""
         self._shard.prepared = None
         while self._pinned:
-            self._shard.entries.track(self._pinned.pop())
+            entry = self._pinned.pop()
+            self._shard.entries.track(entry)
+            self.prepared.stores.pop(entry.number, None)
             yield 1
 
     # --- rows and spans

@@ -219,6 +219,7 @@ class Transfer:
         try:
             if complete.entry_count() + len(shard.entries) > step_entries:
                 yield from merge.prepare()
+                yield from self._event_writer.prepare_transfer(shard, merge.prepared, sum(map(len, complete.messages)))
                 yield step_entries  # the commit gets a step of its own
             self._take_over(shard, merge, complete, source)
             yield complete.entry_count()
@@ -238,7 +239,7 @@ class Transfer:
         body = body_of(shard.table, shard_wire.TAKEOVER.write, merge.takeover)
         event_writer.log(wire.header(wire.Kind.TAKEOVER, kernel.systems.shards, shard.system) + body)
         size_bytes = sum(map(len, complete.messages))
-        event_writer.announce_transfer(shard, taken.changes, taken.cold, taken.expiry_times, size_bytes)
+        event_writer.announce_transfer(shard, taken.changes, taken.cold, merge.prepared, size_bytes)
         if taken.lost:
             kernel.alarm("entry_restored", self.auditor.record_restored(taken.lost, shard.system, source))
         took_ns = kernel.now_ns - complete.began_ns

@@ -75,6 +75,10 @@ class CallIndex:
             if others := tuple([each for each in self._by_id.pop(name) if each != key]):
                 self._by_id[name] = others
 
+    def invalidate(self, keys: Iterable[EntryKey]) -> None:
+        """Records that many calls were stored or removed. They are read again before the next lookup."""
+        self._pending.update(dict.fromkeys(keys))
+
     def _key_of_job(self, job: str) -> EntryKey | None:
         found = self._jobs.get(job)
         return None if found is None else call_key_of(job, found[0])
@@ -83,6 +87,8 @@ class CallIndex:
         """Indexes up to this many of the calls that are not indexed yet."""
         for _ in range(min(most, len(self._pending))):
             key = self._pending.popitem()[0]
+            if key in self._calls:  # it was invalidated
+                self.changed(key, is_stored=False)
             if (indexed := self._decode(key)) is not None:
                 self._add(key, indexed)
 

@@ -140,6 +140,7 @@ class Dispatcher:
 
     Attributes:
         attempts: the tasks that have failed here and are still stored.
+        is_paused: no task starts, because the queue may lack older calls that a shard transfer has brought.
     """
 
     def __init__(  # noqa: PLR0913 - components by name
@@ -171,6 +172,7 @@ class Dispatcher:
         )
         liveness.listeners.append(self._parking.wake_all)
         self.attempts = Attempts()
+        self.is_paused = False
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         # Slow remote systems can hold at most half of the tasks in flight.
         self._remote = kernel.remote_systems
@@ -334,7 +336,7 @@ class Dispatcher:
     # --- starting
 
     def _serve_ready(self) -> None:
-        budget = SLICE
+        budget = 0 if self.is_paused else SLICE
         while self._parking.has_ready and budget > 0 and self._in_flight < IN_FLIGHT_MAX:
             budget -= 1 + self._serve(self._parking.next())
 

@@ -2,6 +2,8 @@
 
 It creates the components for calls, messages, cron schedules, projections and retention, routes changed entries to
 them, and runs the actors' timers. Due calls go to the `CallQueue`, from which the `Dispatcher` takes them.
+
+The module is long because all these components share one timer, which each change of their work must set.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
@@ -59,6 +61,9 @@ _WAIT_MS_MAX: Final = 5_000
 
 Due times follow the voters' median clock, which can jump forward without any event on this node.
 """
+
+TRANSFERRED_PER_TICK: Final = 256
+"""The calls of a shard transfer that one tick handles. It is below `SLICE`, so the same tick queues the due ones."""
 
 
 class Scheduler:
@@ -160,6 +165,8 @@ class Scheduler:
         # Stored requests to cancel calls that this node has already postponed. The pause gives the node that wrote a
         # request time to execute it first.
         self._deferred: set[EntryKey] = set()
+        # The outbox calls that shard transfers have stored or removed, and that are not handled yet.
+        self._transferred: list[EntryKey] = []
         self.list = CallList(
             kernel,
             schedules=self.schedules,
@@ -271,6 +278,20 @@ class Scheduler:
             self._arm()
         return False
 
+    def calls_transferred(self, keys: Mapping[EntryKey, int]) -> None:
+        """Takes the many outbox calls that a shard transfer has stored or removed, and handles them in later ticks.
+
+        Lookups see them at once, and a removed call leaves its mailbox at once. No task starts until all are handled,
+        so that the oldest call still runs first.
+        """
+        self._kernel.replica.mark_outbox_calls()
+        self.index.invalidate(keys)
+        for key in [task.key for task in self._dispatcher if task.key in keys]:
+            self._call_changed(key)
+        self._transferred.extend(keys)
+        self._dispatcher.is_paused = True
+        self._arm()
+
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
         """Handles the outcome of waiting for a majority to store completed tasks' removal. Ignores other tickets."""
         self._completions.answered(ticket, is_confirmed=is_confirmed)
@@ -347,6 +368,9 @@ class Scheduler:
         if self._router.is_draining:
             return
         self._take_over()
+        for _ in range(min(TRANSFERRED_PER_TICK, len(self._transferred))):
+            self._call_changed(self._transferred.pop())
+        self._dispatcher.is_paused = bool(self._transferred)
         for actor, action in self._timers.due(now_ns=now_ns):
             self._fire_timer(actor, action)
         for key in self.schedules.due(now_ns=now_ns, now_ms=self._kernel.agreed_ms):
@@ -355,7 +379,7 @@ class Scheduler:
         for task_list in self._dispatcher.tick():
             self._dead_letter_unknown(task_list)
         if self.index.has_backlog:
-            self.index.index_pending(SLICE)
+            self.index.index_pending(TRANSFERRED_PER_TICK if self._transferred else SLICE)
         self._update_due_ms()
 
     def settle(self) -> None:
@@ -367,6 +391,8 @@ class Scheduler:
         """Returns when to call `tick` next, or None. The time may be earlier than necessary."""
         if self._router.is_draining:
             return None
+        if self._transferred:  # not the present, or a tick that arms the timer would repeat in the same loop iteration
+            return self._kernel.now_ns + 1
         if self._timed.has_candidates or self.index.has_backlog:
             return self._kernel.now_ns
         times = [self._timers.next_ns(), self.crons.next_ns(), self.schedules.next_ns(), self._dispatcher.next_ns()]

@@ -16,6 +16,7 @@ from crdtmesh.replication.levels import Level, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import (
     Changed,
+    ChangesDelayed,
     EntryKey,
     Persist,
     SendTo,
@@ -306,6 +307,8 @@ class Node:
         for event in events:
             if isinstance(event, Changed):
                 self.runtime.state_changed(event.key, event.touched, event.version)
+            elif isinstance(event, ChangesDelayed):
+                self.runtime.changes_delayed(event)
             elif isinstance(event, TicketEvent):
                 self.runtime.answered(event)
         return bool(outgoing or events)

@@ -2,10 +2,12 @@
 
 import pytest
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication import event_writer
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.outputs import Changed, EntryKey, ShardTaken
+from crdtmesh.replication.outputs import Changed, ChangesDelayed, EntryKey, ShardTaken
 from crdtmesh.replication.state import expiry
+from crdtmesh.replication.state.durable_calls import outbox_call_key
 from crdtmesh.replication.state.prepared_joins import PreparedJoins
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import Mesh, add, remove
@@ -157,3 +159,43 @@ def test_expired_entries_whose_ttl_was_extended_show_at_once_and_are_announced_i
     mesh["b"].sync()
     assert all(map(mesh["b"].replica.read, KEYS))
     assert 4 == len(mesh["b"].of(Changed))
+
+
+@pytest.mark.stand_in
+@pytest.mark.parametrize("first_ttl_s", [600, 1], ids=["visible", "expired"])
+def test_commit_leaves_the_schedule_to_later_steps(first_ttl_s, monkeypatch):
+    mesh, scheduled = merging_expiry_times(first_ttl_s), []
+    monkeypatch.setattr(event_writer, "ANNOUNCED_PER_STEP", 4)
+    monkeypatch.setattr(expiry.Expiry, "on_changed", pytest.fail)
+    monkeypatch.setattr(expiry.Expiry, "enqueue", lambda self, key, due_ms: scheduled.append(key))
+    mesh["b"].sync()
+    assert 4 == len(scheduled)
+    for _ in KEYS:
+        mesh.advance(0.001)
+    assert sorted(KEYS) == sorted(scheduled)
+
+
+@pytest.mark.stand_in
+def test_entry_does_not_expire_at_its_old_time_while_the_new_one_awaits_its_step(monkeypatch):
+    mesh = merging_expiry_times(600)
+    monkeypatch.setattr(event_writer, "ANNOUNCED_PER_STEP", 4)
+    mesh["b"].sync()
+    mesh["b"].replica.tick(now_ns=mesh.now_ns, wall_ms=mesh.wall_ms + 601_000)
+    assert all(map(mesh["b"].replica.read, KEYS))
+
+
+@pytest.mark.stand_in
+@pytest.mark.parametrize(("count", "announced"), [(4, 4), (5, 0)])
+def test_outbox_calls_are_reported_together_if_they_exceed_a_step(count, announced, monkeypatch):
+    monkeypatch.setattr(event_writer, "ANNOUNCED_PER_STEP", 4)
+    mesh = Mesh("ab", options=ReplicationOptions(shards=1, step_entries=4))
+    calls = [outbox_call_key(REPLACED, str(number)) for number in range(count)]
+    companions = [(call, [Operation("set", ("call",))]) for call in calls]
+    mesh["a"].replica.apply(Update(REPLACED, [add("new")], companions=companions), wall_ms=mesh.wall_ms)
+    mesh["a"].sync()
+    mesh.forget_all("a")
+    mesh.connect("a", "b")
+    mesh.settle()
+    (delayed,) = mesh["b"].of(ChangesDelayed)
+    assert calls[announced:] == sorted(delayed.calls)
+    assert calls[:announced] == sorted(change.key for change in mesh["b"].of(Changed) if change.key in calls)
