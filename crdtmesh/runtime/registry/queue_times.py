@@ -1,8 +1,8 @@
 """Load shedding by deadline: predicts the wait in a queue, and decides which calls cannot make it.
 
 Every queue that is bounded by time uses these rules: the mailboxes of a host, the requests of a stream, and the large
-updates. A wrong refusal fails a call that would have succeeded, whereas a missed refusal only delays an error. So all
-estimates err on the low side, and a queue without measurements refuses nothing.
+updates. A wrong refusal fails a call that would have succeeded, whereas a missed refusal only delays an error. So until
+a queue is overloaded, all estimates err on the low side, and a queue without measurements refuses nothing.
 """
 
 from collections import deque
@@ -27,10 +27,11 @@ class Pace:
 
     Attributes:
         item_ns: the estimate; 0 until there are enough samples.
+        longest_ns: the highest of the last few samples.
     """
 
     def __init__(self) -> None:
-        self.item_ns = 0
+        self.item_ns = self.longest_ns = 0
         self._samples: deque[int] = deque(maxlen=_SAMPLES_MAX)
         self._elapsed_ns = 0
         self._count = 0
@@ -42,6 +43,7 @@ class Pace:
         if self._elapsed_ns >= _SAMPLE_NS and self._count:
             self._samples.append(self._elapsed_ns // self._count)
             self._count = self._elapsed_ns = 0
+            self.longest_ns = max(self._samples)
             if len(self._samples) >= _SAMPLES_MIN:
                 self.item_ns = min(self._samples)
 

@@ -77,6 +77,7 @@ class Turn:
         call: the fields of `messages.Call`.
         activation: the local activation at which it runs or waits, if any.
         queued_ns: when it reached that activation.
+        sent_ns: when it was sent to its host, if other calls were waiting for that host; otherwise 0.
         peer: the peer to which it was routed, if any.
         is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.
         is_existing_only: it is refused if its instance does not exist.
@@ -111,6 +112,7 @@ class Turn:
     phase = TurnPhase.QUEUED
     activation: "Activation | None" = None
     queued_ns = 0
+    sent_ns = 0
     peer: "Peer | None" = None
     is_one_way = False
     is_existing_only = False

@@ -55,6 +55,12 @@ class ActionPaces:
         named_ns = 0 if named is None else named.item_ns
         return named_ns if own is None else own.at_most(named_ns)
 
+    def longest_ns(self, call: CallTuple) -> int:
+        """Returns the highest recent sample of the actions with this call's name; 0 if there is none."""
+        _, _, action, _, _, _, _ = call
+        pace = self._paces.get((None, action))
+        return 0 if pace is None else pace.longest_ns
+
     def remaining_ns(self, calls: list[CallTuple], now_ns: int) -> int:
         """Returns how long the server still needs for the calls that it has. It is working on the first of them."""
         costs = [self.cost_ns(call) for call in calls]
@@ -70,6 +76,7 @@ class StartWindow:
         share: a lower limit while one of several waiting actors is served; otherwise 0.
         is_asked: the host was asked for a report, and has not sent one since.
         paces: how fast the host starts turns while calls wait for it.
+        latencies: how long a turn takes meanwhile, from its dispatch to its result.
     """
 
     def __init__(self) -> None:
@@ -78,6 +85,7 @@ class StartWindow:
         self.share = 0
         self.is_asked = False
         self.paces = ActionPaces()
+        self.latencies = ActionPaces()
         self._used_max = 0
 
     def started(self, count: int, busy_ns: int, *, is_awaited: bool, now_ns: int) -> None:
@@ -111,3 +119,4 @@ class StartWindow:
         self.size = min(self.size, max(SIZE_INITIAL, 2 * self._used_max))
         self._used_max = 0
         self.paces = ActionPaces()
+        self.latencies = ActionPaces()

@@ -134,7 +134,7 @@ class Backlogs:
         """Refuses the turns that would end too late, and rebuilds the mailboxes and the host's queue from the rest."""
         blocked = dict.fromkeys(host.blocked)
         host.blocked = deque([each for each in blocked if each not in backlog.activations])
-        host_ns = starts.paces.remaining_ns(list(starts.unstarted), now_ns)
+        host_ns = unstarted_ns = starts.paces.remaining_ns(list(starts.unstarted), now_ns)
         actors_ns: dict[Activation, int] = {}
         for turn in turns:
             activation = turn.activation
@@ -148,6 +148,11 @@ class Backlogs:
             actor_ends_ns = actors_ns[activation] + paces.cost_ns(turn.call)
             wait_ns, left_ns = max(host_ends_ns, actor_ends_ns), turn.deadline_ns - now_ns
             timeout_ns = turn.deadline_ns - turn.queued_ns
+            if activation in blocked and backlog.shedder.is_overloaded(now_ns):
+                # A turn may end long after its start: handlers share the processors in Go, or suspend. If the queue
+                # left no time for that, the host would spend itself on calls that all end too late.
+                latency_ns = min(starts.latencies.longest_ns(turn.call), timeout_ns // 2)
+                wait_ns = max(wait_ns, host_ns - unstarted_ns + latency_ns)
             is_late = backlog.shedder.is_too_late(wait_ns, left_ns=left_ns, timeout_ns=timeout_ns, now_ns=now_ns)
             if is_late and _is_refusable(turn):
                 what = f"actor {turn.call[1]}" if actor_ends_ns > host_ends_ns else f"the host of actor {turn.call[1]}"

@@ -403,6 +403,8 @@ class Turns:
         host.turn_count += 1
         if host.starts is not None:
             host.starts.unstarted.append(turn.call)
+            if host.blocked:
+                turn.sent_ns = now_ns
         out = host.out
         if out is None:
             out = self.columns(host)

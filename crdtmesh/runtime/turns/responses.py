@@ -221,6 +221,8 @@ class Responses:
         else:
             in_flight.remove(turn)
         activation.host.turn_count -= 1
+        if turn.sent_ns and has_run and (starts := activation.host.starts) is not None:
+            starts.latencies.record(turn.call, 1, self._kernel.now_ns - turn.sent_ns)
         paces = activation.paces
         if paces is not None and paces.since_ns:
             now_ns = self._kernel.now_ns

@@ -202,3 +202,20 @@ def test_checks_end_after_the_backlog() -> None:
 
     assert host.node.runtime._turns.backlogs.next_ns() is None
     assert 0 == host.node.runtime.queue_stats.delay_ns(host.node.now_ns)
+
+
+def test_lasting_overload_leaves_time_for_turns_that_end_long_after_their_start() -> None:
+    # As in Go, where started handlers share the processors, or if a handler computes and then awaits a service.
+    host, calls = SlowHost(), []
+    node, running = host.node, deque([[]] * 8)
+    for step in range(70):
+        calls += host.flood(CROWD[3 * step % len(CROWD) :] + CROWD, 3, timeout_ms=500)
+        host.read()
+        node.advance(STEP_MS)
+        turn, _, _ = host.queue.popleft()
+        running.append([(turn, "", b"", ())])
+        node.runtime.host_started(host.id, 1, STEP_MS * 1_000_000)
+        node.runtime.host_answered(host.id, running.popleft())
+        node.flush()
+
+    assert len(host.succeeded(calls)) >= 0.8 * (70 - len(running))
