@@ -71,6 +71,8 @@ def shorten_status(message: str, room: int = STATUS_SIZE_BYTES_MAX) -> str:
 
     A client drops headers above 8 KiB, and with them the outcome. A traceback in Chinese can be four times that size.
     """
+    if 12 * len(message) <= room:  # a character has at most four bytes; the loop would slow down each refusal
+        return message
     for at, character in enumerate(message):
         room -= 1 if " " <= character <= "~" and character != "%" else 3 * len(character.encode(errors="replace"))
         if room < 0:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Final
 
 from crdtmesh.edge.grpc_api.failures import Failed
@@ -21,6 +23,7 @@ class LargeUpdates:
         self._engine = engine
         self._lock = asyncio.Lock()
         self._count = 0
+        self._ended_ns = 0
         self._pace = Pace()
         self._stats = engine.runtime.queue_stats
         self._shedder = Shedder(self._stats)
@@ -45,21 +48,33 @@ class LargeUpdates:
         Raises:
             Failed: the update would miss its timeout. Nothing was changed.
         """
-        self.admit(update.timeout_ms)
+        async with self.slot(update.timeout_ms):
+            await self._engine.requests.precompute(update)
+
+    @asynccontextmanager
+    async def slot(self, timeout_ms: int) -> AsyncIterator[None]:
+        """Waits for the earlier updates, and holds the later ones back while the block decodes and computes one.
+
+        Raises:
+            Failed: the update would miss its timeout. The block has not run.
+        """
+        self.admit(timeout_ms)
         arrived_ns, has_to_wait = _now_ns(), self._count > 0
+        if not has_to_wait and not self.is_refusing:
+            self._pace = Pace()  # the next backlog may consist of other updates
         self._count += 1
         try:
             async with self._lock:
-                began_ns = _now_ns()
                 if has_to_wait:
-                    self._stats.record_delay(began_ns - arrived_ns, began_ns)
-                    self._check(update.timeout_ms, arrived_ns, 1)
-                await self._engine.requests.precompute(update)
-                self._pace.record(1, _now_ns() - began_ns)
+                    self._stats.record_delay(_now_ns() - arrived_ns, _now_ns())
+                    self._check(timeout_ms, arrived_ns, 1)
+                # The time between two updates counts too, because the loop applies the earlier one then.
+                began_ns = max(arrived_ns, self._ended_ns)
+                yield
+                self._ended_ns = _now_ns()
+                self._pace.record(1, self._ended_ns - began_ns)
         finally:
             self._count -= 1
-            if not self._count:
-                self._pace = Pace()  # the next backlog may consist of other updates
 
     def _check(self, timeout_ms: int, arrived_ns: int, position: int) -> None:
         now_ns, timeout_ns = _now_ns(), timeout_ms * _MS_NS

@@ -165,16 +165,10 @@ class StateServicer(state_pb2_grpc.StateServicer):
         await self._engine.committed()
         return response
 
-    async def Update(  # noqa: N802
-        self, request: state_pb2.UpdateStateRequest, context: Context
-    ) -> state_pb2.UpdateStateResponse:
-        """Applies operations atomically to one entry, or to several entries of one shard."""
-        self._warn_if_remote(request.key.system, context)
-        level = level_from_proto(request.level, request.level_options)
-        # `ByteSize` takes about 10 ms for a large request.
-        is_much = request.ByteSize() > OFFLOAD_BYTES_MIN
-        if is_much or len(request.mutations.operations) > OFFLOAD_OPERATIONS_MIN:
-            self._large.admit(timeout_ms_of(context))
+    async def _decode_update(
+        self, request: state_pb2.UpdateStateRequest, level: Level | None, context: Context, *, is_much: bool
+    ) -> tuple[Update, bool]:
+        """Returns a request's update, and whether the worker thread should compute it."""
         named = [(request.key, request.mutations), *((other.key, other.mutations) for other in request.others)]
         updates = [await self._entry_update(name, did, is_large=is_much) for name, did in named]
         (key, operations), *others = updates
@@ -191,8 +185,27 @@ class StateServicer(state_pb2_grpc.StateServicer):
             timeout_ms=timeout_ms_of(context),
             wants_value=not (request.without_value or is_read_apart),
         )
-        if takes_long:
-            await self._large.precompute(update)
+        return update, takes_long
+
+    async def Update(  # noqa: N802
+        self, request: state_pb2.UpdateStateRequest, context: Context
+    ) -> state_pb2.UpdateStateResponse:
+        """Applies operations atomically to one entry, or to several entries of one shard."""
+        self._warn_if_remote(request.key.system, context)
+        level = level_from_proto(request.level, request.level_options)
+        # `ByteSize` takes about 10 ms for a large request.
+        is_much = request.ByteSize() > OFFLOAD_BYTES_MIN
+        if is_much or len(request.mutations.operations) > OFFLOAD_OPERATIONS_MIN:
+            # It waits undecoded. In a burst, decoding the updates that are refused later would starve the thread.
+            async with self._large.slot(timeout_ms_of(context)):
+                update, _ = await self._decode_update(request, level, context, is_much=is_much)
+                await self._engine.requests.precompute(update)
+        else:
+            update, takes_long = await self._decode_update(request, level, context, is_much=False)
+            if takes_long:
+                await self._large.precompute(update)
+        key, others = update.key, update.others
+        is_read_apart = not (request.without_value or update.wants_value)
         reply = await self._pending.update(update)
         if isinstance(reply, CallFailure):
             await self._fail(reply, request, key)

@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, NoReturn, cast
+from unittest.mock import Mock
 
 import grpc.aio
 import pytest
@@ -280,3 +281,16 @@ async def test_overloaded_node_refuses_large_updates_without_a_task(node: Node) 
     answer = node.answers.get_nowait()
     assert 7 == answer.id
     assert {"mailbox_full", "not_applied"} <= set(answer.trailers.values())
+
+
+async def test_large_update_is_not_decoded_while_it_waits(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    many = asked("add", 1, kind="ORSet")
+    many.mutations.CopyFrom(values.mutations_from_operations([Operation("add", (each,)) for each in range(65)]))
+    decode = Mock(wraps=values.operations_from_mutations)
+    monkeypatch.setattr(values, "operations_from_mutations", decode)
+    first, second = (asyncio.create_task(node.answered(many)) for _ in range(2))
+    await asyncio.sleep(0)
+
+    assert 1 == decode.call_count
+    assert (await first).response
+    assert (await second).response
