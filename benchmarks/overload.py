@@ -129,6 +129,9 @@ async def _measure(case: str, address: str, seconds: float) -> dict[str, float]:
     async with Client(address, timeout=_TIMEOUT_S) as client, grpc.aio.insecure_channel(address) as channel:
         with contextlib.closing(UnaryCalls(channel)) as calls:
             request = _update(calls, _OPERATIONS[case]) if case in _OPERATIONS else _call(client, case)
+            if case in _OPERATIONS:  # an update of an empty set takes half the time, which would inflate the capacity
+                for number in range(_KEYS):
+                    await request(number)
             await _capacity(request, seconds / 2)
             capacity = await _capacity(request, seconds)
             burst_s = 5 * seconds
