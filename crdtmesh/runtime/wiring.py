@@ -63,11 +63,17 @@ class TimedTasks:
 
     def run_due(self, now_ns: int) -> None:
         """Runs each `TimedTask` that is due, and re-arms its timer. Leftover work waits for the next loop iteration."""
+        done: set[TimedTask] = set()
         while (due := self._timers.pop_due(now_ns)) is not None:
-            work, following = self._parts[due[0]]
+            task, _ = due
+            if task in done:  # a task that arms its own timer would otherwise do its whole backlog here
+                self._timers.arm(task, now_ns + 1)
+                continue
+            done.add(task)
+            work, following = self._parts[task]
             work(now_ns=now_ns)
             if (next_ns := following()) is not None:
-                self._timers.arm_by(due[0], max(next_ns, now_ns + 1))
+                self._timers.arm_by(task, max(next_ns, now_ns + 1))
 
 
 class Parts:

@@ -391,9 +391,7 @@ class Scheduler:
         """Returns when to call `tick` next, or None. The time may be earlier than necessary."""
         if self._router.is_draining:
             return None
-        if self._transferred:  # not the present, or a tick that arms the timer would repeat in the same loop iteration
-            return self._kernel.now_ns + 1
-        if self._timed.has_candidates or self.index.has_backlog:
+        if self._transferred or self._timed.has_candidates or self.index.has_backlog:
             return self._kernel.now_ns
         times = [self._timers.next_ns(), self.crons.next_ns(), self.schedules.next_ns(), self._dispatcher.next_ns()]
         if (at_ms := self.schedules.next_ms()) is not None:
