@@ -281,7 +281,8 @@ class EventWriter:
             events.extend(_urgent_changes_of(rows))
         # The schedule has reported each expired entry that is visible again. After a long absence that may be all.
         events[first:] = [each for each in events[first:] if not (isinstance(each, Changed) and each.key in versions)]
-        self._kernel.emit(ChangesDelayed(shard.system, partial(_version_in, versions, rows), calls))
+        client_calls = _client_calls_in(versions, rows) if shard.system == MESH_SYSTEM else []
+        self._kernel.emit(ChangesDelayed(shard.system, partial(_version_in, versions, rows), calls, client_calls))
         self._delayed.append(_changes_of(shard.system, versions, rows))
         self.announce_delayed()
 
@@ -427,6 +428,14 @@ def _urgent_changes_of(rows: NamedRows) -> Iterator[Changed]:
         for key in keys:
             if not key.startswith(_NUMEROUS_BYTES):
                 yield Changed(EntryKey(MESH_SYSTEM, key.decode(), type_name), WHOLE, False, ROW_VERSION)
+
+
+def _client_calls_in(versions: dict[EntryKey, int], rows: NamedRows) -> list[EntryKey]:
+    found = [key for key in versions if key.key.startswith(SCHEDULE_PREFIX) and SEPARATOR not in key.key]
+    prefix = SCHEDULE_PREFIX.encode()
+    for type_name, keys in rows.by_type.items():
+        found += [EntryKey(MESH_SYSTEM, key.decode(), type_name) for key in keys if key.startswith(prefix)]
+    return found
 
 
 def _delayed_in(prepared: PreparedJoins, key: EntryKey) -> dict[EntryKey, int] | None:

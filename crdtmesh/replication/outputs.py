@@ -1,6 +1,6 @@
 """Outputs of a replica (records, messages and core events), and the key that identifies an entry."""
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from crdtmesh.crdts.core.base import Touched
@@ -193,11 +193,13 @@ class ChangesDelayed(NamedTuple):
     Attributes:
         version_of: returns the new version of an entry, or 0 if the entry is not among them.
         calls: the outbox calls that were stored or removed, with their versions. They get no `Changed` event.
+        client_calls: the keys below `SCHEDULE_PREFIX` among the entries, without companion entries.
     """
 
     system: str
     version_of: Callable[[EntryKey], int]
     calls: dict[EntryKey, int] | None = None
+    client_calls: Sequence[EntryKey] = ()
 
 
 class CaughtUp(NamedTuple):

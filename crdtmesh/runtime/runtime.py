@@ -25,6 +25,7 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, check_definitions
+from crdtmesh.runtime.durable.scheduled_calls import is_client_call
 from crdtmesh.runtime.durable.task import ScheduledCall
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
@@ -620,12 +621,14 @@ class Runtime:
     def changes_delayed(self, event: ChangesDelayed) -> None:
         """Handles the transferred changes of active actors and of unfinished jobs at once.
 
-        A state may come from a higher ballot, and a job may have ended or got another owner or due time.
+        A state may come from a higher ballot, and a job may have ended or got another owner or due time. The
+        index learns of calls at once too, because a cancellation would otherwise miss them.
         """
         jobs = self.jobs.unfinished_keys() if event.system == MESH_SYSTEM else []
         for key in [*self._lifecycle.by_key, *jobs]:
             if key.system == event.system and (version := event.version_of(key)):
                 self.state_changed(key, WHOLE, version)
+        self._scheduler.index.invalidate(filter(is_client_call, event.client_calls))
         if event.calls:
             self._scheduler.calls_transferred(event.calls)
 

@@ -77,3 +77,13 @@ def test_lookup_sees_transferred_outbox_calls_and_their_removal_at_once():
     assert (key,) == index.keys(id_of(key))
     transfer(node, [(key, [Operation("clear")])])
     assert () == index.keys(id_of(key))
+
+
+def test_lookup_sees_a_transferred_call_of_a_client_at_once():
+    node = Node()
+    call = stored_call(ECHO, "echo", TYPE_URL, b"", {}, None, CallDetails())
+    now_ms = node.wall_ms
+    key, _ = node.runtime._scheduler.schedules.add(now_ms + 60_000, call, wall_ms=now_ms, now_ms=now_ms)
+    node.replica.take_events()
+    node.runtime.changes_delayed(ChangesDelayed(key.system, lambda _: 0, client_calls=[key]))
+    assert (key,) == node.runtime._scheduler.index.keys(id_of(key))

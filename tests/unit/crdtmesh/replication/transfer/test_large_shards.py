@@ -4,7 +4,7 @@ import cProfile
 
 import pytest
 
-from crdtmesh.common.entry_keys import ALIASES_KEY, MESH_SYSTEM, SPAWNED_PREFIX
+from crdtmesh.common.entry_keys import ALIASES_KEY, MESH_SYSTEM, SCHEDULE_PREFIX, SPAWNED_PREFIX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.event_writer import ANNOUNCED_PER_STEP
 from crdtmesh.replication.options import ReplicationOptions
@@ -73,3 +73,12 @@ def test_instances_are_announced_in_steps_and_other_internal_entries_at_once():
         mesh.advance(0.001)
         mesh.drain()
     assert set(instances) <= {change.key for change in mesh["b"].of(Changed)}
+
+
+@pytest.mark.slow
+def test_calls_of_clients_are_listed_at_once():
+    calls = [EntryKey(MESH_SYSTEM, SCHEDULE_PREFIX + key.key, key.type_name) for key in KEYS[:300]]
+    instances = [EntryKey(MESH_SYSTEM, SPAWNED_PREFIX + key.key, key.type_name) for key in KEYS[:2]]
+    mesh = transferred([*instances, *calls])
+    (delayed,) = mesh["b"].of(ChangesDelayed)
+    assert sorted(calls) == sorted(delayed.client_calls)
