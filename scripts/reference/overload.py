@@ -22,7 +22,7 @@ A call that times out in a mailbox fails as `not_applied`. Once its host has it,
 The node measures a queue while it has a backlog, separately for each action. That takes three turns, and at least 150 ms. It then predicts when each request will end:
 
 - The first request is refused when its wait exceeds one and a half times the time that it has left.
-- From then on, a request must fit with a tenth of its timeout to spare. This ends after a second without a refusal.
+- From then on, a request must fit with a tenth of its timeout to spare. A call that waits for a host must also leave the time that its action's turns have recently taken, up to half of its timeout. This ends after a second without a refusal.
 
 Under a lasting overload, the requests that succeed therefore take most of their timeout. Shorter timeouts give shorter queues.
 
