@@ -7,6 +7,7 @@ from pathlib import Path
 
 import grpc
 import pytest
+import uvloop
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
@@ -156,6 +157,17 @@ async def test_timeout_has_an_unknown_outcome(trio: Trio, with_host: bool) -> No
             await client.invoke("test", "echo", "wait", 5, timeout=0.3)
 
     assert "unknown" == failed.value.outcome
+
+
+async def test_call_on_uvloop_succeeds_while_another_is_about_to_time_out(trio: Trio) -> None:
+    async def run() -> None:
+        async with Client(trio.a.grpc) as client:
+            await client.invoke("test", "echo", "echo", "connected")
+            calls = [client.invoke("test", "echo", "echo", "text", timeout=each) for each in (0.0001, 10)]
+            _, result = await asyncio.gather(*calls, return_exceptions=True)
+            assert "text" == result
+
+    await asyncio.to_thread(uvloop.run, run())
 
 
 async def test_a_unary_call_that_takes_too_long_says_so_within_its_deadline(trio: Trio) -> None:

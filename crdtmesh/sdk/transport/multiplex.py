@@ -125,7 +125,8 @@ class UnaryStream:
         self._long_poll_count = 0
         self._next = _Next()
         self._is_flush_due = False
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: asyncio.Handle | None = None  # on uvloop, a timer that is already due has no `when`
+        self._timer_deadline = 0.0
         self._reader = asyncio.create_task(self._read())
 
     @classmethod
@@ -192,7 +193,7 @@ class UnaryStream:
             self._flush()
         else:
             self._flush_soon()
-        if self._timer is None or self._timer.when() > deadline:
+        if self._timer is None or self._timer_deadline > deadline:
             self._expire_at(deadline)
         is_long_poll = method in _LONG_POLL_METHODS
         self._long_poll_count += is_long_poll
@@ -311,6 +312,7 @@ class UnaryStream:
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._loop.call_at(deadline, self._expire)
+        self._timer_deadline = deadline
 
     def _expire(self) -> None:
         """Fails the calls whose deadline has passed. Each waiting task then cancels its call at the node."""

@@ -105,7 +105,8 @@ class NodeStream:
         self._has_work = asyncio.Event()
         self._is_connected = asyncio.Event()
         self._heard_at = 0.0
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: asyncio.Handle | None = None  # on uvloop, a timer that is already due has no `when`
+        self._timer_deadline = 0.0
         self._is_closed = False
         self._is_leaving = False
         self._unary = 0
@@ -512,10 +513,11 @@ class NodeStream:
         One timer serves all calls. It only moves earlier, which is rare with equal timeouts.
         """
         timer = self._timer
-        if timer is None or timer.cancelled() or timer.when() > deadline:
+        if timer is None or timer.cancelled() or self._timer_deadline > deadline:
             if timer is not None:
                 timer.cancel()
             self._timer = asyncio.get_running_loop().call_at(deadline, self._expire)
+            self._timer_deadline = deadline
 
     def _expire(self) -> None:
         self._timer = None

@@ -13,6 +13,7 @@ from unittest.mock import AsyncMock, Mock
 import grpc
 import grpc.aio
 import pytest
+import uvloop
 from google.protobuf import descriptor_pool
 
 from crdtmesh.edge.access import Access
@@ -346,3 +347,14 @@ async def test_messages_that_wait_for_grpc_are_merged_and_their_timeouts_reduced
     assert [1, 2] == merged.id
     assert 1 == merged.timeout_ms[0]
     assert 700_000 < merged.timeout_ms[1] <= 800_000
+
+
+async def test_calls_on_uvloop_time_out_although_the_first_deadline_has_already_passed() -> None:
+    async def run() -> list[Any]:
+        silent = Mock(read=asyncio.Event().wait, write=AsyncMock())
+        stream = UnaryStream(silent, takes_columns=False)
+        calls = [stream.call("/Get", Parts(None, b""), timeout_s=each, metadata={}) for each in (0, 0.01)]
+        return await asyncio.gather(*calls, return_exceptions=True)
+
+    errors = await asyncio.to_thread(uvloop.run, run())
+    assert [grpc.StatusCode.DEADLINE_EXCEEDED] * 2 == [error.code() for error in errors]
