@@ -23,6 +23,10 @@ T = TypeVar("T")
 # step normally takes milliseconds.
 _END_TIMEOUT_S: Final = 1.0
 
+# How often a waiting caller wakes, so that Python runs its signal handlers. A signal does not end the wait if it
+# arrives just before it, or at another thread.
+_SIGNAL_CHECK_S: Final = 0.25
+
 
 class _Background:
     """An event loop in a daemon thread, so that a script can exit without closing its client."""
@@ -44,6 +48,9 @@ class _Background:
             raise ClientUnusable(f"the blocking client cannot be used {when}", outcome="not_applied")
         future = asyncio.run_coroutine_threadsafe(self._tracked(call), self._loop)
         try:
+            while not future.done():
+                with contextlib.suppress(TimeoutError):
+                    future.exception(_SIGNAL_CHECK_S)
             return future.result()
         except BaseException:
             future.cancel()  # after Ctrl-C, cancel the call at the node too

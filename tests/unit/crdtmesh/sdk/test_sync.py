@@ -147,6 +147,16 @@ def interrupted():
     except KeyboardInterrupt:
         os.write(1, b"interrupted\\n")
 
+def interrupted_in_another_thread():
+    async def wait():
+        await asyncio.sleep(0.1)
+        signal.pthread_kill(threading.get_ident(), signal.SIGINT)
+        await asyncio.sleep(60)
+    try:
+        Client(sys.argv[1]).run(wait())
+    except KeyboardInterrupt:
+        os.write(1, b"interrupted\\n")
+
 def collected_in_the_background():
     async def collect():
         gc.collect()
@@ -178,6 +188,7 @@ globals()[sys.argv[2]]()
         ("open_at_exit", b"closed\n"),
         ("closed_after_its_client", b"closed\n"),
         ("interrupted", b"closed\ninterrupted\n"),
+        ("interrupted_in_another_thread", b"interrupted\n"),
         ("collected_in_the_background", b"closed\n"),
         ("used_by_exit_handlers", b"[True]\n"),
     ],
