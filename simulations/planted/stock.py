@@ -4,7 +4,6 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.engine.engine import Engine
 from crdtmesh.node.rights import counter_rights, own_rights, stranded_rights
 from crdtmesh.node.rights.run_owners import Disk, RunOwners
 from crdtmesh.replication.outputs import EntryKey
@@ -52,12 +51,7 @@ def hide_transfers_from_running_turns(patch: Patch) -> None:
 
 def hand_over_rights_at_every_stop(patch: Patch) -> None:
     """Violates: a connected majority can sell after any kind of stop."""
-
-    async def never(engine: Engine, peers: Collection[str]) -> bool:
-        del engine, peers
-        return False
-
-    patch.setattr(counter_rights, "_is_majority_off", never)
+    patch.setattr(counter_rights, "_is_majority_off", lambda _engine, _running: False)
 
 
 def await_a_majority_despite_the_promise(patch: Patch) -> None:

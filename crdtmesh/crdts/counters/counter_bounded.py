@@ -96,7 +96,7 @@ class BoundedCounter(DotFunType[Sums]):
     relies on, the value reads 0 instead of a negative number.
 
     **Restarts.** Rights belong to a replica id, and a node gets a new id at each start. A node that stops gracefully
-    transfers its rights to a running peer. It keeps them if the voters that are off, itself included, could form a
+    transfers its rights to running peers. It keeps them if the voters that are off, itself included, could form a
     majority, so that any majority can sell after all nodes were stopped. `crdtmesh leave`, non-voters and nodes whose
     storage is lost with them always transfer. A node that kept its rights, or crashed, reclaims them after its restart,
     once a majority of the voters responds. An update or actor call that needs those rights waits for them,

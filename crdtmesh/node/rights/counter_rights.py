@@ -1,4 +1,4 @@
-"""Transfers a stopping node's bounded-counter rights to a node that keeps running.
+"""Transfers a stopping node's bounded-counter rights to nodes that keep running.
 
 Rights belong to a replica id, and a node has a new id after each start. Rights that a stopped node still holds are
 included in the counter's value, but can't be spent until they are reclaimed. For example, a node holds all rights to a
@@ -6,7 +6,8 @@ stock of 10 and stops. Without the transfer, the other nodes read 10 but reject 
 
 If every node did that, the last node to stop in the evening would hold all rights, and the others could sell nothing
 without it in the morning. A voter therefore keeps its rights if the voters that are off could form a majority. Every
-majority then has a node that kept its rights.
+majority then has a node that kept its rights. A voter that does transfer them evens out the other voters' shares,
+because any of them may be the one that stays off.
 """
 
 import asyncio
@@ -45,9 +46,9 @@ RightsIn = Callable[[Replica, Sequence[EntryKey], Sequence[str]], Mapping[str, M
 
 
 async def transfer_rights(engine: Engine, peers: Collection[str], *, wall_ms: int, will_return: bool = False) -> int:
-    """Transfers this node's bounded-counter rights to the first peer that responds. Returns the number of counters.
+    """Transfers this node's bounded-counter rights to running peers. Returns the number of counters.
 
-    Returns 0 if no peer confirms the transfer. Rights that were not transferred can be reclaimed after a restart.
+    Returns 0 if the transfer is not confirmed. Rights that were not transferred can be reclaimed after a restart.
 
     Args:
         engine: must be drained.
@@ -59,11 +60,14 @@ async def transfer_rights(engine: Engine, peers: Collection[str], *, wall_ms: in
         return 0
     try:
         async with asyncio.timeout(TRANSFER_TIMEOUT_S):
-            if will_return and await _is_majority_off(engine, peers):
+            listed = engine.replica.voter_list().voters if will_return else ()
+            # The voters are asked, because gossip lags. Of two that stop at once, at least one finds the other silent.
+            voters = await replica_ids_of(engine, [peer for peer in peers if peer in listed])
+            if will_return and _is_majority_off(engine, voters):
                 logs.event(_LOG, logging.INFO, "rights.kept", counters=len(rights))
                 return 0
-            if peer := await _transfer_all(engine, peers, rights, wall_ms):
-                logs.event(_LOG, logging.INFO, "rights.handed_on", counters=len(rights), peer=peer)
+            if heirs := await _transfer_all(engine, peers, voters, list(rights), wall_ms):
+                logs.event(_LOG, logging.INFO, "rights.handed_on", counters=len(rights), peer=",".join(heirs))
                 return len(rights)
     except (CommitLost, TimeoutError):
         pass  # a disk failure is logged elsewhere
@@ -71,13 +75,9 @@ async def transfer_rights(engine: Engine, peers: Collection[str], *, wall_ms: in
     return 0
 
 
-async def _is_majority_off(engine: Engine, peers: Collection[str]) -> bool:
-    """Returns whether the voters that are off or stopping, including this drained node, could form a majority.
-
-    The peers are asked, because gossip lags. Of two nodes that stop at once, at least one finds the other silent.
-    """
+def _is_majority_off(engine: Engine, running: Collection[str]) -> bool:
+    """Returns whether the voters that are off or stopping, including this drained node, could form a majority."""
     listed = engine.replica.voter_list()
-    running = await replica_ids_of(engine, [peer for peer in peers if peer in listed.voters])
     return len(listed.voters) - len(running) >= listed.majority
 
 
@@ -89,20 +89,41 @@ async def replica_ids_of(engine: Engine, peers: Sequence[str]) -> dict[str, str]
     return {peer: response.own_replica_id.hex() for peer, response in responses if response is not None}
 
 
-async def _transfer_all(engine: Engine, peers: Iterable[str], rights: dict[EntryKey, int], wall_ms: int) -> str | None:
-    """Transfers the rights. Returns the peer that confirmed them, or None."""
-    key = next(iter(rights))
-    heir = await first_answer(engine, peers, key)
-    if heir is None:
-        return None
-    peer, replica_id = heir
-    for number, counter in enumerate(rights, 1):
-        _transfer(engine, counter, replica_id, wall_ms)
+async def _transfer_all(
+    engine: Engine, peers: Iterable[str], voters: Mapping[str, str], counters: Sequence[EntryKey], wall_ms: int
+) -> list[str]:
+    """Transfers each counter's rights to the `voters` that hold some, or else to the first peer that responds.
+
+    Returns the receivers if all of them confirm.
+    """
+    first = await first_answer(engine, peers, counters[0])
+    if first is None:
+        return []
+    first_peer, first_id = first
+    names = {bytes.fromhex(run): voter for voter, run in voters.items()} | {first_id: first_peer}
+    heirs: set[str] = set()
+    for number, counter in enumerate(counters, 1):
+        rights = rights_in(engine.replica, counter)
+        shares = {run: rights[run] for run, name in names.items() if name in voters and rights.get(run, 0) > 0}
+        amounts = _even_out(shares or {first_id: 0}, own_rights(engine.replica, counter))
+        _transfer(engine, counter, amounts, wall_ms)
+        heirs.update(names[run] for run in amounts)
         if number % AT_ONCE == 0:
             await asyncio.sleep(0)
     await engine.committed()
     # The rights were sent before this request, so a response proves that they arrived. A stopping peer stays silent.
-    return peer if await engine.requests.explain_at(peer, key, timeout_ns=_ASK_TIMEOUT_NS) else None
+    confirmed = await replica_ids_of(engine, sorted(heirs))
+    return list(confirmed) if len(confirmed) == len(heirs) else []
+
+
+def _even_out(shares: Mapping[bytes, int], amount: int) -> dict[bytes, int]:
+    """Divides an amount among the holders of these shares, so that the smallest share becomes as large as possible."""
+    remaining = amount + sum(shares.values())
+    amounts: dict[bytes, int] = {}
+    for run in sorted(shares, key=lambda run: (-shares[run], run)):
+        amounts[run] = max(0, remaining // (len(shares) - len(amounts)) - shares[run])
+        remaining -= shares[run] + amounts[run]
+    return amounts
 
 
 async def first_answer(engine: Engine, peers: Iterable[str], key: EntryKey) -> tuple[str, bytes] | None:
@@ -197,9 +218,9 @@ def held_in(
     return found
 
 
-def _transfer(engine: Engine, key: EntryKey, heir: bytes, wall_ms: int) -> None:
-    operation = Operation("transfer", (heir.hex(), own_rights(engine.replica, key)))
+def _transfer(engine: Engine, key: EntryKey, amounts: Mapping[bytes, int], wall_ms: int) -> None:
+    operations = [Operation("transfer", (heir.hex(), amount)) for heir, amount in amounts.items()]
     try:
-        engine.replica.update(key, [operation], ticket=None, wall_ms=wall_ms)
+        engine.replica.update(key, operations, ticket=None, wall_ms=wall_ms)
     except (CrdtError, ReplicationError) as error:
         logs.event(_LOG, logging.WARNING, "rights.not_handed_on", key=key_text(key.key), reason=str(error))

@@ -143,3 +143,22 @@ async def test_stopping_node_scans_its_counters_in_bounded_steps(monkeypatch: py
     await asyncio.sleep(0)
     assert [counter_rights.AT_ONCE] == [len(list(call.args[1])) for call in scans.call_args_list]
     assert count == await transfer
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [((43, 22, 22), (0, 43, 44)), ((20, 50, 15), (0, 50, 35)), ((20, 0, 15), (0, 0, 35)), ((20, 0, 0), (0, 20, 0))],
+    ids=["equal shares", "unequal shares", "one peer sells", "no peer sells"],
+)
+async def test_stopping_voter_evens_out_the_shares_of_the_voters_that_sell(before, after) -> None:
+    three = engines("a", "b", "c")
+    voters = [Operation("add", (name,)) for name in three]
+    three["a"].replica.update(voters_key(MESH_SYSTEM), voters, ticket=None, wall_ms=1_000)
+    change(three["a"], KEY, "increment", sum(before))
+    for name, amount in zip("bc", before[1:], strict=True):
+        transfer = Operation("transfer", (three[name].replica.replica_id.hex(), amount))
+        three["a"].replica.update(KEY, [transfer], ticket=None, wall_ms=1_000)
+
+    assert 1 == await counter_rights.transfer_rights(three["a"], ["b", "c"], wall_ms=1_000, will_return=True)
+
+    assert after == tuple(own_rights(engine.replica, KEY) for engine in three.values())
