@@ -12,7 +12,7 @@ from simulations.clients.workload import SYSTEM
 from simulations.messages.rights import NodeRights
 from simulations.runs import seats
 from simulations.runs.plan import RunPlan, TaskPlan, WorkloadPlan
-from simulations.runs.run import Run
+from simulations.runs.run import Run, RunOptions, simulate
 from simulations.tasks.actors import VAULT
 from simulations.tasks.stories import Story
 from simulations.voters.choice import stop_in_order
@@ -120,3 +120,7 @@ def test_restarts_switch_the_limit_on_and_off_in_a_running_mesh() -> None:
         restart("n2", 0)
         wait_for(run, lambda: 6 == len(voters_of(run)))
         assert [] == run.cluster.breakages
+
+
+def test_mesh_recovers_from_a_power_cut_before_its_first_full_list_is_on_every_disk() -> None:
+    assert [] == simulate(300754, RunOptions(actors=True, size="mixed")).failures
