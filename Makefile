@@ -98,7 +98,6 @@ test-deep: setup  ## 100,000 examples for each CRDT, half an hour a type; TYPES=
 	$(if $(TYPES)$(BUDGET)$(PART),,$(BIN)/python -m tests.mutations crdts --json --resume .mutations.jsonl)
 
 e2e: setup  ## real nodes on 3, 5 and 9 hosts under faults, over an hour; CELLS='3-*'
-	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m pytest -n logical -m long tests/simulation)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts --durable survivor upgrade rollback faults saturated)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m simulations.large evening)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts.years)

@@ -50,13 +50,14 @@ def main() -> None:
     pins = lowest()
     print(*pins)
     with tempfile.TemporaryDirectory(prefix="lowest-") as folder:
-        subprocess.run([sys.executable, "-m", "venv", folder], check=True)  # noqa: S603
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)  # noqa: S603
         python = str(Path(folder, "bin", "python"))
-        install = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
+        pip = [sys.executable, "-m", "pip", "--python", python]  # the pip of a new environment is older and slower
+        install = [*pip, "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
         Path(folder, "constraints.txt").write_text(constraints(pins))
         install += ["--constraint", str(Path(folder, "constraints.txt"))]
         subprocess.run([*install, f"{ROOT}[{','.join(EXTRAS)}]", *pins, *TOOLS], check=True)  # noqa: S603
-        subprocess.run([python, "-m", "pip", "uninstall", "--quiet", "--yes", "crdtmesh"], check=True)  # noqa: S603
+        subprocess.run([*pip, "uninstall", "--quiet", "--yes", "crdtmesh"], check=True)  # noqa: S603
         tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *TESTS]
         sys.exit(subprocess.run(tests, cwd=ROOT, check=False).returncode)  # noqa: S603
 

@@ -93,9 +93,9 @@ scripts/test.sh
 # The stages with real processes wait for much of their time. Pure computation fills those gaps.
 build_wheel
 background platforms scripts/check_platforms.sh
-background computing "${PYTEST[@]}" -n logical --dist worksteal -m "not long" tests/{simulation,property,attacks} \
+background computing "${PYTEST[@]}" -n logical --dist worksteal tests/{simulation,property,attacks} \
     "${QUICK_SEEDED[@]/#/--ignore=}"
-stage "slow unit tests and seeds" pytest -n 4 --dist worksteal -m slow tests/unit "${QUICK_SEEDED[@]}"
+stage "slow unit tests and seeds" pytest -n 2 --dist worksteal -m slow tests/unit "${QUICK_SEEDED[@]}"
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance

@@ -15,17 +15,13 @@ from simulations.runs.run import RunOptions, execute, simulate
 SECONDS = 20.0
 
 
-def long(*seeds: int) -> list[object]:
-    return [pytest.param(seed, marks=pytest.mark.long) for seed in seeds]
-
-
-@pytest.mark.parametrize("seed", [1, 3, 4, *long(2, 5)])
+@pytest.mark.parametrize("seed", range(1, 6))
 def test_actor_guarantees_hold(seed: int) -> None:
     result = simulate(seed, RunOptions(seconds=SECONDS, actors=True))
     assert [] == result.failures
 
 
-@pytest.mark.parametrize("seed", [7, 16, *long(34)])
+@pytest.mark.parametrize("seed", [7, 16, 34])
 def test_timers_of_instances_keep_firing_under_faults(seed: int) -> None:
     """Only a successful call creates an instance, so these seeds have plans in which many calls succeed."""
     result = simulate(seed, RunOptions(actors=True, size="small"))

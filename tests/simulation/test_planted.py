@@ -1,7 +1,7 @@
 """Each planted bug is caught by a run that passes without the bug.
 
 `python -m simulations mutations` plants all bugs. This file tests those that a scenario or a short history catches
-quickly. `make e2e` adds one bug per file of `simulations/planted` that needs a whole run, and the other bugs' plans.
+quickly, plus one bug per file of `simulations/planted` that needs a whole run.
 """
 
 import pytest
@@ -18,10 +18,7 @@ FOCUSES = {bug.focus.__name__: bug.focus for bug in RUNS if all(bug.focus is not
 
 @pytest.mark.parametrize(
     "planted",
-    [
-        *(bug for bug in BUGS if bug not in RUNS),
-        *(pytest.param(bug, marks=pytest.mark.long) for bug in FIRST.values()),
-    ],
+    [bug for bug in BUGS if bug not in RUNS or bug in FIRST.values()],
     ids=lambda planted: planted.plant.__name__,
 )
 def test_planted_bug_is_caught(planted: Planted) -> None:
@@ -41,7 +38,6 @@ def test_only_the_loss_check_detects_unwritten_deferred_updates() -> None:
     assert {"no_lost_update"} == {failure.partition(":")[0] for failure in failures}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("focus", FOCUSES.values(), ids=FOCUSES)
 def test_focused_plan_keeps_its_promises_without_the_bug(focus: Focus) -> None:
     assert [] == run_focused(1, focus).failures

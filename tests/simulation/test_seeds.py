@@ -71,16 +71,16 @@ def test_same_seeds_are_the_same_runs_under_other_hash_seeds_and_process_counts(
 @pytest.mark.slow
 def test_other_seeds_are_other_runs() -> None:
     options = RunOptions(seconds=5)
-    assert simulate(1, options).trace_hash != simulate(2, options).trace_hash
+    assert simulate(3, options).trace_hash != simulate(4, options).trace_hash
 
 
 @pytest.mark.slow
 def test_observer_sees_what_happens_and_changes_nothing() -> None:
     notes: list[Note] = []
-    result = simulate(5, RunOptions(seconds=10), observer=notes.append)
+    result = simulate(4, RunOptions(seconds=10), observer=notes.append)
     assert {"call", "reply", "datagram", "payload", "persist", "stored", "start"} <= {note.kind for note in notes}
     assert [note.time_ns for note in notes] == sorted(note.time_ns for note in notes)
-    assert simulate(5, RunOptions(seconds=10)).trace_hash == result.trace_hash
+    assert simulate(4, RunOptions(seconds=10)).trace_hash == result.trace_hash
 
 
 def test_plan_shows_the_drawn_parameters() -> None:

@@ -8,6 +8,7 @@ from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.watch import status
+from tests.nursery.node import NurseryNode
 
 
 class Nodes:
@@ -27,7 +28,8 @@ class Nodes:
     async def start(self, name, *arguments, join=(), **environment):
         peers = [word for node in join for word in ("--join", node.gossip)]
         arguments = ("--discovery", "static", *peers, *arguments)
-        node = LocalNode(name, self.folder, cluster=self.cluster, arguments=arguments, environment=environment)
+        kind = LocalNode if environment else NurseryNode
+        node = kind(name, self.folder, cluster=self.cluster, arguments=arguments, environment=environment)
         self.started.append(node)
         await node.start()
         return node
