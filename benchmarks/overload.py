@@ -20,7 +20,7 @@ import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import grpc.aio
 
@@ -50,6 +50,19 @@ _HOSTS: Final = {"go": ("go", build_go), "typescript": ("npm", build_typescript)
 
 Request = Callable[[int], Awaitable[Any]]
 """Makes the request with this number."""
+
+
+class Offered(NamedTuple):
+    """The result of requests at a fixed rate.
+
+    Attributes:
+        outcomes: how many requests were `ok`, `not_applied` and `unknown`.
+        goodput: successes a second. The time includes the draining of the queue after the last request.
+    """
+
+    outcomes: Counter[str]
+    goodput: float
+
 
 system = System("overload")
 
@@ -140,11 +153,12 @@ async def _measure(case: str, address: str, seconds: float) -> dict[str, float]:
             )
             burst = asyncio.create_task(_offer(request, _FACTOR * capacity, burst_s))
             await asyncio.sleep(burst_s + _RECOVERY_S)
-            after = await _offer(request, capacity / 5, seconds)
-            during, beside = await burst, await bystander
+            after = (await _offer(request, capacity / 5, seconds)).outcomes
+            during, goodput = await burst
+            beside = (await bystander).outcomes
     progress(f"overload {case}: capacity {capacity:.0f}/s, burst {dict(during)}, bystander {dict(beside)}")
     return {
-        "of the capacity": during["ok"] / (capacity * burst_s),
+        "of the capacity": goodput / capacity,
         "of failures refused": during["not_applied"] / max(1, during.total() - during["ok"]),
         "of the bystander": beside["ok"] / beside.total(),
         "after the burst": after["ok"] / after.total(),
@@ -179,17 +193,20 @@ async def _capacity(request: Request, seconds: float) -> float:
     return next(numbers) / (time.monotonic() - began_s)
 
 
-async def _offer(request: Request, rate: float, seconds: float) -> Counter[str]:
-    """Makes requests at a fixed rate, however they end. Returns how many were `ok`, `not_applied` and `unknown`."""
+async def _offer(request: Request, rate: float, seconds: float) -> Offered:
+    """Makes requests at a fixed rate, however they end."""
     outcomes: Counter[str] = Counter()
+    busy_s = seconds
 
     async def one(number: int) -> None:
+        nonlocal busy_s
         try:
             await request(number)
         except CallError as error:
             outcomes[error.outcome] += 1
         else:
             outcomes["ok"] += 1
+            busy_s = max(busy_s, time.monotonic() - began_s)
 
     began_s, count = time.monotonic(), max(1, round(rate * seconds))
     async with asyncio.TaskGroup() as group:
@@ -199,4 +216,4 @@ async def _offer(request: Request, rate: float, seconds: float) -> Counter[str]:
             group.create_task(one(number))
     if (late_s := time.monotonic() - began_s - seconds - _TIMEOUT_S) > 1:
         progress(f"overload: the client fell {late_s:.0f} s behind, so it offered less than {rate:.0f}/s")
-    return outcomes
+    return Offered(outcomes, goodput=outcomes["ok"] / busy_s)
