@@ -24,20 +24,23 @@ def encode_lacking(repair: messages.Repair, theirs: CausalContext) -> bytes:
 
 
 def _lacking(state: EntryState, theirs: CausalContext, kept: list[Dot]) -> Any:
-    """Returns the part of a CRDT state that the peer has not applied. Appends the other live dots to `kept`."""
-    data_type, store = state.data_type, state.store
+    """Returns the part of a CRDT state that the peer has not applied. Appends the applied live dots to `kept`.
+
+    If two machines have used one replica id, a dot can be live in two entries (`transfer.lost_parts`). It is in the
+    context of only one of them, and is sent only with that entry. The peer gets the other element from an audit.
+    """
+    data_type, store, context = state.data_type, state.store, state.context
     if type(store) is bytes:
-        store = read_row(store, state.context.table).store
-    if not theirs:
-        return store
-    before = len(kept)
-    live = 0
+        store = read_row(store, context.table).store
+    live = sent = 0
     for dot in data_type.dots(store):
         live += 1
         if dot in theirs:
             kept.append(dot)
-    if len(kept) == before:
+        elif dot in context:
+            sent += 1
+    if sent == live:
         return store
-    if len(kept) - before == live:
+    if not sent:
         return data_type.bottom()
-    return data_type.restrict(store, lambda dot: dot not in theirs)
+    return data_type.restrict(store, lambda dot: dot in context and dot not in theirs)

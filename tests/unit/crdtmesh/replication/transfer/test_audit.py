@@ -158,6 +158,33 @@ def test_event_with_two_contents_converges_to_one_of_them() -> None:
     assert mesh.value("a", LIST) in (("milk",), ("eggs",))
 
 
+@pytest.mark.parametrize("is_new", [True, False])
+def test_dot_that_is_live_in_two_entries_does_not_block_the_repair_of_a_third_replica(is_new: bool) -> None:
+    """Two machines with one replica id use the same dot for different keys, and the audit keeps both elements."""
+    first, second = KEYS[:2]
+    mesh = Mesh("abc", options=ONE_SHARD)
+    if not is_new:
+        mesh.update("c", LIST, add("salt"))
+    mesh.connect("a", "b")
+    mesh.update("a", first, add("milk"))
+    mesh.update("a", second, add("tea"))
+    mesh.drain()
+    shard = mesh.shard("b", first)
+    owner, other = shard.entries.find(first[1:]), shard.entries.find(second[1:])
+    other.store = type(other.store)(other.store.keys | owner.store.keys)
+    shard._mark(other)
+    pass_minutes(mesh, 6)
+    assert "entry_restored" in mesh.alarms("a")
+
+    mesh.connect("a", "c")
+    mesh.drain()
+    assert ("milk",) == mesh.value("c", first)
+    assert "tea" in mesh.value("c", second)
+    pass_minutes(mesh, 6)
+    assert [("milk",)] * 3 == mesh.values(first)
+    assert [("tea", "milk")] * 3 == mesh.values(second)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_lost_entry_is_restored_while_other_entries_are_written(seed: int) -> None:
