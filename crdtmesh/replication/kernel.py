@@ -183,7 +183,8 @@ class Kernel:
                 f"{source} has events of our replica id {self.systems.clock.replica_id.hex()[:8]} that we never "
                 "issued; is this a copied machine or data directory?",
             )
-            self.emit(ReplicaIdNeeded())
+            # This event goes first. The runtime writes in response to the others, and does not retry a refused write.
+            self.events.insert(0, ReplicaIdNeeded())
 
     # --- tickets
 

@@ -82,10 +82,9 @@ async def bench() -> Bench:
     return Bench()
 
 
-async def take_push(bench: Bench) -> None:
-    """Delivers a peer's update, which the node writes to disk without anybody waiting for the commit."""
+def push_of(replica_id: bytes) -> bytes:
     peer = with_all_features(
-        Replica(ReplicationOptions(), node="b", replica_id=b"b" * 16, rng=random.Random(1), now_ns=0, wall_ms=1_000)
+        Replica(ReplicationOptions(), node="b", replica_id=replica_id, rng=random.Random(1), now_ns=0, wall_ms=1_000)
     )
     peer.peer_up("a", now_ns=0)
     peer.update(KEY, (Operation("increment", (1,)),), ticket=None, wall_ms=1_000)
@@ -93,6 +92,12 @@ async def take_push(bench: Bench) -> None:
     peer.persisted(1, now_ns=0)
     outputs += peer.take_outgoing()
     (push,) = [output.payload for output in outputs if isinstance(output, SendTo) and not output.is_repair]
+    return push
+
+
+async def take_push(bench: Bench) -> None:
+    """Delivers a peer's update, which the node writes to disk without anybody waiting for the commit."""
+    push = push_of(b"b" * 16)
     bench.engine.peer_up("b")
     await bench.engine.flushed()
     bench.engine.persisted(bench.written[-1], None)
@@ -100,6 +105,25 @@ async def take_push(bench: Bench) -> None:
     bench.engine.peer_message("b", Channel.REPLICATION, push)
     bench.engine.replica.settle()
     await bench.engine.flushed()
+
+
+async def test_duplicated_replica_id_is_renewed_before_earlier_events_cause_writes(bench: Bench) -> None:
+    engine, replica = bench.engine, bench.engine.replica
+    reactions = KEY._replace(key="reactions")
+
+    def react(key: EntryKey) -> None:
+        if key == KEY:
+            replica.update(reactions, (Operation("increment", (1,)),), ticket=None, wall_ms=1_000)
+
+    engine.hooks.changed = react
+    engine.hooks.identity_needed = lambda: replica.renew_replica_id(b"n" * 16)
+    for peer, replica_id in {"b": b"b" * 16, "copy": replica.replica_id}.items():
+        replica.peer_up(peer, now_ns=0)
+        engine.peer_message(peer, Channel.REPLICATION, push_of(replica_id))
+    engine.woken()
+
+    assert b"n" * 16 == replica.replica_id
+    assert 2 == replica.peek(reactions).value()
 
 
 async def test_a_reply_waits_for_the_disk(bench: Bench) -> None:
