@@ -100,14 +100,14 @@ stage "slow unit tests and seeds" pytest -n 2 --dist worksteal -m slow tests/uni
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
 stage "e2e" e2e tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
+stage "previous release" "$PYTHON" -m tests.previous --part sdk
 stage "stores" e2e tests/stores
+stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
 beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "kubernetes" kubernetes
 stage "example shop" pytest examples/shop
 stage "oldest extras" "$PYTHON" scripts/lowest_extras.py
 stage "web UI" finish web
-stage "previous release" "$PYTHON" -m tests.previous --part sdk
-stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
 stage "editors, sdks" sdks
 stage "oldest dependencies" oldest
 stage "wheel" wheel

@@ -65,5 +65,6 @@ pytest() { "${PYTEST[@]}" "$@"; }
 e2e() {
     local folder
     folder=$(mktemp -d /tmp/tests.XXXXXX)
-    pytest -n 3 --dist worksteal --basetemp "$folder/e2e" "$@" && rm -rf "$folder"
+    pytest -n 3 --dist worksteal --basetemp "$folder/e2e" "$@" || return
+    rm -rf "$folder" & # it can wait a minute for the disk, so the next stage should be one without real nodes
 }
