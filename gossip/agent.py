@@ -283,6 +283,12 @@ class Agent:
         swim.announce_anew(now_ns=driver.now_ns())
         driver.flush()
 
+    def announce_to_all(self) -> None:
+        """Sends this node's tags to each running member directly, because gossip can miss one until a push/pull."""
+        swim, driver = self._active()
+        swim.announce_to_all(now_ns=driver.now_ns())
+        driver.flush()
+
     def broadcast(self, payload: bytes, *, key: str | None = None) -> None:
         """Broadcasts a message, best effort. Each member that receives it emits a `UserMessage` event.
 

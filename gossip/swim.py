@@ -63,6 +63,7 @@ from gossip.packets import Entropy
 from gossip.probing import Prober
 from gossip.refutation import Refuter
 from gossip.rules import Rules
+from gossip.versions import PROTOCOL_CRC, protocol_max
 
 
 class Swim:
@@ -257,6 +258,20 @@ class Swim:
         """
         self._kernel.now_ns = now_ns
         self._refuter.refute(self._kernel.local.incarnation)
+
+    def announce_to_all(self, *, now_ns: int) -> None:
+        """Sends this node's entry to each running member directly. Use it after an urgent change of the metadata.
+
+        Gossip can miss a member until the next push/pull, especially if members have just died, because the packets to
+        them count as transmissions.
+        """
+        kernel = self._kernel
+        kernel.now_ns = now_ns
+        message = encode(kernel.local.announcement())
+        if self._refuter.is_leaving or len(message) > kernel.message_room_bytes:
+            return
+        for member in filter(kernel.is_other_alive, self._members):
+            kernel.send(member.endpoint, [message], crc=protocol_max(member.versions) >= PROTOCOL_CRC)
 
     def move(self, endpoint: Endpoint, *, now_ns: int) -> None:
         """Changes this node's address. Other members treat this like a restart at the new address."""

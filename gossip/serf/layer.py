@@ -232,6 +232,10 @@ class Serf:
         self._swim.announce_anew(now_ns=now_ns)
         self._handle_swim_events(now_ns)
 
+    def announce_to_all(self, *, now_ns: int) -> None:
+        """Sends this node's entry to each member; see `Swim.announce_to_all`."""
+        self._swim.announce_to_all(now_ns=now_ns)
+
     def move(self, endpoint: Endpoint, *, now_ns: int) -> None:
         """Announces another address; see `Swim.move`."""
         self._swim.move(endpoint, now_ns=now_ns)

@@ -151,6 +151,7 @@ class SimulatedGossip:
             self._tag = replace(self._tag, is_read_only=is_announced, has_store_outage=is_announced)
             with contextlib.suppress(GossipError):  # this node has left
                 self.swim.set_meta(encode_tags({TAG: self._tag.encode()}), now_ns=self._clock.monotonic_ns())
+                self.swim.announce_to_all(now_ns=self._clock.monotonic_ns())
             self._settle()
 
     def read_only(self) -> set[str]:

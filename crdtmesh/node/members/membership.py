@@ -154,8 +154,11 @@ class Membership:
 
     def _publish_tag(self, tag: MeshTag) -> None:
         if tag != self._tag:
+            moves_work = tag.is_read_only != self._tag.is_read_only
             self._tag = tag
             self._agent.set_tags({TAG: tag.encode()})
+            if moves_work:
+                self._agent.announce_to_all()
 
     def link_down(self, peer: str, reason: CloseReason, *, heard_ns: int) -> None:
         """Records a closed link, and announces this node again if the peer does not know that it has restarted.

@@ -150,6 +150,22 @@ def test_node_partitioned_during_a_restart_learns_of_it_when_the_member_is_annou
     world.run_until(lambda: seen() == b"second run", within=2)
 
 
+def test_direct_announcement_reaches_a_member_that_gossip_has_missed() -> None:
+    world = World(9)
+    away, *_, last = world.cluster(4)
+    world.run(5)
+    world.cut = lambda a, b: away.local.endpoint in (a, b)
+    world.act(last, lambda now_ns: last.set_meta(b"disk hangs", now_ns=now_ns))
+    world.run(1)
+    world.cut = lambda a, b: False
+    world.run(2)
+    assert b"" == away.member("n4").meta
+
+    world.act(last, lambda now_ns: last.announce_to_all(now_ns=now_ns))
+    world.run(0.1)
+    assert b"disk hangs" == away.member("n4").meta
+
+
 def test_a_restarted_member_gets_its_name_back_at_a_new_address() -> None:
     world = World(10)
     swims = world.cluster(4)
