@@ -251,11 +251,21 @@ class Recovery:
             return not self._is_new or self._smallest_majority == 1
         if not self._is_catching_up:
             return bool(self._reached)
+        if self._has_met_another_mesh():
+            return False
         older, reached = others - self._new, self._reached & others
         length = len(older) + 1
         if reached and len(reached) >= length - length // 2:
             return True
         return (self._is_first(older) or self._has_events_of_all(others)) and (bool(reached) or not self.awaited)
+
+    def _has_met_another_mesh(self) -> bool:
+        """Returns whether this node is new, and a peer that is on neither of its lists has reported unknown voters.
+
+        A voter that already counts toward quorum is then no proof of the right mesh. It may have bootstrapped with this
+        node, without knowing of that peer.
+        """
+        return bool(self.unlisted and self.unlisted & self.awaited & self._unknown_voters.voters())
 
     def _is_first(self, older: frozenset[str]) -> bool:
         """Returns whether the mesh is new, which means that no node has ever counted toward quorum.

@@ -82,6 +82,24 @@ def test_new_nodes_partitioned_from_a_mesh_do_not_bootstrap_another() -> None:
     assert all(acknowledges(mesh, name) for name in "ad")
 
 
+def test_new_node_that_has_met_a_mesh_does_not_bootstrap_another_with_a_node_that_has_not() -> None:
+    mesh = started("abc")
+    mesh.connect_all()
+    work(mesh)
+    start(mesh, "d", "e")
+    link(mesh, "d", "abc")
+    tell(mesh)
+    cut(mesh, "d", "abc")
+    mesh.connect("d", "e")
+    work(mesh)
+    assert not any(acknowledges(mesh, name) for name in "de")
+    assert set("abc") == mesh["d"].replica.voter_list().awaited
+
+    link(mesh, "de", "abc")
+    work(mesh)
+    assert all(acknowledges(mesh, name) for name in "ade")
+
+
 @pytest.mark.slow
 def test_operator_lets_new_nodes_bootstrap_without_a_mesh_that_is_gone() -> None:
     mesh = joined_too_early()
