@@ -479,8 +479,8 @@ class Node:
     def _set_hooks(self) -> None:
         self._engine.hooks.changed = self._entry_changed
         self._engine.hooks.rights_wanted = self._rights.ask
-        self._engine.hooks.caught_up = self._voters.caught_up
-        self._engine.hooks.reconciled = lambda: self._voters.caught_up(MESH_SYSTEM)
+        self._engine.hooks.caught_up = lambda system: self._bootstrapper.register(self._voters.caught_up, system)
+        self._engine.hooks.reconciled = lambda: self._bootstrapper.register(self._voters.caught_up, MESH_SYSTEM)
         self._engine.hooks.offers_changed = self._offers_changed
         self._engine.hooks.read_only = self._went_read_only
         self._engine.hooks.identity_needed = self._renew_replica_id

@@ -322,8 +322,8 @@ class SimulatedNode:
         self.chooser = Chooser(self._removals, own, replace_after_s=REPLACE_AFTER_S)
         hooks = self.engine.hooks
         hooks.changed = self._entry_changed
-        hooks.caught_up = self.voters.caught_up
-        hooks.reconciled = partial(self.voters.caught_up, MESH_SYSTEM)
+        hooks.caught_up = partial(self._bootstrapper.register, self.voters.caught_up)
+        hooks.reconciled = partial(hooks.caught_up, MESH_SYSTEM)
         hooks.offers_changed = self._announcer.announce
         hooks.read_only = lambda reason: world.disk_failed(self.name)
         hooks.identity_needed = self._renew_replica_id

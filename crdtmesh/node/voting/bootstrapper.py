@@ -9,6 +9,10 @@ exchanged, yields, closes its other links, and dials again.
 
 A new node that has had a link to a member knows that a mesh exists, so it does not bootstrap if that member stalls.
 
+A new node may reach two meshes that do not reach each other. If one of them must yield, the node links only to the mesh
+that it met first, because it would carry state between them. It does not become a voter of the mesh that must yield,
+which could then no longer dissolve.
+
 An invited node never bootstraps, and the only single-node mesh that it joins is its inviter's. Without this rule:
 
     n0 sold a ticket to anna, invites n1 and n2, and is switched off. They find each other and form a multi-node
@@ -30,6 +34,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.quorum.bootstrap_status import (
     INVITED,
+    NEW,
     SEVERAL,
     BootstrapStatus,
     single_node_status,
@@ -103,6 +108,10 @@ class Bootstrapper:
         self._lacks_state = needs_peers and self.status.is_new
         # The peers that belonged to a mesh at their latest handshake. Recorded only while this node lacks the state.
         self._members: set[str] = set()
+        # The peers whose links were rejected because they belong to another mesh.
+        self._outsiders: dict[str, BootstrapStatus] = {}
+        # The timers of the registrations that `register` has postponed, by system.
+        self._postponed: dict[str, asyncio.TimerHandle] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._began_s: float | None = None
         self._is_yielding = False
@@ -129,9 +138,19 @@ class Bootstrapper:
             self._search()
 
     def close(self) -> None:
-        """Stops the search for peers."""
-        if self._timer is not None:
-            self._timer.cancel()
+        """Stops the search for peers, and drops the postponed registrations."""
+        self._stop_search()
+        for timer in self._postponed.values():
+            timer.cancel()
+
+    def register(self, add_voter: Callable[[str], None], system: str) -> None:
+        """Calls `add_voter` with a system as soon as no live peer is in a mesh to which this node's mesh must yield."""
+        if (timer := self._postponed.pop(system, None)) is not None:
+            timer.cancel()
+        if any(self.status.yields_to(theirs) and peer in self._peers() for peer, theirs in self._outsiders.items()):
+            self._postponed[system] = asyncio.get_running_loop().call_later(_AGAIN_S, self.register, add_voter, system)
+        else:
+            add_voter(system)
 
     def go_on_without(self, name: str) -> None:
         """Stops waiting for a member or the inviter that an operator has declared permanently gone."""
@@ -195,6 +214,10 @@ class Bootstrapper:
         Returns the reason to reject the link, or "" to accept it.
         """
         theirs, own = status_in(capabilities), self.status
+        self._outsiders.pop(peer, None)
+        if self._would_connect_meshes(peer, theirs):
+            self._outsiders[peer] = theirs
+            return "this new node is linked to another mesh, and one of the two must first dissolve"
         if own.yields_to(theirs):
             if self._bootstrap.is_sole_voter:
                 if not self._is_yielding:
@@ -205,6 +228,7 @@ class Bootstrapper:
             # mesh may have gained voters meanwhile, or its voter may have lost its disk and bootstrapped again.
             may_dissolve = theirs.step < SEVERAL and not self._is_voter_on_new_disk(peer, theirs)
             if may_dissolve or any(own.first_voter == each.first_voter for each in self._linked.values()):
+                self._outsiders[peer] = theirs
                 return f"{own.first_voter!r} must first dissolve its own mesh to join the peer's"
         if own == INVITED != theirs and theirs.step < SEVERAL and peer != self._invitation.by:
             return f"this node waits for {self._invitation.by!r:.64}, which invited it"
@@ -229,6 +253,14 @@ class Bootstrapper:
     def _unlinked(self) -> set[str]:
         return {*self._peers()} - self._linked.keys() - {self._node}
 
+    def _would_connect_meshes(self, peer: str, theirs: BootstrapStatus) -> bool:
+        """Returns whether this node knows no voters, and the peer's mesh must stay apart from that of a linked peer."""
+        replica = self._engine.replica
+        if replica.voter_list().voters:
+            return False
+        others = [self._linked.get(name, NEW) for name in replica.lease.linked_peers() if name != peer]
+        return any(other.yields_to(theirs) or theirs.yields_to(other) for other in others)
+
     def _is_non_voter(self, node: str) -> bool:
         entry = self._engine.replica.read(NON_VOTERS_KEY)
         names = None if entry is None else entry.value()
@@ -252,8 +284,12 @@ class Bootstrapper:
         self._relink()
         self._begin()
 
+    def _stop_search(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
     def _search(self) -> None:
-        self.close()
+        self._stop_search()
         if not self.status.is_new:
             if not self._bootstrap.is_sole_voter:
                 self._invitation.forget()

@@ -1,5 +1,6 @@
 """Which peers a node may link to, based on the bootstrap status of both."""
 
+import asyncio
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -89,6 +90,42 @@ async def test_empty_node_that_needs_peers_lacks_the_state_until_it_has_caught_u
 
     mesh.restart("b")
     assert not bootstrapper_of(mesh, "b", needs_peers=True).lacks_state
+
+
+@pytest.mark.parametrize(("first", "second"), [(OLD, BootstrapStatus()), (BootstrapStatus(), OLD)])
+def test_new_node_carries_no_state_between_two_meshes_if_one_must_yield(first, second) -> None:
+    mesh = Mesh("ab")
+    bootstrapper = bootstrapper_of(mesh, "b")
+    assert "" == bootstrapper.meets("a", first.capabilities())
+    mesh.connect("a", "b")
+
+    assert "another mesh" in bootstrapper.meets("c", second.capabilities())
+    assert "" == bootstrapper.meets("d", first.capabilities())
+    assert "" == bootstrapper.meets("e", NEW.capabilities())
+
+    mesh.disconnect("a", "b")
+    assert "" == bootstrapper.meets("c", second.capabilities())
+
+
+async def test_node_becomes_no_voter_of_a_single_node_mesh_while_a_member_of_a_larger_mesh_is_alive() -> None:
+    mesh = Mesh("ab")
+    founder = mesh["a"].replica.bootstrap
+    founder.create_mesh(wall_ms=mesh.wall_ms)
+    alive = {"a", "c"}
+    bootstrapper = bootstrapper_of(mesh, "b")
+    bootstrapper.meets("a", founder.status().capabilities())
+    bootstrapper.begin(lambda: alive)
+    mesh.connect("a", "b")
+    bootstrapper.meets("c", BootstrapStatus().capabilities())
+    mesh.settle()
+
+    registered = asyncio.Queue()
+    bootstrapper.register(registered.put_nowait, "shop")
+    assert registered.empty()
+
+    alive.remove("c")
+    assert "shop" == await asyncio.wait_for(registered.get(), 30)
+    bootstrapper.close()
 
 
 async def test_single_node_mesh_yields_before_it_accepts_a_link() -> None:
