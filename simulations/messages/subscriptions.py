@@ -105,6 +105,8 @@ class SubscriptionWork(Workload):
         return is_connected and (self._minority_ns < 0 or self._minority_ns + 5 * SECOND_NS < since_ns)
 
     async def _subscribe(self, node: SimulatedNode, _: PendingCalls) -> None:
+        if not self._is_running:
+            return  # the node was paused until after `stop`, so this subscription would get no reader
         began_ns = self._scheduler.now_ns
         if not self._conditions.is_member(node) or len(self._late) >= LATE_MAX or began_ns < self._next_late_ns:
             return
