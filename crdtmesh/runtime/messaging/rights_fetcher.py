@@ -5,9 +5,10 @@ when the counter changes or a link comes up, so an idle mesh does nothing. `coun
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from crdtmesh.common.entry_keys import key_text
 from crdtmesh.crdts.errors import RightsUnreachable
@@ -22,7 +23,7 @@ from crdtmesh.runtime.state.counter_shares import (
     ShareRecord,
     counter_of,
     own_rights,
-    plan_request,
+    plan_requests,
     recorded_counters,
     rights_in,
 )
@@ -41,12 +42,17 @@ _CHECKED_MAX: Final = 128
 _ARRIVAL_NS: Final = 500_000_000
 
 
-class _Request(NamedTuple):
-    """The latest request for a counter. `held` is what the replica `giver` held when it was sent."""
+@dataclass(slots=True)
+class _Round:
+    """The latest requests for a counter. `held` is what each asked replica held when they were sent."""
 
-    giver: bytes
-    held: int
+    held: dict[bytes, int]
+    unanswered: int
     until_ns: int = NEVER_NS
+
+    def is_pending(self, rights: Mapping[bytes, int]) -> bool:
+        """Whether a response or a transfer has yet to arrive."""
+        return self.unanswered > 0 or any(rights.get(giver, 0) == held for giver, held in self.held.items())
 
 
 class RightsFetcher:
@@ -71,7 +77,7 @@ class RightsFetcher:
         self._waits = waits
         self._exchange = exchange
         self._respond = respond
-        self._requests: dict[EntryKey, _Request] = {}
+        self._rounds: dict[EntryKey, _Round] = {}
         self._unchecked: dict[EntryKey, None] = {}
         self._check_ns = 0
         self._started_ns = kernel.now_ns
@@ -113,14 +119,14 @@ class RightsFetcher:
 
     def tick(self, *, now_ns: int) -> None:
         """Ends the waits that are decided, and sends the requests that are due."""
-        self._requests = {counter: each for counter, each in self._requests.items() if now_ns < each.until_ns}
+        self._rounds = {counter: each for counter, each in self._rounds.items() if now_ns < each.until_ns}
         for counter in list(self._waits.waiting):
             self._serve_waits(counter)
         if now_ns < self._check_ns:
             return
         self._check_ns = now_ns + _CHECK_NS
         if self._kernel.gate.is_open:
-            in_flight = sum(each.until_ns == NEVER_NS for each in self._requests.values())
+            in_flight = sum(each.unanswered for each in self._rounds.values())
             for counter in list(islice(self._unchecked, max(0, _CHECKED_MAX - in_flight))):
                 del self._unchecked[counter]
                 if not self._check_share(counter):
@@ -199,28 +205,31 @@ class RightsFetcher:
         return True
 
     def _request(self, counter: EntryKey, peers: Mapping[str, bytes], needed: int) -> bool:
-        """Sends a request for rights if one is useful. Returns whether a request for the counter is in progress."""
+        """Sends the requests for rights that are useful. Returns whether a request for the counter is in progress."""
         own_id = self._replica.replica_id
         rights = rights_in(self._replica, counter)
-        last = self._requests.get(counter)
-        if last is not None and (last.until_ns == NEVER_NS or rights.get(last.giver, 0) == last.held):
+        last = self._rounds.get(counter)
+        if last is not None and last.is_pending(rights):
             return True
         record = ShareRecord(self._replica, counter, self._kernel.wall_ms)
         held = {peer: rights.get(each, 0) for peer, each in peers.items() if rights.get(each) or record.is_user(peer)}
         placed = {peer: record.placed(peer, peers[peer]) for peer in held}
         target = record.owed(self._node) if record.placed(self._node, own_id) else None
-        planned = plan_request(own_rights(self._replica, counter) - needed, held, placed, target)
-        if planned is None:
+        demands = plan_requests(own_rights(self._replica, counter) - needed, held, placed, target)
+        if not demands:
             return False
-        peer, demand = planned
-        if placed[peer] and self._exchange.is_identifying:
+        if self._exchange.is_identifying and any(placed[peer] for peer in demands):
             return True  # a peer that has yet to respond may have rights that nobody placed
-        self._requests[counter] = _Request(peers[peer], held[peer])
-        self._exchange.send(peer, RightsRequest(counter, own_id, demand).encode(), partial(self._answered, counter))
+        self._rounds[counter] = _Round({peers[peer]: held[peer] for peer in demands}, unanswered=len(demands))
+        for peer, demand in demands.items():
+            self._exchange.send(peer, RightsRequest(counter, own_id, demand).encode(), partial(self._answered, counter))
         return True
 
     def _answered(self, counter: EntryKey) -> None:
-        self._requests[counter] = self._requests[counter]._replace(until_ns=self._kernel.now_ns + _ARRIVAL_NS)
+        last = self._rounds[counter]
+        last.unanswered -= 1
+        if not last.unanswered:
+            last.until_ns = self._kernel.now_ns + _ARRIVAL_NS
 
 
 def _unreachable(

@@ -183,3 +183,23 @@ def plan_request(
     if not able:
         return None
     return max(able, key=lambda peer: (free[peer], peer)), demand
+
+
+def plan_requests(
+    balance: int, peers: Mapping[str, int], placed: Mapping[str, int], target: int | None = None
+) -> dict[str, Demand]:
+    """Repeats `plan_request` until the waiting decrements are covered. Returns the demand for each peer.
+
+    The requests are sent together. One after another, a sale of the last items would time out in a large or slow mesh.
+    """
+    demands: dict[str, Demand] = {}
+    held = dict(peers)
+    while (planned := plan_request(balance, held, placed, target)) is not None:
+        peer, demand = planned
+        demands[peer] = demand
+        granted = demand.granted(held[peer], placed=placed.get(peer, 0))
+        held[peer] -= granted
+        balance += granted
+        if balance >= 0:
+            break
+    return demands

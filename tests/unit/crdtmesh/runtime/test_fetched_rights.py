@@ -7,7 +7,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.refusals import for_caller
-from crdtmesh.runtime.state.counter_shares import PRUNED_USERS_MIN, ShareRecord, plan_request
+from crdtmesh.runtime.state.counter_shares import PRUNED_USERS_MIN, ShareRecord, plan_request, plan_requests
 from crdtmesh.sdk.errors import InsufficientRights, RightsUnreachable, SoldOut, error_for
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node, Reply, definition, deliver, link_voters, run, unlink
 
@@ -56,6 +56,15 @@ def test_first_sale_fetches_its_rights_and_a_share(shop, amount, share):
     settle(*shop)
     assert till.reply(sale)
     assert [share, share] == [held(office), held(till)]
+
+
+@pytest.mark.parametrize(
+    ("lacking", "needed"),
+    [(0, {"a": 0}), (30, {"a": 30}), (35, {"a": 35, "b": 5}), (99, {"a": 99, "b": 69, "placed": 49})],
+)
+def test_sale_asks_just_the_peers_that_it_needs_in_one_round(lacking, needed):
+    demands = plan_requests(-lacking, {"a": 30, "b": 20, "placed": 40, "empty": 0}, {"placed": 40})
+    assert needed == {peer: demand.needed for peer, demand in demands.items()}
 
 
 def test_pipelined_turns_wait_for_rights_and_run_once(shop):
