@@ -82,6 +82,8 @@ class StrandedRights:
         self._owners = RunOwners((), (), {})
         # The rights and debts of the runs that no member owns, by counter.
         self._unowned: dict[EntryKey, dict[str, int]] = {}
+        # Ended runs that a run on no list has claimed. They wait until all members have listed their runs.
+        self._with_unknown_heir: set[str] = set()
         self._unchecked: dict[EntryKey, None] = {}
         self._has_counters = False
         self._checking = asyncio.Lock()
@@ -137,10 +139,13 @@ class StrandedRights:
         found = {}
         if self._node in self._enrolled():  # a joining node may not know all members yet
             for counter, rights in self._unowned.items():
-                ended = {run: amount for run, amount in rights.items() if self._owners.has_ended(run)}
+                ended = {run: amount for run, amount in rights.items() if self._may_free(run)}
                 if sum(ended.values()) > 0:
                     found[counter] = ended
         return found
+
+    def _may_free(self, run: str) -> bool:
+        return self._owners.has_ended(run) and not (run in self._with_unknown_heir and self._owners.awaited)
 
     def _names(self, runs: Collection[str]) -> list[str]:
         return sorted({self._owners.name_of(run) for run in runs} - {""})
@@ -201,16 +206,26 @@ class StrandedRights:
         """Frees the stranded rights of up to `COUNTERS_PER_REQUEST_MAX` counters; see `ClusterView.reclaim`."""
         async with self._checking:
             await self._catch_up()
-            stranded = self._stranded()
-            remaining = sorted(stranded)[request.skip :]
-            batch = {counter: stranded[counter] for counter in remaining[:COUNTERS_PER_REQUEST_MAX]}
-            response = self._response(batch)
-            response.remaining = len(remaining) - len(batch)
-            if batch and not request.dry_run:
-                await self._free(batch)
-                logs.event(_LOG, logging.INFO, "rights.freed", counters=len(batch))
-                self._unchecked.update(dict.fromkeys(batch))
-                await self._check()
+            try:
+                return await self._reclaim_batch(request)
+            except (NotAgreed, LevelUnreached) as error:
+                message = f"some stock may not have been freed ({error}); run the command again"
+                raise Failed(ErrorCode.TIMEOUT, message, Outcome.UNKNOWN) from None
+
+    async def _reclaim_batch(self, request: ReclaimRequest) -> ReclaimResponse:
+        stranded = self._stranded()
+        remaining = sorted(stranded)[request.skip :]
+        batch = {counter: stranded[counter] for counter in remaining[:COUNTERS_PER_REQUEST_MAX]}
+        response = self._response(batch)
+        response.remaining = len(remaining) - len(batch)
+        if request.dry_run or not batch:
+            return response
+        calls = PendingCalls(self._engine)
+        runs = sorted({run for rights in batch.values() for run in rights})
+        if unclaimed := [run for run in runs if not await self._claim(calls, run)]:
+            self._with_unknown_heir.update(unclaimed)
+            return await self._reclaim_batch(request)
+        await self._free(calls, batch)
         return response
 
     async def _catch_up(self) -> None:
@@ -233,7 +248,7 @@ class StrandedRights:
     def _response(self, batch: Mapping[EntryKey, Mapping[str, int]]) -> ReclaimResponse:
         owners = self._owners
         unowned = [each for rights in self._unowned.values() for each in rights.items()]
-        undecided = sum(amount for run, amount in unowned if amount > 0 and not owners.has_ended(run))
+        undecided = sum(amount for run, amount in unowned if amount > 0 and not self._may_free(run))
         return ReclaimResponse(
             counters=[
                 StrandedCounter(system=key.system, key=key.key, amount=sum(rights.values()), nodes=self._names(rights))
@@ -243,24 +258,26 @@ class StrandedRights:
             awaited=sorted(owners.awaited) if undecided else (),
         )
 
-    async def _free(self, batch: Mapping[EntryKey, Mapping[str, int]]) -> None:
-        calls = PendingCalls(self._engine)
-        try:
-            for run in sorted({run for rights in batch.values() for run in rights}):
-                await self._claim(calls, run)
-            await reclaim_runs(calls, [(counter, list(rights)) for counter, rights in batch.items()])
-            await self._engine.requests.confirm_applied(timeout_ns=_CATCH_UP_NS)
-        except (NotAgreed, LevelUnreached) as error:
-            message = f"some stock may not have been freed ({error}); run the command again"
-            raise Failed(ErrorCode.TIMEOUT, message, Outcome.UNKNOWN) from None
+    async def _free(self, calls: PendingCalls, batch: Mapping[EntryKey, Mapping[str, int]]) -> None:
+        await reclaim_runs(calls, [(counter, list(rights)) for counter, rights in batch.items()])
+        await self._engine.requests.confirm_applied(timeout_ns=_CATCH_UP_NS)
+        logs.event(_LOG, logging.INFO, "rights.freed", counters=len(batch))
+        self._unchecked.update(dict.fromkeys(batch))
+        await self._check()
 
-    async def _claim(self, calls: PendingCalls, run: str) -> None:
-        """Makes this run the heir of an ended run, or of the last heir in the chain of claims on it."""
+    async def _claim(self, calls: PendingCalls, run: str) -> bool:
+        """Makes this run the heir of an ended run, or of the last heir in the chain of claims on it.
+
+        Returns False if an heir is on no list, so that it may belong to a member that is off.
+        """
         own = self._engine.replica.replica_id.hex()
         followed = {run}
         while (heir := await heir_of(self._engine, calls, run)) != own:
-            if heir in followed or not (heir in self._runs or self._owners.has_ended(heir)):
-                node = self._owners.owned.get(heir) or " or ".join(sorted(self._owners.awaited)) or "another node"
+            if heir in followed or (heir in self._owners.owned and heir not in self._runs):
+                node = self._owners.owned.get(heir, "another node")
                 raise ReclaimBusy(f"{node:.200} has begun to free this stock; run the command there")
+            if not (heir in self._runs or self._owners.has_ended(heir)):
+                return False
             followed.add(heir)
             run = heir
+        return True

@@ -134,3 +134,21 @@ async def test_run_that_another_member_has_claimed_is_freed_only_after_that_memb
 
     await tracker(nodes["a"], "a", "c").reclaim(ReclaimRequest())
     assert 10 == own_rights(nodes["a"].replica, KEY)
+
+
+async def test_run_whose_heir_may_be_an_absent_member_does_not_block_the_other_stock() -> None:
+    nodes = await mesh("a", "b", "c")
+    office, other = nodes["a"], "ee" * 16
+    for name, run, amount in [("till", REMOVED, 10), ("kiosk", other, 5)]:
+        record(office, name, run)
+        give(office, KEY, run, amount)
+    await asyncio.sleep(0)
+    await heir_of(nodes["b"], PendingCalls(nodes["b"]), REMOVED)  # no list has the run of b
+
+    response = await tracker(office, "a", "c").reclaim(ReclaimRequest())
+    assert [5] == [counter.amount for counter in response.counters]
+    assert (10, ["c"]) == (response.undecided, response.awaited)
+    assert 5 == own_rights(office.replica, KEY)
+
+    await tracker(office, "a").reclaim(ReclaimRequest())
+    assert 15 == own_rights(office.replica, KEY)
