@@ -184,7 +184,8 @@ def _stale(existing: Collection[kept_calls_pb2.KeptCall], wanted: Collection[Sch
     """Yields the ids of the controller's schedules that no activator specifies, and of duplicates in a pool."""
     seen: set[Schedule] = set()
     for call in sorted(existing, key=lambda call: call.id):
-        if call.by == _MAKER:
+        # A row without times is a single occurrence, which is pending or a dead letter.
+        if call.by == _MAKER and call.times:
             matching = {schedule for schedule in wanted if schedule.matches(call)}
             if matching <= seen:
                 yield call.id

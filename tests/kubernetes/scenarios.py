@@ -64,7 +64,7 @@ async def invoke(service: str, actor: str, action: str) -> object:
 
 async def schedules() -> list[str]:
     async with Client(f"tls:{SERVICE}:9980") as client:
-        return [call.times for call in await client.kept_calls() if call.kind == "schedule"]
+        return [call.times for call in await client.kept_calls() if call.kind == "schedule" and call.times]
 
 
 async def is_gone(bed: Bed, plural: str, name: str) -> None:
