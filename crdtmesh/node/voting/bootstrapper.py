@@ -10,8 +10,8 @@ exchanged, yields, closes its other links, and dials again.
 A new node that has had a link to a member knows that a mesh exists, so it does not bootstrap if that member stalls.
 
 A new node may reach two meshes that do not reach each other. If one of them must yield, the node links only to the mesh
-that it met first, because it would carry state between them. It does not become a voter of the mesh that must yield,
-which could then no longer dissolve.
+that it met first, so that it carries no state between them. It does not become a voter of the mesh that must yield,
+because a mesh with two voters cannot dissolve.
 
 An invited node never bootstraps, and the only single-node mesh that it joins is its inviter's. Without this rule:
 
