@@ -117,7 +117,7 @@ class VoterChoice(Workload):
         self._has_evenings = plan.faults.has_evenings
         self._has_formed = self._is_stopped = False
         self._stopping: list[SimulatedNode] = []
-        # Nodes whose disks may lack the first full list. After a crash, they start with a list from the formation.
+        # Nodes whose disks may lack the first full lists. After a crash, they start with lists from the formation.
         self._unsynced: dict[str, SimulatedNode] = {}
         self._counts: Counter[str] = Counter()
         self._violations: list[str] = []
@@ -196,14 +196,15 @@ class VoterChoice(Workload):
 
     def _check_list(self, node: SimulatedNode, voters: Sequence[str]) -> None:
         cluster, size = self._cluster, _size(self._cluster)
-        if len(voters) >= size and node.replica.is_settled:
+        former = _former_members(cluster, node)
+        if len(voters) >= size and not former and node.replica.is_settled:
             self._unsynced.pop(node.name, None)
         has_crashed_unsynced = self._unsynced.get(node.name, node) is not node
         is_too_short = len(voters) < size and not has_crashed_unsynced
         is_too_long = self._is_calm and len(voters) > size + 1
         if is_too_short or is_too_long or cluster.non_voters.intersection(voters):
             self._violate(f"{node.name} has the voters {voters}")
-        if former := _former_members(cluster, node):
+        if former and not has_crashed_unsynced:
             self._violate(f"{node.name} does not count {former} as members")
 
     def _check_one_at_a_time(self) -> None:

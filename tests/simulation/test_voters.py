@@ -5,6 +5,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+import pytest
+
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.rights.counter_rights import held
 from crdtmesh.replication.outputs import EntryKey
@@ -122,5 +124,6 @@ def test_restarts_switch_the_limit_on_and_off_in_a_running_mesh() -> None:
         assert [] == run.cluster.breakages
 
 
-def test_mesh_recovers_from_a_power_cut_before_its_first_full_list_is_on_every_disk() -> None:
-    assert [] == simulate(300754, RunOptions(actors=True, size="mixed")).failures
+@pytest.mark.parametrize("seed", [300754, 303049], ids=["voters", "non-voters"])
+def test_mesh_recovers_from_a_power_cut_before_its_first_full_list_is_on_every_disk(seed: int) -> None:
+    assert [] == simulate(seed, RunOptions(actors=True, size="mixed")).failures
