@@ -443,6 +443,7 @@ class Node:
             self._engine,
             config.name,
             relink=self._relink,
+            reopen=self._reopen_link,
             invitation=Invitation(config.identity.inviter(config.name)),
             search_s=search_s(config, mesh_exists=storage.pool_has_voter),
             is_empty=not replica.systems(),
@@ -530,7 +531,7 @@ class Node:
             self._bootstrapper,
             self._storage.store,
             send=self._send,
-            reopen=lambda peer: self._links.reopen(peer),  # noqa: PLW0108 - the manager is created below
+            reopen=self._reopen_link,
             admit=self._engine.peer_up,
             refuse=self._disk_refused,
         )
@@ -637,6 +638,9 @@ class Node:
         members = self._membership
         self._announcer.members_changed(members.starts(), members.abilities(), members.read_only(), members.lost())
         self._stranded.members_changed()
+
+    def _reopen_link(self, peer: str) -> None:
+        self._links.reopen(peer)
 
     def _relink(self) -> None:
         self._links.set_peers({})

@@ -315,6 +315,7 @@ class SimulatedNode:
             self.engine,
             self.name,
             relink=self._relink,
+            reopen=lambda peer: self.links.reopen(peer),  # noqa: PLW0108 - the manager is created below
             invitation=invitation,
             needs_peers=not self.votes,
         )

@@ -7,7 +7,7 @@ import pytest
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run
 from simulations.runs.seats import take
-from simulations.world.partitions import around
+from simulations.world.partitions import around, between
 from simulations.world.scheduler import SECOND_NS
 
 
@@ -18,23 +18,56 @@ def test_single_node_writes_a_register_two_seconds_after_its_start() -> None:
         assert 2 * SECOND_NS > mesh.scheduler.now_ns
 
 
-@pytest.mark.parametrize("seed", [1, 2], ids=["meets the emptied node first", "meets the mesh first"])
-def test_new_node_does_not_carry_the_writes_of_an_emptied_node_into_the_mesh(seed: int) -> None:
-    with closing(Run(RunPlan(seed=seed, nodes=3, faulty_ns=0))) as mesh:
-        cluster = mesh.cluster
-        mesh.start()
-        mesh.advance(5)
-        assert (True, "anna") == take(mesh, "n2", None, "anna")
-        cluster.crash("n1", wipe=True)
-        partition = around("n1", cluster.names)
-        cluster.network.cut(partition)
-        cluster.restart("n1")
-        assert (True, "bert") == take(mesh, "n1", None, "bert")
+def sell_twice(mesh):
+    """Sells a seat in the mesh, and again on n1, which has lost its disk. Returns the partition around n1."""
+    cluster = mesh.cluster
+    mesh.start()
+    mesh.advance(5)
+    assert (True, "anna") == take(mesh, "n2", None, "anna")
+    cluster.crash("n1", wipe=True)
+    partition = around("n1", cluster.names)
+    cluster.network.cut(partition)
+    cluster.restart("n1")
+    assert (True, "bert") == take(mesh, "n1", None, "bert")
+    return partition
 
-        new = cluster.join()
+
+def assert_one_mesh_with_the_first_sale(mesh):
+    names = mesh.cluster.names
+    assert {(True, "anna")} == {take(mesh, name, "anna", "anna") for name in names}
+    assert set(names) == set(mesh.cluster.nodes["n2"].replica.voter_list().voters)
+
+
+@pytest.mark.parametrize(
+    ("count", "seed"),
+    [(1, 1), (1, 2), (2, 3)],
+    ids=["meets the emptied node first", "meets the mesh first", "two meet each other first"],
+)
+def test_new_node_does_not_carry_the_writes_of_an_emptied_node_into_the_mesh(count: int, seed: int) -> None:
+    with closing(Run(RunPlan(seed=seed, nodes=3, faulty_ns=0))) as mesh:
+        partition = sell_twice(mesh)
+
+        for _ in range(count):
+            mesh.cluster.join()
         mesh.advance(5)
-        cluster.network.heal(partition)
+        mesh.cluster.network.heal(partition)
         mesh.advance(20)
 
-        assert [(True, "anna")] * 4 == [take(mesh, name, "anna", "anna") for name in cluster.names]
-        assert new in cluster.nodes["n2"].replica.voter_list().voters
+        assert_one_mesh_with_the_first_sale(mesh)
+
+
+@pytest.mark.parametrize(("count", "seed"), [(1, 1), (2, 3)])
+def test_new_nodes_beside_an_emptied_node_join_the_mesh_after_it_has_yielded(count: int, seed: int) -> None:
+    with closing(Run(RunPlan(seed=seed, nodes=3, faulty_ns=0))) as mesh:
+        cluster = mesh.cluster
+        partition = sell_twice(mesh)
+
+        beside_n1 = [cluster.join() for _ in range(count)]
+        beside_the_mesh = cluster.join()
+        chain = between(beside_n1, ["n2", "n3"]) + between([beside_the_mesh], ["n1"])
+        cluster.network.cut(chain)
+        mesh.advance(5)
+        cluster.network.heal(partition + chain)
+        mesh.advance(30)
+
+        assert_one_mesh_with_the_first_sale(mesh)

@@ -10,8 +10,9 @@ exchanged, yields, closes its other links, and dials again.
 A new node that has had a link to a member knows that a mesh exists, so it does not bootstrap if that member stalls.
 
 A new node may reach two meshes that do not reach each other. If one of them must yield, the node links only to the mesh
-that it met first, so that it carries no state between them. It does not become a voter of the mesh that must yield,
-because a mesh with two voters cannot dissolve.
+that it met first, so that it carries no state between them. While it joins a single-node mesh, it has no links to other
+new nodes either, because they may be joining the other mesh. A mesh with two voters cannot dissolve, so a node becomes
+the second voter only after the hellos of the live members have shown no mesh to yield to.
 
 An invited node never bootstraps, and the only single-node mesh that it joins is its inviter's. Without this rule:
 
@@ -23,6 +24,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
@@ -59,6 +61,9 @@ UNLINKED_S: Final = 10.0
 # Search time of a node whose database shows that the mesh exists. Its voters may still be loading their stores.
 EXISTING_MESH_S: Final = 60.0
 
+# How long a new node expects a voter list after a member's hello. None arrives if that member's mesh has dissolved.
+_VOTER_LIST_S: Final = 10.0
+
 _AGAIN_S: Final = 0.05
 _SELDOM_S: Final = 1.0
 
@@ -75,6 +80,7 @@ class Bootstrapper:
 
     Args:
         relink: closes all links and dials again.
+        reopen: closes the link to one peer and dials again.
         invitation: the invitation with which this node joined, if any.
         search_s: how long to search for peers; 0 if there is no way to find any.
         is_empty: whether this node started without state.
@@ -90,6 +96,7 @@ class Bootstrapper:
         node: str,
         *,
         relink: Callable[[], None],
+        reopen: Callable[[str], None] = lambda _: None,
         invitation: Invitation | None = None,
         search_s: float = DISCOVERY_WAIT_S,
         is_empty: bool = True,
@@ -101,6 +108,7 @@ class Bootstrapper:
         self._node = node
         self._peers: Callable[[], Collection[str]] = tuple
         self._relink = relink
+        self._reopen = reopen
         self._invitation = invitation or Invitation()
         self._search_s = search_s
         self._awaits_state = is_empty
@@ -114,6 +122,7 @@ class Bootstrapper:
         self._postponed: dict[str, asyncio.TimerHandle] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._began_s: float | None = None
+        self._joins_until_s = -math.inf
         self._is_yielding = False
         engine.replica.lease.expect_voters()
 
@@ -144,13 +153,16 @@ class Bootstrapper:
             timer.cancel()
 
     def register(self, add_voter: Callable[[str], None], system: str) -> None:
-        """Calls `add_voter` with a system as soon as no live peer is in a mesh to which this node's mesh must yield."""
+        """Calls `add_voter` with a system as soon as this node's mesh is not expected to yield."""
         if (timer := self._postponed.pop(system, None)) is not None:
             timer.cancel()
-        if any(self.status.yields_to(theirs) and peer in self._peers() for peer, theirs in self._outsiders.items()):
+        has_dissolved = timer is not None and not self._voters
+        if has_dissolved or self._may_have_to_yield():
             self._postponed[system] = asyncio.get_running_loop().call_later(_AGAIN_S, self.register, add_voter, system)
-        else:
-            add_voter(system)
+            return
+        add_voter(system)
+        if timer is not None:
+            self._engine.wake()
 
     def go_on_without(self, name: str) -> None:
         """Stops waiting for a member or the inviter that an operator has declared permanently gone."""
@@ -217,7 +229,7 @@ class Bootstrapper:
         self._outsiders.pop(peer, None)
         if self._would_connect_meshes(peer, theirs):
             self._outsiders[peer] = theirs
-            return "this new node is linked to another mesh, and one of the two must first dissolve"
+            return "this new node is joining a mesh, and the peer may belong to another mesh"
         if own.yields_to(theirs):
             if self._bootstrap.is_sole_voter:
                 if not self._is_yielding:
@@ -227,12 +239,16 @@ class Bootstrapper:
             # This node is in a mesh whose only voter is another node, and only that voter may dissolve the mesh. The
             # mesh may have gained voters meanwhile, or its voter may have lost its disk and bootstrapped again.
             may_dissolve = theirs.step < SEVERAL and not self._is_voter_on_new_disk(peer, theirs)
-            if may_dissolve or any(own.first_voter == each.first_voter for each in self._linked.values()):
+            # A link to another non-voter is no reason to wait, because its list may be just as outdated.
+            reaches_voter = any(name in self._linked for name in self._voters if name != peer)
+            if may_dissolve or reaches_voter:
                 self._outsiders[peer] = theirs
                 return f"{own.first_voter!r} must first dissolve its own mesh to join the peer's"
         if own == INVITED != theirs and theirs.step < SEVERAL and peer != self._invitation.by:
             return f"this node waits for {self._invitation.by!r:.64}, which invited it"
         self._linked[peer] = theirs
+        if not (theirs.is_new or self._voters):
+            self._begin_to_join(theirs)
         if theirs.is_new:
             self._members.discard(peer)
         elif own.is_new or self.lacks_state:
@@ -253,12 +269,33 @@ class Bootstrapper:
     def _unlinked(self) -> set[str]:
         return {*self._peers()} - self._linked.keys() - {self._node}
 
-    def _would_connect_meshes(self, peer: str, theirs: BootstrapStatus) -> bool:
-        """Returns whether this node knows no voters, and the peer's mesh must stay apart from that of a linked peer."""
-        replica = self._engine.replica
-        if replica.voter_list().voters:
+    @property
+    def _voters(self) -> Sequence[str]:
+        return self._engine.replica.voter_list().voters
+
+    def _begin_to_join(self, mesh: BootstrapStatus) -> None:
+        loop = asyncio.get_running_loop()
+        self._joins_until_s = loop.time() + _VOTER_LIST_S
+        for peer, theirs in self._linked.items():
+            if mesh.first_voter and theirs.is_new:
+                loop.call_soon(self._reopen, peer)
+
+    def _may_have_to_yield(self) -> bool:
+        """Returns whether a live member is, or may be, in a mesh to which the only voter of this mesh must yield."""
+        own = self.status
+        if not own.first_voter or self._bootstrap.is_sole_voter:
             return False
-        others = [self._linked.get(name, NEW) for name in replica.lease.linked_peers() if name != peer]
+        if self._searched_s < UNLINKED_S and self._unlinked:
+            return True
+        return any(own.yields_to(theirs) and peer in self._peers() for peer, theirs in self._outsiders.items())
+
+    def _would_connect_meshes(self, peer: str, theirs: BootstrapStatus) -> bool:
+        """Returns whether this node awaits a mesh's voter list, and the peer must stay apart from that mesh."""
+        if self._voters or asyncio.get_running_loop().time() >= self._joins_until_s:
+            return False
+        others = [self._linked.get(name, NEW) for name in self._engine.replica.lease.linked_peers() if name != peer]
+        if theirs.is_new:
+            return any(other.first_voter for other in others)
         return any(other.yields_to(theirs) or theirs.yields_to(other) for other in others)
 
     def _is_non_voter(self, node: str) -> bool:
@@ -270,7 +307,7 @@ class Bootstrapper:
         """Returns whether the only voter of this node's mesh is this peer, and has founded the peer's mesh too."""
         _, _, disk_tag = theirs.first_voter.rpartition(".")
         is_founder = theirs == single_node_status(peer, theirs.step, disk_tag)
-        return is_founder and peer in self._engine.replica.voter_list().voters
+        return is_founder and peer in self._voters
 
     def _yield_to(self, peer: str) -> None:
         self._is_yielding = False

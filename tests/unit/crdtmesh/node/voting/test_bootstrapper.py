@@ -22,6 +22,7 @@ def bootstrapper_of(mesh: Mesh, name: str, invitation: Invitation | None = None,
     replica = mesh[name].replica
     engine: Any = SimpleNamespace(
         replica=replica,
+        wake=mesh.settle,
         create_mesh=lambda: replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms),
         dissolve_mesh=lambda: replica.bootstrap.dissolve_mesh(wall_ms=mesh.wall_ms),
     )
@@ -93,7 +94,7 @@ async def test_empty_node_that_needs_peers_lacks_the_state_until_it_has_caught_u
 
 
 @pytest.mark.parametrize(("first", "second"), [(OLD, BootstrapStatus()), (BootstrapStatus(), OLD)])
-def test_new_node_carries_no_state_between_two_meshes_if_one_must_yield(first, second) -> None:
+async def test_new_node_carries_no_state_between_two_meshes_if_one_must_yield(first, second) -> None:
     mesh = Mesh("ab")
     bootstrapper = bootstrapper_of(mesh, "b")
     assert "" == bootstrapper.meets("a", first.capabilities())
@@ -101,7 +102,8 @@ def test_new_node_carries_no_state_between_two_meshes_if_one_must_yield(first, s
 
     assert "another mesh" in bootstrapper.meets("c", second.capabilities())
     assert "" == bootstrapper.meets("d", first.capabilities())
-    assert "" == bootstrapper.meets("e", NEW.capabilities())
+    rejects_new_peer = bool(bootstrapper.meets("e", NEW.capabilities()))
+    assert (first == OLD) == rejects_new_peer
 
     mesh.disconnect("a", "b")
     assert "" == bootstrapper.meets("c", second.capabilities())
@@ -147,6 +149,28 @@ async def test_replica_of_a_single_node_mesh_leaves_yielding_to_the_voter() -> N
     assert "" == laptop.meets("c", BootstrapStatus().capabilities()), "accepted, because a's mesh may have grown"
     assert "" == laptop.meets("a", mesh["a"].replica.bootstrap.status().capabilities())
     assert "first" in laptop.meets("d", BootstrapStatus().capabilities()), "refused, because a is linked and alone"
+
+
+@pytest.mark.parametrize("member", ["a", "d"], ids=["the first voter", "a later voter"])
+async def test_two_replicas_of_a_single_node_mesh_rejoin_it_after_it_has_grown_in_their_absence(member) -> None:
+    mesh = Mesh("ab")
+    mesh["a"].replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
+    mesh.connect_all()
+    mesh.settle()
+    laptop = bootstrapper_of(mesh, "b")
+    assert "" == laptop.meets("other-laptop", laptop.capabilities())
+
+    assert "" == laptop.meets(member, BootstrapStatus().capabilities())
+
+
+async def test_new_node_stops_waiting_for_the_voter_list_of_a_dissolved_mesh(monkeypatch) -> None:
+    monkeypatch.setattr("crdtmesh.node.voting.bootstrapper._VOTER_LIST_S", 0.0)
+    mesh = Mesh("ab")
+    bootstrapper = bootstrapper_of(mesh, "b")
+    bootstrapper.meets("a", OLD.capabilities())
+    mesh.connect("a", "b")
+
+    assert "" == bootstrapper.meets("c", BootstrapStatus().capabilities())
 
 
 async def test_replica_of_a_single_node_mesh_accepts_its_voter_after_that_has_lost_its_disk() -> None:
