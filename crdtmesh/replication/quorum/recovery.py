@@ -251,8 +251,10 @@ class Recovery:
             return not self._is_new or self._smallest_majority == 1
         if not self._is_catching_up:
             return bool(self._reached)
-        if self._has_met_another_mesh():
-            return False
+        # The second condition reads the response of every peer, so it comes last.
+        return self._has_caught_up_with(others) and not self._has_met_another_mesh()
+
+    def _has_caught_up_with(self, others: frozenset[str]) -> bool:
         older, reached = others - self._new, self._reached & others
         length = len(older) + 1
         if reached and len(reached) >= length - length // 2:
