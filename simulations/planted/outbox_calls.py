@@ -203,7 +203,7 @@ def relays_are_interrupted(plan: RunPlan) -> RunPlan:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(answer_before_calls_are_moved_out, turns_leave_calls, first=21),
+    Planted(answer_before_calls_are_moved_out, turns_leave_calls, first=23),
     Planted(forget_what_a_kept_call_is, turns_leave_calls, first=21),
     Planted(keep_calls_after_they_left_their_state, relays_are_interrupted),
     Planted(keep_calls_before_their_turn_counts, scenario="outbox_call_of_a_lost_turn"),
