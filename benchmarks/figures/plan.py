@@ -1,4 +1,4 @@
-"""The benchmarks that `make figures` runs, in order. Together they have to stay within 14 minutes on two cores."""
+"""The benchmarks that `make figures` runs, in order. Together they take about a quarter of an hour on two cores."""
 
 from __future__ import annotations
 
