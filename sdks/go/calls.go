@@ -220,7 +220,9 @@ func (c *calls) receive(batch *wire.ReplyBatch, types map[uint32]string) error {
 		if isForStore && failure.Id == noticeID && c.hasOther {
 			c.dismissal = fmt.Errorf("%w: %s", errDismissed, failure.Message)
 		}
-		if (isRefused || isForStore) && c.isLeaving() && asked != nil {
+		// Without a dismissal, storage_failed may mean that the handler ran and its write was refused.
+		isResent := isRefused && c.isLeaving() || isForStore && c.dismissal != nil
+		if isResent && asked != nil {
 			c.requeue(asked)
 		} else {
 			c.end(failure.Id, answer{err: failureOf(failure.Code, failure.Outcome, failure.Message, failure.Refusal)})

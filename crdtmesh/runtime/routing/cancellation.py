@@ -11,7 +11,7 @@ from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
-from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.peers import PeerCalls, store_refusal_code
 from crdtmesh.runtime.routing.remote_calls import RemoteCalls
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED
 from crdtmesh.runtime.turns.dispatch import Turns
@@ -58,7 +58,8 @@ class CallCancellation:
         for turn in list(self._live.values()):
             caller = turn.caller
             if not (caller is None or caller.is_node or turn.is_one_way or turn.kind is TurnKind.OWN):
-                self._end(turn, ErrorCode.STORAGE_FAILED, message)
+                is_declined = turn.phase is TurnPhase.QUEUED or _only_reads(turn)
+                self._end(turn, store_refusal_code(caller) if is_declined else ErrorCode.STORAGE_FAILED, message)
         self._resume_unblocked()
 
     def _end(self, turn: Turn, code: ErrorCode, message: str) -> None:

@@ -45,7 +45,16 @@ ITEM_BYTES: Final = 32
 
 # The errors with which a peer declines a call, because it has no host for the actor, is shutting down or cannot
 # write. If the call did not run there, another node may run it.
-MOVED: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.DRAINING, ErrorCode.STORAGE_FAILED})
+MOVED: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.DRAINING})
+
+
+def store_refusal_code(caller: Caller) -> ErrorCode:
+    """Returns the error with which a node whose store does not work declines a call that has not run.
+
+    A peer gets `draining`, and routes the call again. It cannot do that after `storage_failed`, which is also the error
+    of a handler that has run and whose write was refused.
+    """
+    return ErrorCode.STORAGE_FAILED if caller.peer is None else ErrorCode.DRAINING
 
 
 class PeerCalls:

@@ -40,7 +40,7 @@ from crdtmesh.runtime.registry.placement import Site
 from crdtmesh.runtime.registry.records import Activation, Caller, CallTuple, Host, Turn
 from crdtmesh.runtime.routing.cancellation import CallCancellation
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
-from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.peers import PeerCalls, store_refusal_code
 from crdtmesh.runtime.routing.remote_calls import RemoteCalls
 from crdtmesh.runtime.routing.state_edits import for_hosts
 from crdtmesh.runtime.routing.targets import TargetSelector, may_wait
@@ -131,7 +131,7 @@ class Router:
             self.refuse(caller, call_id)
             return None
         if self.store_refusal and not caller.is_node and not self._serves_without_store(call):
-            self._replies.refuse(caller, call_id, ErrorCode.STORAGE_FAILED, self.store_refusal)
+            self._replies.refuse(caller, call_id, store_refusal_code(caller), self.store_refusal)
             return None
         terms = None if (extra := call[6]) is None or TERMS.isdisjoint(extra.metadata) else extra
         if terms is not None and (problem := terms_problem(terms)) is not None:

@@ -154,7 +154,9 @@ export class Calls {
       const isForStore = code === ErrorCode.STORAGE_FAILED && outcome === Outcome.NOT_APPLIED
       if (isForStore && id === NOTICE_ID && this.hasOther) this.dismissal = message
       const call = this.#sent.get(id)
-      if (call && (isRefused || isForStore) && this.#isLeaving) this.#requeue(call)
+      // Without a dismissal, storage_failed may mean that the handler ran and its write was refused.
+      const isResent = (isRefused && this.#isLeaving) || (isForStore && this.dismissal !== undefined)
+      if (call && isResent) this.#requeue(call)
       else this.#end(id)?.reject(failureOf(code, outcome, message, refusal))
     }
     return this.#isLeaving && !this.#sent.size

@@ -6,6 +6,7 @@ import { connect } from 'crdtmesh'
 import { Calls } from '../dist/calls.js'
 import { Connection } from '../dist/connection.js'
 import { Tickets } from '../dist/wire/crdtmesh/v1/tickets_pb.js'
+import { ErrorCode, Outcome } from '../dist/wire/crdtmesh/v1/values_pb.js'
 
 const code = (promise) =>
   promise.then(
@@ -44,4 +45,17 @@ test('a job request of a closed client fails before its timeout', { timeout: 5_0
   const mesh = connect({ addresses: 'unix:/nonexistent/crdtmesh.sock', timeout: 20 })
   mesh.close()
   await assert.rejects(mesh.job('j').cancel(), { code: 'not_connected', outcome: 'not_applied' })
+})
+
+test('a call whose write a stopping node refused is not resent, because its handler may have run', async () => {
+  const calls = new Calls(true, () => {})
+  const result = code(calls.do({ ...call, metadata: {}, timeoutMs: 5_000 }))
+  const [id] = calls.takeBatch().id
+  const refused = { outcome: Outcome.NOT_APPLIED, message: '' }
+  const failures = [
+    { ...refused, id: id + 1n, code: ErrorCode.DRAINING },
+    { ...refused, id, code: ErrorCode.STORAGE_FAILED },
+  ]
+  calls.receive({ bindings: [], id: [], failures })
+  assert.equal(await result, 'storage_failed')
 })

@@ -446,3 +446,36 @@ def test_call_with_an_operation_id_does_not_run_after_an_active_stateless_actor_
     assert [] == host.take()
     read = node.call(ECHO, "get")
     assert node.reply(read)
+
+
+def test_call_is_not_routed_again_after_its_handler_ran_on_a_peer_that_cannot_write() -> None:
+    a, b = Node("a"), Node("b")
+    remote_host = b.connect()
+    link(a, b)
+    b.is_disk_held = True
+    b.call(LIST, "add", b"milk")
+    remote_host.run_all()
+    b.break_disk()
+    call = a.call(STOCK, "increment")
+    deliver(a, b)
+    local_host = a.connect()
+
+    remote_host.run_all()
+    deliver(a, b)
+
+    assert [] == local_host.take()
+    assert (ErrorCode.STORAGE_FAILED, NOT_APPLIED) == a.failure(call)[1:3]
+
+
+def test_call_is_routed_again_if_a_peer_has_stepped_aside() -> None:
+    a, b = Node("a"), Node("b")
+    b.connect()
+    link(a, b)
+    b.runtime.store_changed("the disk hangs", is_aside=True)
+    call = a.call(STOCK, "increment")
+    local_host = a.connect()
+
+    deliver(a, b)
+    local_host.run_all()
+
+    assert b"0" == a.reply(call).payload
