@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, Dot
+from crdtmesh.replication.levels import MESH_SYSTEM, NON_VOTERS_KEY, VOTERS_PREFIX
 from crdtmesh.replication.messages import ShardEvents
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.push.outbox import coalesce
@@ -140,6 +141,8 @@ class Relay:
                 if self._is_new(system, shard, event):
                     batch.add(system, shard, event, peer)
                     has_news = True
+                    if system == MESH_SYSTEM and _changes_voters(event):
+                        self._next_ns = 0  # nodes with different lists cannot form a majority
                 elif peer is not None:
                     batch.add_holder(system, shard, event, peer)
         if has_news:
@@ -197,6 +200,11 @@ class Relay:
     def hurry(self) -> None:
         """Turns batching off permanently, because this node is about to stop."""
         self._interval_ns = self._next_ns = 0
+
+
+def _changes_voters(event: Event) -> bool:
+    """Returns whether an event of `_mesh` changes a voter list, the non-voters, or the candidates for a vote."""
+    return any(part.name.key.startswith((VOTERS_PREFIX, NON_VOTERS_KEY.key)) for part in event.parts)
 
 
 def _without_gaps(context: CausalContext) -> CausalContext:

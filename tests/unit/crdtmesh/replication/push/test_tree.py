@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from crdtmesh.crdts.core.codec import Reader
 from crdtmesh.replication import messages
+from crdtmesh.replication.levels import MESH_SYSTEM, NON_VOTERS_KEY, voters_key
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import Committed, EntryKey, ReadAt
 from crdtmesh.replication.push import tree as relay
@@ -66,6 +67,18 @@ def test_an_update_crosses_each_link_of_the_tree_once() -> None:
     mesh.update("d", STOCK, increment())
     assert {("d", "b"): 1, ("b", "a"): 1, ("b", "e"): 1, ("a", "c"): 1, ("c", "f"): 1, ("c", "g"): 1} == passed(mesh)
     assert [1] * 7 == mesh.values(STOCK)
+
+
+@pytest.mark.parametrize("key", [voters_key(MESH_SYSTEM), NON_VOTERS_KEY], ids=["voters", "non-voters"])
+def test_change_of_the_voters_does_not_wait_for_the_interval(key: EntryKey) -> None:
+    mesh = quiet("abcdefg", TREE)
+    mesh.update("d", STOCK, increment())
+    mesh.drain()
+
+    mesh.update("d", key, add("h"))
+    mesh.drain()
+
+    assert all(names and "h" in names for names in mesh.values(key))
 
 
 def test_updates_after_the_first_are_batched() -> None:
