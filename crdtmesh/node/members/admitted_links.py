@@ -113,6 +113,9 @@ class AdmittedLinks:
         check = self._held.get(peer)
         if check is not None:
             self._advance(peer, check, payload if channel is Channel.CONTROL else None)
+        elif self._held:
+            for each in list(self._held.values()):
+                each.answer_query()
         return channel is not Channel.CONTROL and peer in self._admitted
 
     def warnings(self) -> Iterator[str]:

@@ -162,6 +162,8 @@ class Admission:
         self._verdict: Verdict | None = None
         self._overrun: list[bytes] = []
         self._query: Query | None = None
+        self._unanswered: Query | None = None
+        self._catch_up_round = 0
         succession.pause_for(peer, is_paused=True)
         succession.ledger.refresh()
         pages = succession.ledger.pages
@@ -186,13 +188,30 @@ class Admission:
         elif isinstance(message, Verdict) and self._verdict is not None and not self.has_ended:
             self._end(self._verdict, message)
         elif isinstance(message, Query) and self.has_conflict:
-            # A node that is still catching up would make the peer list updates as unsent that the mesh has.
-            if not self._succession.ledger.announced:
-                self._send(encode_message(self._progress(message)))
+            self._unanswered = message
+            self.answer_query()
         elif isinstance(message, Progress) and self._query is not None and self.refusal is None:
-            self.refusal = Refusal(self._peer, bool(self._overrun), sorted(self._unsent(self._query, message)))
+            if not self._succession.has_links:
+                self.refusal = Refusal(self._peer, bool(self._overrun), sorted(self._unsent(self._query, message)))
         else:
             raise CodecError(f"the admission message of kind {payload[0]} is out of order")
+
+    def answer_query(self) -> None:
+        """Answers the peer's query once this node has caught up. The owner calls this whenever state arrives.
+
+        An earlier answer would make the peer list updates as unsent that the mesh has. The arrival of the announced
+        pages shows that this node has caught up. They never arrive if their only disk was lost, so it is also enough
+        to have fetched the events of every other node.
+        """
+        if self._unanswered is None:
+            return
+        succession = self._succession
+        if succession.ledger.announced:
+            self._catch_up_round = self._catch_up_round or succession.begin_catch_up()
+            if not succession.has_caught_up(self._catch_up_round, without=self._peer):
+                return
+        self._send(encode_message(self._progress(self._unanswered)))
+        self._unanswered = None
 
     def peer_has_admitted(self) -> None:
         """Ends the check because the peer sends state, which may overtake its verdict on another channel."""

@@ -159,6 +159,17 @@ class Succession:
         """Whether this node has other members, or its mesh has had several voters."""
         return not self._is_alone() or self._quorum.bootstrap.status().step == SEVERAL
 
+    def begin_catch_up(self) -> int:
+        """Starts to fetch the events that the other nodes have now. Returns the round for `has_caught_up`."""
+        return self._quorum.lease.begin_catch_up()
+
+    def has_caught_up(self, round_number: int, *, without: str) -> bool:
+        """Returns whether a round has fetched the events of all known nodes but one, and keeps the fetch running."""
+        lease = self._quorum.lease
+        lease.want(self._kernel.now_ns)
+        known = self._members() | self._quorum.recovery.unlisted
+        return bool(known) and lease.has_caught_up_with(round_number, known - {without})
+
     def pause_for(self, peer: str, *, is_paused: bool) -> None:
         """Pauses or resumes folding, because a new fold would not be in the records that this peer checks."""
         self._paused_for = self._paused_for | {peer} if is_paused else self._paused_for - {peer}

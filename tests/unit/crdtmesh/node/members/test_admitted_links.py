@@ -14,7 +14,7 @@ from tests.unit.crdtmesh.replication.mesh import STOCK, increment
 
 
 class Side:
-    def __init__(self, mesh: RestartingMesh, name: str, files: dict[str, bytes | None] | None = None) -> None:
+    def __init__(self, mesh: RestartingMesh, name: str, files=None, refuse=pytest.fail) -> None:
         self.name = name
         self.files = files or {}
         self.outbox: defaultdict[str, deque[bytes]] = defaultdict(deque)
@@ -27,7 +27,7 @@ class Side:
             send=self._send,
             reopen=self.reopened.append,
             admit=self.admitted.append,
-            refuse=pytest.fail,
+            refuse=refuse,
         )
 
     def read_file(self, name: str) -> bytes | None:
@@ -151,3 +151,44 @@ def test_concurrent_check_is_repeated_only_if_its_peer_lacks_the_new_records(
     exchange(other, x)
     assert admitted == x.admitted
     assert reopened == x.reopened
+
+
+def mesh_with_lost_pages(others: str) -> RestartingMesh:
+    """`a` has shown a fold to `x`, and was set back to an image before it sent anything. The image has folded too."""
+    mesh = RestartingMesh(1, ReplicationOptions(shards=1), lag=1)
+    mesh.join("a")
+    mesh.update("a", STOCK, increment())
+    image = copy.deepcopy(mesh.disks["a"])
+    for name in others:
+        mesh.start(name)
+    for disk in (mesh.disks["a"], image):
+        mesh.disks["a"] = disk
+        mesh.start("a")
+        mesh.wait(100, 1_000)
+        mesh.update("a", STOCK, increment())
+        if disk is not image:
+            mesh.connect("a", "x")
+    return mesh
+
+
+def test_old_disk_is_refused_although_the_announced_pages_were_lost() -> None:
+    mesh = mesh_with_lost_pages("x")
+    mesh.connect("a", "x")
+    assert {"a": ("x", False, [STOCK])} == mesh.refused
+
+
+@pytest.mark.parametrize("gains_a_link", [False, True])
+def test_old_disk_without_links_is_refused_once_its_peer_has_caught_up_with_the_others(gains_a_link: bool) -> None:
+    mesh = mesh_with_lost_pages("xyz")
+    mesh.connect("x", "y")
+    refusals = []
+    a, x = Side(mesh, "a", refuse=refusals.append), Side(mesh, "x")
+    link(a, x)
+    exchange(a, x)
+    assert [] == refusals
+    if gains_a_link:
+        mesh.connect("a", "z")
+    mesh.wait(100, 1_000)
+    x.links.passes("y", Channel.REPAIR, b"state")
+    exchange(a, x)
+    assert ([] if gains_a_link else [("x", False, [STOCK])]) == refusals
