@@ -194,7 +194,7 @@ def _admission_seeds() -> list[bytes]:
         admission.Records((Seal(run, 2),), (FoldRecord(run, "a", 1, 2, 3),)),
         admission.Verdict(has_conflict=True, is_cause=False, has_mesh=True),
         admission.Query((run,)),
-        admission.Progress((("shop", 1, run, 5),)),
+        admission.Progress((("shop", 1, run, 5),), may_be_behind=True),
     )
     return [admission.encode_message(message) for message in messages]
 

@@ -31,6 +31,10 @@ _SEALED: Final = (
     "has left the mesh"
 )
 _FORKED: Final = "it and a copy of it, such as an image or a snapshot, have both folded the counts of earlier runs"
+_MAY_LIST_TOO_MANY: Final = (
+    "Not all nodes could be asked, so the mesh may have some of these updates. Before you repeat one, read its entry "
+    "while all other nodes are up."
+)
 
 
 def store_refusal(storage: NodeStorage, replica: Replica, refusal: Refusal) -> str:
@@ -48,6 +52,8 @@ def store_refusal(storage: NodeStorage, replica: Replica, refusal: Refusal) -> s
     for each in unsent[:_SHOWN_MAX]:
         value = "" if storage.config.storage_key_file else f" reads {each['value']:.{_VALUE_CHARS_MAX}} on this disk"
         lines.append(f"  {each['type']} {key_text(each['key'])} of {each['system']!r}{value}")
+    if unsent and refusal.may_list_too_many:
+        lines.append(_MAY_LIST_TOO_MANY)
     lines.append(
         f"To rejoin with the mesh's state, run this, start the node, and repeat those updates: {_fix(storage)}"
     )

@@ -106,6 +106,7 @@ class AdmittedLinks:
         check = self._held.pop(peer, None)
         if check is not None:
             check.close()
+        self._answer_queries()
         return check is None
 
     def passes(self, peer: str, channel: Channel, payload: bytes) -> bool:
@@ -114,8 +115,7 @@ class AdmittedLinks:
         if check is not None:
             self._advance(peer, check, payload if channel is Channel.CONTROL else None)
         elif self._held:
-            for each in list(self._held.values()):
-                each.answer_query()
+            self._answer_queries()
         return channel is not Channel.CONTROL and peer in self._admitted
 
     def warnings(self) -> Iterator[str]:
@@ -146,6 +146,10 @@ class AdmittedLinks:
         elif check.has_ended and not had_ended:
             meaning = Condition.DISK_CONFLICTS.says(name=peer)
             logs.event(_LOG, logging.WARNING, Condition.DISK_CONFLICTS.event, peer=peer, meaning=meaning)
+
+    def _answer_queries(self) -> None:
+        for check in list(self._held.values()):
+            check.answer_query(may_wait=bool(self._admitted))
 
     def _admit(self, peer: str) -> None:
         self._admitted.add(peer)

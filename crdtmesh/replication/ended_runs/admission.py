@@ -23,7 +23,7 @@ from crdtmesh.crdts.core.codec import AMOUNT_MAX, Reader
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.ended_runs.ledger import FoldRecord, Ledger, Seal, count_events
-from crdtmesh.replication.ended_runs.succession import Succession
+from crdtmesh.replication.ended_runs.succession import CatchUp, Succession
 from crdtmesh.replication.fields import BINARY, FLAG, Field, Fields, body_of, integer, many
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.messages import decode
@@ -74,9 +74,15 @@ class Query(NamedTuple):
 
 
 class Progress(NamedTuple):
-    """The system, shard, run and greatest applied number, for each run of a `Query` and each shard that it wrote."""
+    """The answer to a `Query`.
+
+    Attributes:
+        greatest: the system, shard, run and greatest applied number, for each run and each shard that it wrote.
+        may_be_behind: the sender has not caught up with the mesh, so other nodes may have more events.
+    """
 
     greatest: tuple[tuple[str, int, bytes, int], ...]
+    may_be_behind: bool
 
 
 class Refusal(NamedTuple):
@@ -86,11 +92,13 @@ class Refusal(NamedTuple):
         peer: the node that showed the conflict.
         has_sealed_events: the disk has unsent events of a folded run. Otherwise a copy of it has folded too.
         unsent: the entries that hold updates which the peer lacks.
+        may_list_too_many: the peer had not caught up, so other nodes may have some of those updates.
     """
 
     peer: str
     has_sealed_events: bool
     unsent: list[EntryKey]
+    may_list_too_many: bool = False
 
 
 _TEXT: Final = Field(lambda writer, value: writer.text(value), lambda reader: reader.text())
@@ -105,7 +113,7 @@ _FORMATS: Final[list[Fields[Any]]] = [
     Fields(Records, many(_ITEMS_MAX, Field(_SEAL.write, _SEAL.read)), many(_ITEMS_MAX, Field(_FOLD.write, _FOLD.read))),
     Fields(Verdict, FLAG, FLAG, FLAG),
     Fields(Query, many(_RUNS_MAX, BINARY)),
-    Fields(Progress, many(_ITEMS_MAX, _TEXT, _NUMBER, BINARY, _NUMBER)),
+    Fields(Progress, many(_ITEMS_MAX, _TEXT, _NUMBER, BINARY, _NUMBER), FLAG),
 ]
 
 
@@ -163,7 +171,7 @@ class Admission:
         self._overrun: list[bytes] = []
         self._query: Query | None = None
         self._unanswered: Query | None = None
-        self._catch_up_round = 0
+        self._catch_up: CatchUp | None = None
         succession.pause_for(peer, is_paused=True)
         succession.ledger.refresh()
         pages = succession.ledger.pages
@@ -192,25 +200,28 @@ class Admission:
             self.answer_query()
         elif isinstance(message, Progress) and self._query is not None and self.refusal is None:
             if not self._succession.has_links:
-                self.refusal = Refusal(self._peer, bool(self._overrun), sorted(self._unsent(self._query, message)))
+                unsent = sorted(self._unsent(self._query, message))
+                self.refusal = Refusal(self._peer, bool(self._overrun), unsent, message.may_be_behind)
         else:
             raise CodecError(f"the admission message of kind {payload[0]} is out of order")
 
-    def answer_query(self) -> None:
+    def answer_query(self, *, may_wait: bool = True) -> None:
         """Answers the peer's query once this node has caught up. The owner calls this whenever state arrives.
 
         An earlier answer would make the peer list updates as unsent that the mesh has. The arrival of the announced
-        pages shows that this node has caught up. They never arrive if their only disk was lost, so it is also enough
-        to have fetched the events of every other node.
+        pages shows that this node has caught up, and so does a fetch from every other node. It does not wait for a node
+        that is down, because meanwhile the peer would acknowledge updates that can never be merged.
         """
         if self._unanswered is None:
             return
         succession = self._succession
+        may_be_behind = False
         if succession.ledger.announced:
-            self._catch_up_round = self._catch_up_round or succession.begin_catch_up()
-            if not succession.has_caught_up(self._catch_up_round, without=self._peer):
+            self._catch_up = self._catch_up or succession.begin_catch_up()
+            if may_wait and succession.is_fetching(self._catch_up):
                 return
-        self._send(encode_message(self._progress(self._unanswered)))
+            may_be_behind = not succession.has_caught_up(self._catch_up, without=self._peer)
+        self._send(encode_message(self._progress(self._unanswered, may_be_behind=may_be_behind)))
         self._unanswered = None
 
     def peer_has_admitted(self) -> None:
@@ -264,14 +275,14 @@ class Admission:
             self.outdates_links = bool(seals) or any(record.run not in ledger.folds for record in folds)
             ledger.announce(seals, folds)
 
-    def _progress(self, query: Query) -> Progress:
+    def _progress(self, query: Query, *, may_be_behind: bool) -> Progress:
         found: list[tuple[str, int, bytes, int]] = []
         for shard in self._succession.systems:
             for run in query.runs:
                 replica = shard.table.find(run)
                 if replica is not None and (greatest := shard.applied.greatest(replica)):
                     found.append((shard.system, shard.number, run, greatest))
-        return Progress(tuple(found))
+        return Progress(tuple(found), may_be_behind)
 
     def _unsent(self, query: Query, progress: Progress) -> Iterator[EntryKey]:
         """Yields the entries with live dots that the peer lacks. Complexity: O(state); the node stops afterwards."""

@@ -22,7 +22,7 @@ return with more events.
 
 import contextlib
 from collections.abc import Collection, Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.ended_runs import claims as records
@@ -65,6 +65,16 @@ _RUNS_MAX: Final = 512
 _ALL_RUNS_MAX: Final = 8_192
 
 _Confirmations = Mapping[str, tuple[bytes, ...]]
+
+# How long a catch-up waits for a linked peer to list its events. A voter that recovers a lost disk does not list them.
+_LISTING_WAIT_NS: Final = 10_000_000_000
+
+
+class CatchUp(NamedTuple):
+    """A catch-up round of the lease, and the time by which the peers must have listed their events."""
+
+    round_number: int
+    listed_by_ns: int
 
 
 class Succession:
@@ -159,16 +169,21 @@ class Succession:
         """Whether this node has other members, or its mesh has had several voters."""
         return not self._is_alone() or self._quorum.bootstrap.status().step == SEVERAL
 
-    def begin_catch_up(self) -> int:
-        """Starts to fetch the events that the other nodes have now. Returns the round for `has_caught_up`."""
-        return self._quorum.lease.begin_catch_up()
+    def begin_catch_up(self) -> CatchUp:
+        """Starts to fetch the events that the linked peers have now."""
+        return CatchUp(self._quorum.lease.begin_catch_up(), self._kernel.now_ns + _LISTING_WAIT_NS)
 
-    def has_caught_up(self, round_number: int, *, without: str) -> bool:
-        """Returns whether a round has fetched the events of all known nodes but one, and keeps the fetch running."""
+    def is_fetching(self, catch_up: CatchUp) -> bool:
+        """Returns whether a catch-up still expects events from a linked peer, and keeps it running."""
         lease = self._quorum.lease
         lease.want(self._kernel.now_ns)
+        expected = lease.linked_peers() if self._kernel.now_ns < catch_up.listed_by_ns else lease.awaited_peers()
+        return not lease.has_caught_up_with(catch_up.round_number, expected)
+
+    def has_caught_up(self, catch_up: CatchUp, *, without: str) -> bool:
+        """Returns whether a catch-up has fetched the events of all known nodes but one."""
         known = self._members() | self._quorum.recovery.unlisted
-        return bool(known) and lease.has_caught_up_with(round_number, known - {without})
+        return bool(known) and self._quorum.lease.has_caught_up_with(catch_up.round_number, known - {without})
 
     def pause_for(self, peer: str, *, is_paused: bool) -> None:
         """Pauses or resumes folding, because a new fold would not be in the records that this peer checks."""

@@ -8,6 +8,7 @@ import pytest
 from crdtmesh.links.frames import Channel
 from crdtmesh.links.greeting import PlainGreeter
 from crdtmesh.node.members.admitted_links import AdmittedLinks
+from crdtmesh.replication.ended_runs.admission import Refusal
 from crdtmesh.replication.options import ReplicationOptions
 from simulations.restarts.mesh import RestartingMesh
 from tests.unit.crdtmesh.replication.mesh import STOCK, increment
@@ -122,16 +123,19 @@ def test_empty_node_checks_its_earlier_links_again_when_a_peer_shows_a_ledger() 
 
 def test_empty_node_holds_an_old_disk_back_also_if_it_restarts_before_the_ledger_arrives() -> None:
     mesh = mesh_with_an_old_disk()
-    a, b, x = (Side(mesh, name) for name in "abx")
+    b, x = Side(mesh, "b"), Side(mesh, "x")
     link(b, x)
     exchange(b, x)
     mesh.start("x")
     x = Side(mesh, "x", x.files)
+    refusals = []
+    a = Side(mesh, "a", refuse=refusals.append)
     link(a, x)
     exchange(a, x)
     assert [] == x.admitted
     assert not x.links.passes("a", Channel.REPLICATION, b"state")
     assert "'a'" in " ".join(x.links.warnings())
+    assert [Refusal("x", True, [STOCK], may_list_too_many=True)] == refusals
 
 
 @pytest.mark.parametrize(("peer", "admitted", "reopened"), [("a", ["b"], ["a"]), ("c", ["b", "c"], [])])
@@ -174,7 +178,7 @@ def mesh_with_lost_pages(others: str) -> RestartingMesh:
 def test_old_disk_is_refused_although_the_announced_pages_were_lost() -> None:
     mesh = mesh_with_lost_pages("x")
     mesh.connect("a", "x")
-    assert {"a": ("x", False, [STOCK])} == mesh.refused
+    assert {"a": Refusal("x", False, [STOCK])} == mesh.refused
 
 
 @pytest.mark.parametrize("gains_a_link", [False, True])
@@ -183,7 +187,10 @@ def test_old_disk_without_links_is_refused_once_its_peer_has_caught_up_with_the_
     mesh.connect("x", "y")
     refusals = []
     a, x = Side(mesh, "a", refuse=refusals.append), Side(mesh, "x")
+    x.links.link_up("y")
     link(a, x)
+    exchange(a, x)
+    x.links.passes("y", Channel.REPAIR, b"state")
     exchange(a, x)
     assert [] == refusals
     if gains_a_link:
@@ -191,4 +198,20 @@ def test_old_disk_without_links_is_refused_once_its_peer_has_caught_up_with_the_
     mesh.wait(100, 1_000)
     x.links.passes("y", Channel.REPAIR, b"state")
     exchange(a, x)
-    assert ([] if gains_a_link else [("x", False, [STOCK])]) == refusals
+    assert ([] if gains_a_link else [Refusal("x", False, [STOCK])]) == refusals
+
+
+@pytest.mark.parametrize("fails_before_the_query", [False, True])
+def test_refusal_does_not_wait_for_a_node_that_is_down(fails_before_the_query: bool) -> None:
+    mesh = mesh_with_lost_pages("xy")
+    mesh.connect("x", "y")
+    refusals = []
+    a, x = Side(mesh, "a", refuse=refusals.append), Side(mesh, "x")
+    x.links.link_up("y")
+    link(a, x)
+    if not fails_before_the_query:
+        exchange(a, x)
+    x.links.link_down("y")
+    mesh.isolate("y")
+    exchange(a, x)
+    assert [Refusal("x", False, [STOCK], may_list_too_many=True)] == refusals

@@ -7,7 +7,7 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.ended_runs import claims
-from crdtmesh.replication.ended_runs.admission import Admission, Verdict, encode_message
+from crdtmesh.replication.ended_runs.admission import Admission, Refusal, Verdict, encode_message
 from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
@@ -71,7 +71,7 @@ def test_original_that_returns_within_the_lag_is_merged_exactly() -> None:
 def test_original_with_unsent_events_of_a_folded_run_is_refused_and_lists_them() -> None:
     mesh = mesh_of("ab")
     start_on(mesh, original_after_a_stand_in(mesh, LAG))
-    assert {"a": ("b", True, [STOCK])} == mesh.refused
+    assert {"a": Refusal("b", True, [STOCK])} == mesh.refused
     assert [2, 4] == [count(mesh, name) for name in "ab"]
 
 
@@ -99,7 +99,7 @@ def test_aged_image_from_before_a_join_is_refused_only_if_it_has_folded(counts_o
     mesh.link("a")
     mesh.update("a", STOCK, increment())
     mesh.heal()
-    assert ({"a": ("b", False, [STOCK])} if counts_offline else {}) == mesh.refused
+    assert ({"a": Refusal("b", False, [STOCK])} if counts_offline else {}) == mesh.refused
     assert (6 if counts_offline else 7) == count(mesh, "b")
 
 
@@ -129,7 +129,7 @@ def test_other_nodes_do_not_carry_unsent_events_of_a_folded_run_into_the_mesh(li
     mesh.wait(*[10, 10, 5_000] * 3)
     assert [2, 4, 4] == [count(mesh, name) for name in "axb"]
     mesh.link("a")
-    assert {"a": ("b", True, [STOCK])} == mesh.refused
+    assert {"a": Refusal("b", True, [STOCK])} == mesh.refused
 
 
 @pytest.mark.parametrize(("starts", "refused", "total"), [(LAG - 3, [], 4), (LAG - 2, ["a"], 3)])
