@@ -7,7 +7,7 @@ USABLE := $(VENV)/.usable
 DEVELOPMENT := '.[dev,uvloop,text]'
 
 .PHONY: install help trial demo setup test test-all test-previous lint proto reference docs constraints wheel wheels \
-	test-random test-deep test-nightly seeds together fuzz e2e figures clean
+	test-long test-random test-deep test-nightly seeds together fuzz e2e figures clean
 
 define make_venv
 @$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name it with make PYTHON=..."; exit 1; }
@@ -52,7 +52,7 @@ $(STAMP): pyproject.toml constraints.txt
 test: setup  ## linters, quick unit and property tests, a few simulator seeds and real clusters; needs no root
 	PYTHON=$(BIN)/python scripts/test.sh
 
-test-all: setup  ## make test, then the slow tests, browsers, Serf, the SDKs, the compiled wheel and the oldest dependencies
+test-all: setup  ## make test, then the slow tests, browsers, Serf, databases, Kubernetes and the SDKs
 	PYTHON=$(BIN)/python scripts/test_all.sh
 
 test-previous: setup  ## the previous release's tests of the SDK, commands, examples and manual, on today's code
@@ -90,6 +90,9 @@ clean:  ## remove .venv, caches and build output
 
 ##@ Long runs (BUDGET=SECONDS limits a run; test-deep, test-nightly, e2e and figures resume where they stopped)
 
+test-long: setup  ## the compiled wheel, the oldest dependencies and the longest simulations, 15 minutes
+	PYTHON=$(BIN)/python scripts/test_long.sh
+
 test-random: setup  ## the property tests with new random examples
 	TESTS_HYPOTHESIS_PROFILE=random $(BIN)/python -m pytest -q -n auto --dist worksteal tests/property
 
@@ -97,7 +100,8 @@ test-deep: setup  ## 100,000 examples for each CRDT, half an hour a type; TYPES=
 	$(BIN)/python -m tests.deep $(if $(TYPES),--types $(TYPES)) $(if $(EXAMPLES),--examples $(EXAMPLES)) $(if $(BUDGET),--seconds $(BUDGET)) $(if $(PART),--part $(PART))
 	$(if $(TYPES)$(BUDGET)$(PART),,$(BIN)/python -m tests.mutations crdts --json --resume .mutations.jsonl)
 
-e2e: setup  ## real nodes on 3, 5 and 9 hosts under faults, over an hour; CELLS='3-*'
+e2e: setup  ## make test-long, then real nodes on 3, 5 and 9 hosts under faults, over an hour; CELLS='3-*'
+	$(if $(CELLS)$(BUDGET),,$(MAKE) test-long)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts --durable survivor upgrade rollback faults saturated)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m simulations.large evening)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts.years)

@@ -1,81 +1,14 @@
 #!/usr/bin/env bash
-# `make test-all`: `make test`, then every other suite. As root on Debian it installs the programs that the suites use;
+# `make test-all`: `make test`, then the slower suites. As root on Debian it installs the programs that they use;
 # elsewhere it names the missing programs and skips their tests. With TESTS_REQUIRE_TOOLS=1 a skip is a failure.
 source "$(dirname "$0")/test_stages.sh"
-
-# Compiled code raises TypeError for a value that contradicts its annotation, and no parser expects that error. So the
-# tests of external input run against the compiled wheel too, and some seeds must give the same trace as the sources.
-COMPILED_TESTS=(
-    tests/unit/test_fuzz.py
-    tests/unit/crdtmesh/crdts/test_wrong_use.py
-    tests/property/test_crdts_codec.py
-    tests/property/test_replication_wire.py
-    tests/property/test_runtime_peer_codec.py
-    tests/property/test_http_response.py
-    tests/property/test_http_request.py
-    tests/unit/crdtmesh/edge/contracts/test_transcoding.py
-    tests/unit/crdtmesh/edge/documents/test_messages.py
-    tests/unit/crdtmesh/testing/test_system.py
-    tests/unit/crdtmesh/wire
-    tests/unit/crdtmesh/edge/adapters
-    # The simulator's record of cron claims relies on how compiled code treats a subclass of dict.
-    tests/simulation/test_actors.py::test_every_schedule_occurrence_runs_without_faults
-    # The first test expects a message that compiled code shortens; the second patches a constant that is compiled in.
-    --deselect tests/unit/crdtmesh/crdts/test_wrong_use.py::test_replica_id_that_is_text_says_how_to_make_bytes
-    --deselect tests/property/test_crdts_codec.py::test_positions_that_share_more_than_their_bytes_warrant_are_refused
-    -m "not stand_in"
-    # From Python 3.12, mypyc's runtime causes this warning when an exception passes through a compiled `await`.
-    -W "ignore:the (type, exc, tb) signature of throw():DeprecationWarning"
-)
-
-# Tests of the code that passes external input to a dependency. They also run with the oldest allowed dependencies.
-OLDEST_TESTS=(
-    tests/unit/crdtmesh/identity
-    tests/unit/crdtmesh/edge/{contracts,http_api}
-    tests/contract/test_links_tls.py
-    tests/e2e/test_contracts.py
-)
-install_oldest() {
-    "$PYTHON" scripts/oldest_versions.py >"$work/versions"
-    background oldest "$PYTHON" -m pip install --quiet --no-compile --target "$work/oldest" --only-binary :all: \
-        -r "$work/versions"
-}
-oldest() {
-    finish oldest
-    PYTHONPATH=$work/oldest:$PWD pytest -n 2 "${OLDEST_TESTS[@]}"
-}
-
-# As released, with compiled cores; where there is no C compiler, in plain Python.
-build_wheel() {
-    compiler=$(command -v cc || true)
-    background wheel env CRDTMESH_COMPILE="$compiler" CRDTMESH_COMPILE_LEVEL=0 \
-        "$PYTHON" -m build --wheel --no-isolation --outdir "$work/dist" .
-}
-wheel() {
-    finish wheel >"$work/build.log" || { cat "$work/build.log"; exit 1; }
-    try_wheel
-}
-try_wheel() (
-    "$PYTHON" -m venv --without-pip "$work/venv"
-    "$PYTHON" -m pip --python "$work/venv/bin/python" install --quiet --no-compile -c constraints.txt "$work"/dist/*.whl
-    (cd "$work" && "$work/venv/bin/crdtmesh" demo --seconds 5 --format json)
-    if [ -z "$compiler" ]; then
-        echo "no C compiler found, so compiled cores were not tested"
-        exit "${TESTS_REQUIRE_TOOLS:-0}"
-    fi
-    installed=$("$work/venv/bin/python" -c 'import sysconfig; print(sysconfig.get_path("platlib"))')
-    export PYTHONPATH=$installed:$PWD PYTHONSAFEPATH=1
-    "$PYTHON" -c 'from crdtmesh.crdts.core import reader as core; assert core.__file__.endswith(".so"), core.__file__'
-    pytest -n 2 "${COMPILED_TESTS[@]}"
-    "$PYTHON" -m simulations run --seeds 1:2 --seconds 10 --repeat-every 1
-)
 
 # On a new machine Go needs 40 s to compile gRPC. This fills its cache once, ahead of the workers.
 build_go() { background go env CGO_ENABLED=0 GOTOOLCHAIN=local go -C sdks/go vet ./...; }
 # One test file for each language. A failure of `go vet` is ignored here because the tests report it.
 sdks() {
     finish go >/dev/null || true
-    pytest -n 3 --dist loadfile tests/sdks tests/editors
+    pytest -n 3 --dist loadfile -m "not long" tests/sdks tests/editors
 }
 
 # Without the control plane's programs, the tests say what is missing and are skipped.
@@ -85,15 +18,12 @@ kubernetes() {
 }
 
 stage "system packages" scripts/system_packages.sh "$PYTHON"
-install_oldest
 build_go
 background control-plane scripts/kubernetes_programs.sh
 scripts/test.sh
 
 # The stages with real processes wait for much of their time. Pure computation fills those gaps.
-build_wheel
-background platforms scripts/check_platforms.sh
-background computing "${PYTEST[@]}" -n logical --dist worksteal tests/{simulation,property,attacks} \
+background computing "${PYTEST[@]}" -n logical --dist worksteal -m "not long" tests/{simulation,property,attacks} \
     "${QUICK_SEEDED[@]/#/--ignore=}"
 stage "slow unit tests and seeds" pytest -n 2 --dist worksteal -m slow tests/unit "${QUICK_SEEDED[@]}"
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
@@ -106,11 +36,7 @@ stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
 beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "kubernetes" kubernetes
 stage "example shop" pytest examples/shop
-stage "oldest extras" "$PYTHON" scripts/lowest_extras.py
 stage "web UI" finish web
 stage "editors, sdks" sdks
-stage "oldest dependencies" oldest
-stage "wheel" wheel
-stage "mypy for macOS and Windows" finish platforms
 stage "simulation, property, attacks" finish computing
 passed "make test-all"

@@ -1,4 +1,4 @@
-# Sourced by test.sh and test_all.sh: how a stage runs, and which tests belong to the quick command.
+# Sourced by the test scripts: how a stage runs, and which tests belong to the quick command.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export PYTHON=${PYTHON:-.venv/bin/python}

@@ -82,3 +82,15 @@ jobs:
           node-version: 22
       - uses: mamba-org/setup-micromamba@v3
       - run: .ci/run
+
+  long:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    env:
+      TESTS_REQUIRE_TOOLS: "1"
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: make test-long PYTHON=python

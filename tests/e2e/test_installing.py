@@ -1,6 +1,6 @@
 """An installation by pip from a source archive or a git URL runs outside the checkout.
 
-These tests use the dependencies of the current environment. The "wheel" stage of `scripts/test_all.sh` tests a wheel
+These tests use the dependencies of the current environment. The "wheel" stage of `scripts/test_long.sh` tests a wheel
 with freshly installed dependencies.
 """
 

@@ -68,16 +68,19 @@ def pyright(folder: Path, **settings: object) -> list[str]:
     ]
 
 
+@pytest.mark.long
 def test_mypy_finds_no_error_in_a_program_of_the_manual(programs: Path, cache: Path) -> None:
     said = "".join(mypy(".", folder=page, cache=cache) for page in sorted(programs.iterdir()) if page.is_dir())
     assert "" == said
 
 
+@pytest.mark.long
 def test_pyright_finds_no_error_in_a_program_of_the_manual(programs: Path) -> None:
     roots = [{"root": page.name} for page in sorted(programs.iterdir()) if page.is_dir()]
     assert [] == pyright(programs, executionEnvironments=roots)
 
 
+@pytest.mark.long
 def test_pyright_finds_no_error_in_an_example(tmp_path: Path) -> None:
     shutil.copytree(ROOT / EXAMPLES, tmp_path / EXAMPLES, ignore=shutil.ignore_patterns("node_modules"))
     assert [] == pyright(tmp_path)

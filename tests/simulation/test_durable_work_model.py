@@ -5,6 +5,7 @@ import pytest
 from tests.simulation.durable_work_model import CASES, RULES, search
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("case", CASES)
 def test_no_order_of_steps_breaks_the_contract_with_all_rules(case):
     states, history = search(CASES[case], without="")

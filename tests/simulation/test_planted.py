@@ -11,6 +11,7 @@ from simulations.planted.patching import Patch
 from simulations.planted.replication import Focus, Planted, forget_to_log_what_may_wait, many_brief
 
 RUNS = [bug for bug in BUGS if not bug.scenario and bug.history is None]
+QUICK = [bug for bug in BUGS if bug not in RUNS]
 FIRST = {bug.plant.__module__: bug for bug in reversed(RUNS)}
 # The plans of the bugs in FIRST are omitted, because `catch` already runs them without their bug.
 FOCUSES = {bug.focus.__name__: bug.focus for bug in RUNS if all(bug.focus is not each.focus for each in FIRST.values())}
@@ -18,7 +19,7 @@ FOCUSES = {bug.focus.__name__: bug.focus for bug in RUNS if all(bug.focus is not
 
 @pytest.mark.parametrize(
     "planted",
-    [bug for bug in BUGS if bug not in RUNS or bug in FIRST.values()],
+    [*QUICK, *(pytest.param(bug, marks=pytest.mark.long) for bug in FIRST.values())],
     ids=lambda planted: planted.plant.__name__,
 )
 def test_planted_bug_is_caught(planted: Planted) -> None:
@@ -38,6 +39,7 @@ def test_only_the_loss_check_detects_unwritten_deferred_updates() -> None:
     assert {"no_lost_update"} == {failure.partition(":")[0] for failure in failures}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("focus", FOCUSES.values(), ids=FOCUSES)
 def test_focused_plan_keeps_its_promises_without_the_bug(focus: Focus) -> None:
     assert [] == run_focused(1, focus).failures
