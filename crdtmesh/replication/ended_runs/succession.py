@@ -321,7 +321,9 @@ class Succession:
         due = [run for run in own.recent if run in old and run not in ledger.seals]
         if not self.is_confirmed and is_early and len(due) < self._lag // 4 and not self.has_mesh:
             return
-        self._seal(due)
+        # A peer that was linked but has not joined may have a newer total. It may never return, so the wait is limited.
+        if not self._quorum.recovery.unlisted or len(due) >= self._lag:
+            self._seal(due)
         self._foldable = frozenset() if self._lacks_a_fold() else frozenset([run for run in old if run in ledger.seals])
         self.is_confirmed = True
 

@@ -115,6 +115,29 @@ def test_image_that_has_sealed_a_run_alone_does_not_stop_the_members_with_more_e
     assert 2 == count(mesh, "b")
 
 
+def test_run_stays_unsealed_for_a_peer_that_was_linked_but_has_not_joined_yet() -> None:
+    mesh = mesh_of("a")
+    mesh.start("b")
+    mesh.link("b")
+    snapshot = copy.deepcopy(mesh.disks["a"])
+    mesh.update("a", STOCK, increment())
+    mesh.wait(1_000, 1_000)
+    mesh.disks["a"] = snapshot
+    restart(mesh, LAG, links=False)
+    mesh.heal()
+    assert {} == mesh.refused
+    assert [5, 5] == [count(mesh, name) for name in "ab"]
+
+
+def test_peer_that_never_joins_delays_sealing_by_at_most_another_lag() -> None:
+    mesh = mesh_of("a")
+    mesh.start("b")
+    mesh.link("b")
+    for starts in range(1, 4 * LAG):
+        restart(mesh, links=False)
+        assert starts - len(mesh.replicas["a"].succession.ledger.seals) < 2 * LAG
+
+
 @pytest.mark.parametrize("links", ["ax xb", "xb ax", "xy ax yb", "xy yb ax", "ax yb xy"])
 @pytest.mark.parametrize("is_empty", [True, False], ids=["empty", "equally old"])
 def test_other_nodes_do_not_carry_unsent_events_of_a_folded_run_into_the_mesh(links: str, is_empty: bool) -> None:
