@@ -651,6 +651,7 @@ class Node:
         if key.system == MESH_SYSTEM:
             self._announcer.entry_changed(key)
             self._chooser.entry_changed(key)
+            self._bootstrapper.entry_changed(key)
         self._rights.changed(key)
         self._stranded.changed(key)
 

@@ -493,6 +493,7 @@ class SimulatedNode:
         self.voters.entry_changed(key)
         self._announcer.entry_changed(key)
         self.chooser.entry_changed(key)
+        self._bootstrapper.entry_changed(key)
 
     def _not_announced(self, reason: str) -> None:
         self._world.reported(self.name, "directory.not_announced", reason)

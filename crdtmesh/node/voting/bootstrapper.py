@@ -34,14 +34,9 @@ from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import NON_VOTERS_KEY
-from crdtmesh.replication.quorum.bootstrap_status import (
-    INVITED,
-    NEW,
-    SEVERAL,
-    BootstrapStatus,
-    single_node_status,
-    status_in,
-)
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, SEVERAL, BootstrapStatus, status_in
+from crdtmesh.replication.quorum.voter_registrations import LIST_KEY
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -124,6 +119,7 @@ class Bootstrapper:
         self._began_s: float | None = None
         self._joins_until_s = -math.inf
         self._is_yielding = False
+        self._had_voters = bool(self._voters)
         engine.replica.lease.expect_voters()
 
     @property
@@ -163,6 +159,22 @@ class Bootstrapper:
         add_voter(system)
         if timer is not None:
             self._engine.wake()
+
+    def entry_changed(self, key: EntryKey) -> None:
+        """Restarts the search if this node's mesh was dissolved by its voter."""
+        if key != LIST_KEY:
+            return
+        had_voters, self._had_voters = self._had_voters, bool(self._voters)
+        if had_voters and not self._voters:
+            self._stop_search()
+            self._timer = asyncio.get_running_loop().call_later(_VOTER_LIST_S, self._search_again)
+
+    def _search_again(self) -> None:
+        """Renews the hellos if no other voter list has arrived. Otherwise new nodes would wait for a former member."""
+        if not self._voters:
+            self._members.update(self._linked)  # until their next hellos show that they are new
+            self._relink()
+        self._begin()
 
     def go_on_without(self, name: str) -> None:
         """Stops waiting for a member or the inviter that an operator has declared permanently gone."""
@@ -237,8 +249,8 @@ class Bootstrapper:
                     asyncio.get_running_loop().call_soon(self._yield_to, peer)
                 return "this node must first dissolve its own mesh to join the peer's"
             # This node is in a mesh whose only voter is another node, and only that voter may dissolve the mesh. The
-            # mesh may have gained voters meanwhile, or its voter may have lost its disk and bootstrapped again.
-            may_dissolve = theirs.step < SEVERAL and not self._is_voter_on_new_disk(peer, theirs)
+            # mesh may have gained voters meanwhile, and it has already ended if its voter reports another mesh.
+            may_dissolve = theirs.step < SEVERAL and peer not in self._voters
             # A link to another non-voter is no reason to wait, because its list may be just as outdated.
             reaches_voter = any(name in self._linked for name in self._voters if name != peer)
             if may_dissolve or reaches_voter:
@@ -303,14 +315,8 @@ class Bootstrapper:
         names = None if entry is None else entry.value()
         return isinstance(names, list | tuple) and node in names
 
-    def _is_voter_on_new_disk(self, peer: str, theirs: BootstrapStatus) -> bool:
-        """Returns whether the only voter of this node's mesh is this peer, and has founded the peer's mesh too."""
-        _, _, disk_tag = theirs.first_voter.rpartition(".")
-        is_founder = theirs == single_node_status(peer, theirs.step, disk_tag)
-        return is_founder and peer in self._voters
-
     def _yield_to(self, peer: str) -> None:
-        self._is_yielding = False
+        self._is_yielding = self._had_voters = False
         try:
             values = self._engine.dissolve_mesh()
         except ReplicationError as error:

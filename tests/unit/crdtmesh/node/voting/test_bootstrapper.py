@@ -12,6 +12,7 @@ from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, BootstrapStatus, single_node_status
+from crdtmesh.replication.quorum.voter_registrations import LIST_KEY
 from tests.unit.crdtmesh.replication.mesh import Mesh
 
 OLD = single_node_status("old", 20, "01234567")
@@ -26,7 +27,8 @@ def bootstrapper_of(mesh: Mesh, name: str, invitation: Invitation | None = None,
         create_mesh=lambda: replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms),
         dissolve_mesh=lambda: replica.bootstrap.dissolve_mesh(wall_ms=mesh.wall_ms),
     )
-    return Bootstrapper(engine, name, relink=lambda: None, invitation=invitation, search_s=0.0, **options)
+    options.setdefault("relink", lambda: None)
+    return Bootstrapper(engine, name, invitation=invitation, search_s=0.0, **options)
 
 
 @pytest.fixture
@@ -181,6 +183,41 @@ async def test_replica_of_a_single_node_mesh_accepts_its_voter_after_that_has_lo
     on_new_disk = single_node_status("a", 20, "01234567")
 
     assert "" == bootstrapper_of(mesh, "b").meets("a", on_new_disk.capabilities())
+
+
+async def test_replica_of_a_single_node_mesh_follows_its_voter_into_another_single_node_mesh() -> None:
+    mesh = Mesh("ab")
+    mesh["a"].replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
+    mesh.connect_all()
+    mesh.settle()
+    bootstrapper = bootstrapper_of(mesh, "b")
+
+    assert "must first dissolve" in bootstrapper.meets("old", OLD.capabilities())
+    assert "" == bootstrapper.meets("a", OLD.capabilities())
+
+
+async def test_replica_of_a_dissolved_mesh_renews_its_hellos_and_searches_again(monkeypatch) -> None:
+    monkeypatch.setattr("crdtmesh.node.voting.bootstrapper._VOTER_LIST_S", 0.0)
+    monkeypatch.setattr("crdtmesh.node.voting.bootstrapper._AGAIN_S", 0.0)
+    mesh = Mesh("ab")
+    voter = mesh["b"].replica.bootstrap
+    voter.create_mesh(wall_ms=mesh.wall_ms)
+    mesh.connect_all()
+    mesh.settle()
+    relinked = asyncio.Event()
+    bootstrapper = bootstrapper_of(mesh, "a", relink=relinked.set)
+    bootstrapper.meets("b", NEW.capabilities())
+    bootstrapper.begin(list)
+
+    voter.dissolve_mesh(wall_ms=mesh.wall_ms)
+    mesh.settle()
+    bootstrapper.entry_changed(LIST_KEY)
+    await asyncio.wait_for(relinked.wait(), 5)
+    assert bootstrapper.status.is_new, "the former voter may have joined a mesh since its last hello"
+
+    bootstrapper.meets("b", NEW.capabilities())
+    await asyncio.sleep(0.001)
+    assert mesh["a"].replica.bootstrap.is_sole_voter
 
 
 @pytest.mark.parametrize(("non_voter", "keeps_its_mesh"), [("a", True), ("c", False)])
