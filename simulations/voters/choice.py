@@ -31,8 +31,6 @@ GAPS_S: Final = (0.0, 0.02, 1.0)
 POWER_CUTS: Final = 0.3
 # How long a change may take in a calm run.
 CHANGE_S: Final = 4.0
-# A replacement has four catch-ups in a row. Where the plan throttles repair, each waits for the next push.
-CATCH_UPS: Final = 4
 
 Pauses = Iterator[float]
 """A script that yields the seconds for which it waits."""
@@ -116,8 +114,6 @@ class VoterChoice(Workload):
         self._cluster = cluster
         self._rng = rng
         self._is_calm = is_calm(plan)
-        is_throttled = plan.replication.repair_chunk_bytes == 1
-        self._catch_up_s = plan.replication.push_interval_ns / SECOND_NS if is_throttled else 0.0
         self._has_evenings = plan.faults.has_evenings
         self._has_formed = self._is_stopped = False
         self._stopping: list[SimulatedNode] = []
@@ -257,7 +253,7 @@ class VoterChoice(Workload):
             cluster.crash(name, wipe=False)
         yield REPLACE_AFTER_S - 1
         self._require_unchanged(before, "before an absent voter was overdue")
-        yield 1 + CHANGE_S + CATCH_UPS * self._catch_up_s
+        yield 1 + CHANGE_S
         if 2 * len(names) < len(before):
             self._require_running_voters("outage")
         else:
