@@ -37,7 +37,7 @@ OLDEST_TESTS=(
 )
 install_oldest() {
     "$PYTHON" scripts/oldest_versions.py >"$work/versions"
-    background oldest "$PYTHON" -m pip install --quiet --no-compile --target "$work/oldest" --only-binary :all: \
+    beside oldest "$PYTHON" -m pip install --quiet --no-compile --target "$work/oldest" --only-binary :all: \
         -r "$work/versions"
 }
 oldest() {
@@ -48,7 +48,7 @@ oldest() {
 # As released, with compiled cores; where there is no C compiler, in plain Python.
 build_wheel() {
     compiler=$(command -v cc || true)
-    background wheel env CRDTMESH_COMPILE="$compiler" CRDTMESH_COMPILE_LEVEL=0 \
+    beside wheel env CRDTMESH_COMPILE="$compiler" CRDTMESH_COMPILE_LEVEL=0 \
         "$PYTHON" -m build --wheel --no-isolation --outdir "$work/dist" .
 }
 wheel() {
