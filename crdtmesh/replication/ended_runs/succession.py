@@ -42,7 +42,8 @@ from crdtmesh.replication.updates import Updates
 LAG_STARTS: Final = 32
 """A run is folded by the 32nd start after it, at the earliest: a month for a machine that is switched off every night.
 
-A counter has up to this many totals for each node. It does not depend on clocks or on the number of members.
+A counter has up to this many totals for each node, or twice as many while a peer that was linked has not joined. The
+lag does not depend on clocks or on the number of members.
 """
 
 # A node that knows no other member may be an image from before the others joined, whose network is not up yet. If it
