@@ -21,6 +21,7 @@ from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.offloaded_messages import OffloadedMessages
 from crdtmesh.replication.pacing import RANGES_PER_ENTRY
 from crdtmesh.replication.push.recent_frames import describe_run
+from crdtmesh.replication.quorum.messages import configuration_id_of
 from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.replay import apply_events, apply_repair
 from crdtmesh.replication.state.events import Event
@@ -170,6 +171,15 @@ class Exchange:
         self._event_writer.log_push(frame.message, system.name, [event for _, event in fresh])
         size_bytes = len(frame.message) * len(fresh) // count
         apply_events(self._event_writer, fresh, size_bytes, ready=self._offloaded_messages.ready)
+
+    def on_tell(self, source: str, number: int) -> None:
+        """Handles TELL, a peer's request to catch up. If a quorum depends on it, batched events are forwarded at once.
+
+        Replacing a voter takes four catch-ups in a row, and each would otherwise wait for the push interval.
+        """
+        if configuration_id_of(number) is not None:
+            self._event_writer.relay.end_interval()
+        self._quorum.recovery.on_tell(source, number)
 
     def on_vectors(self, source: str, vectors: Vectors, system: System, _: wire.Frame) -> None:
         """Handles a VECTORS message, which lists the events that the peer has applied in each shard that differs."""

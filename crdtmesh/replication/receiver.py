@@ -87,7 +87,7 @@ class Receiver:
             Kind.LACKS: quorum.on_lacks,
             Kind.READ: quorum.on_request,
             Kind.HAS: quorum.on_has,
-            Kind.TELL: quorum.recovery.on_tell,
+            Kind.TELL: exchange.on_tell,
             Kind.MARK: quorum.on_mark,
             Kind.TOLD: quorum.on_told,
             Kind.PREPARE: quorum.on_request,

@@ -197,6 +197,12 @@ class Relay:
         """Drops the state for a peer whose link is down."""
         self._latest.pop(peer, None)
 
+    def end_interval(self) -> None:
+        """Makes the current batch due at once."""
+        if self._batch.systems:
+            self._next_ns = 0
+            self._timers.arm_by((Timer.FORWARD, None), self._next_ns)
+
     def hurry(self) -> None:
         """Turns batching off permanently, because this node is about to stop."""
         self._interval_ns = self._next_ns = 0

@@ -91,7 +91,8 @@ class VoterHandoff:
             self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_preempted=True))
         self._own = _HandoffRequest(self._next(), ticket=ticket)
         self._kernel.timers.arm_by((Timer.LEVEL, self._own.number), now_ns + timeout_ns)
-        self._ask_all()
+        for peer in self._kernel.outbox.peers:
+            self.peer_up(peer)
         self._complete_ready()
 
     def has_all_of(self, peer: str, request: int) -> bool:
@@ -148,12 +149,14 @@ class VoterHandoff:
         self._pulls.pop(peer, None)
 
     def ask_again(self) -> None:
-        """Repeats the catch-up requests whose responses are incomplete."""
-        if self._own is not None:
-            self._ask_all()
-        for peer, pull in self._pulls.items():
-            if peer in pull.targets and not pull.targets[peer].is_complete:
-                self._ask(peer, pull)
+        """Repeats the catch-up requests whose responses are incomplete.
+
+        A second response would replace a complete one. Under steady writes, this node might then never catch up.
+        """
+        for peer in self._kernel.outbox.peers:
+            for request in (self._own, self._pulls.get(peer)):
+                if request is not None and peer in request.targets and not request.targets[peer].is_complete:
+                    self._ask(peer, request)
 
     def follow(self) -> None:
         """Aborts the catch-ups that precede voter removals if the voter list has changed. Complexity: O(1) if not."""
@@ -188,10 +191,6 @@ class VoterHandoff:
     def _next(self) -> int:
         self._counter += 1
         return quorum_wire.request_number(self._registrations.configuration_id, self._counter)
-
-    def _ask_all(self) -> None:
-        for peer in self._kernel.outbox.peers:
-            self.peer_up(peer)
 
     def _ask(self, peer: str, request: _HandoffRequest) -> None:
         request.targets.setdefault(peer, CatchUpTargets())

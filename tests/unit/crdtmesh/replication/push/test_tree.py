@@ -324,6 +324,21 @@ def test_catch_up_before_a_removal_does_not_wait_for_backed_off_rounds() -> None
     assert ["handoff"] == [event.ticket for event in mesh["b"].of(ReadAt)]
 
 
+def test_catch_up_before_a_removal_does_not_wait_for_the_interval() -> None:
+    mesh = quiet("ab", TREE)
+    mesh.enlist(*"ab")
+    for _ in range(2):  # the second update waits in a batch
+        mesh.update("a", STOCK, increment())
+        mesh.drain()
+
+    mesh["b"].replica.take_over("handoff", timeout_ns=10 * SECOND_NS, now_ns=mesh.now_ns)
+    mesh.drain()
+    mesh.advance(0)
+    mesh.drain()
+
+    assert ["handoff"] == [event.ticket for event in mesh["b"].of(ReadAt)]
+
+
 def test_recovery_of_a_voter_does_not_wait_for_backed_off_rounds() -> None:
     mesh = backed_off_with_a_lost_push()
     mesh["b"].replica._quorum.recovery.begin_again()

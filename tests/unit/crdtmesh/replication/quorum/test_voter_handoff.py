@@ -2,8 +2,10 @@
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import REMOVAL_KEY
+from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import SECOND_NS
-from crdtmesh.replication.outputs import LevelTimeout
+from crdtmesh.replication.outputs import LevelTimeout, ReadAt
+from tests.unit.crdtmesh.replication.mesh import STOCK, increment, kind_of
 from tests.unit.crdtmesh.replication.quorum.test_writes import cut, voting
 
 
@@ -17,6 +19,36 @@ def test_handoff_is_preempted_by_the_next_handoff() -> None:
     mesh.advance(2)
     mesh.drain()
     assert ["first", "second"] == [event.ticket for event in mesh["a"].of(LevelTimeout)]
+
+
+def test_handoff_does_not_wait_for_updates_that_a_peer_made_after_its_response() -> None:
+    mesh = voting("ab")
+
+    def delayed_push():
+        mesh.update("b", STOCK, increment())
+        mesh["b"].sync()
+        [push] = mesh.take_sent("b")
+        return push
+
+    def exchange_without_repairs():
+        for name in "abab":
+            mesh[name].sync()
+            for message in mesh.take_sent(name):
+                if kind_of(message) is not Kind.REPAIR:
+                    mesh.deliver(name, message)
+
+    earlier = delayed_push()
+    mesh["a"].replica.take_over("handoff", timeout_ns=10 * SECOND_NS, now_ns=mesh.now_ns)
+    exchange_without_repairs()
+    delayed_push()
+    mesh.advance(2)
+    exchange_without_repairs()
+    assert [] == mesh["a"].of(ReadAt)
+
+    mesh.deliver("b", earlier)
+    mesh["a"].sync()
+
+    assert ["handoff"] == [event.ticket for event in mesh["a"].of(ReadAt)]
 
 
 def test_voter_confirms_a_removal_that_was_retried_while_it_was_catching_up() -> None:
