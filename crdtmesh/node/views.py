@@ -180,6 +180,8 @@ def warnings_of(
         named.update(gate.older)
     yield from (Condition.VOTER_WITHOUT_DATA.says(name=name) for name in voters.without_disk())
     yield from (Condition.PEER_AWAITED.says(name=name) for name in bootstrapper.awaited)
+    if voter := bootstrapper.awaited_voter:
+        yield Condition.SOLE_VOTER_AWAITED.says(name=voter)
     if bootstrapper.lacks_state:
         yield Condition.STATE_AWAITED.says()
     if bootstrapper.values_yielded:

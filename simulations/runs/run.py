@@ -298,12 +298,15 @@ class Run:
     def settle(self) -> int | None:
         """Waits until the mesh is healthy and stays healthy. Returns the time that took, or None on timeout.
 
-        If a node stays down, this waits twice: until its peers consider it gone, and until it has rejoined.
+        If a node stays down, this waits twice: until its peers consider it gone, and until it has rejoined. Two meshes
+        cannot merge without the voter of the mesh that yields, so the first wait may fail if `status` names that node.
         """
         if self.plan.stays_down:
-            if self._await_healthy() is None:
+            name = self.cluster.names[-1]
+            is_healthy = self._await_healthy() is not None
+            if not (is_healthy or any(node.awaited_voter == name for node in self.cluster.nodes.values())):
                 return None
-            self.cluster.restart(self.cluster.names[-1])
+            self.cluster.restart(name)
         return self._await_healthy()
 
     def _await_healthy(self) -> int | None:

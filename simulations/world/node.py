@@ -230,6 +230,11 @@ class SimulatedNode:
         """Whether the engine has started."""
         return self._is_ready
 
+    @property
+    def awaited_voter(self) -> str:
+        """The sole voter that `status` tells an operator to start, if any."""
+        return self._bootstrapper.awaited_voter if self._is_ready else ""
+
     def watch_store(self) -> None:
         """Makes the node step aside while its store does not work."""
         health = Health(self.name, self.engine, self.store, self.gossip, partial(setattr, self, "fitness"))

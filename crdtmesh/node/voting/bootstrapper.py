@@ -197,6 +197,16 @@ class Bootstrapper:
         )
 
     @property
+    def awaited_voter(self) -> str:
+        """The only voter of this node's mesh, if it has no link and must yield before a live member can have one.
+
+        This node cannot yield in its place, because the voter may still be deciding values, or may have gained voters.
+        """
+        if self._bootstrap.is_sole_voter or not self._has_met_older_mesh():
+            return ""
+        return next((name for name in self._voters if name not in self._linked), "")
+
+    @property
     def awaits_state(self) -> bool:
         """Whether this node started empty and still expects to receive its first state from a peer."""
         if self._awaits_state and self._began_s is not None:
@@ -294,11 +304,15 @@ class Bootstrapper:
 
     def _may_have_to_yield(self) -> bool:
         """Returns whether a live member is, or may be, in a mesh to which the only voter of this mesh must yield."""
-        own = self.status
-        if not own.first_voter or self._bootstrap.is_sole_voter:
+        if not self.status.first_voter or self._bootstrap.is_sole_voter:
             return False
         if self._searched_s < UNLINKED_S and self._unlinked:
             return True
+        return self._has_met_older_mesh()
+
+    def _has_met_older_mesh(self) -> bool:
+        """Returns whether a live member's latest hello showed a mesh to which this node's mesh must yield."""
+        own = self.status
         return any(own.yields_to(theirs) and peer in self._peers() for peer, theirs in self._outsiders.items())
 
     def _would_connect_meshes(self, peer: str, theirs: BootstrapStatus) -> bool:

@@ -335,6 +335,10 @@ class Condition(Enum):
         "this node is new, and requests that need a majority wait for a link to {name!r:.64}: start that node, "
         "or continue without it by crdtmesh members remove {name:.64}",
     )
+    SOLE_VOTER_AWAITED = _Row(
+        "this node has found another cluster, and shares no state with it until {name!r:.64}, the only voter of its "
+        "own cluster, has joined it: start that node. If it is gone permanently, see Bootstrapping in the manual",
+    )
     VALUES_GIVEN = _Row(
         "this node wrote {count} linearizable registers while it was alone. Its values apply where the mesh had none; "
         "the others are saved as losing siblings",

@@ -10,6 +10,7 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.invitation import Invitation
+from crdtmesh.node.voting.voters import Voters
 from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, BootstrapStatus, single_node_status
 from crdtmesh.replication.quorum.voter_registrations import LIST_KEY
@@ -194,6 +195,27 @@ async def test_replica_of_a_single_node_mesh_follows_its_voter_into_another_sing
 
     assert "must first dissolve" in bootstrapper.meets("old", OLD.capabilities())
     assert "" == bootstrapper.meets("a", OLD.capabilities())
+
+
+async def test_replica_names_the_absent_voter_that_keeps_it_from_an_older_mesh_until_it_is_removed() -> None:
+    mesh = Mesh("ab")
+    mesh["a"].replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
+    mesh.connect_all()
+    mesh.settle()
+    bootstrapper = bootstrapper_of(mesh, "b")
+    bootstrapper.begin(lambda: ["old"])
+    assert "" == bootstrapper.awaited_voter
+
+    bootstrapper.meets("a", bootstrapper.capabilities())
+    assert "must first dissolve" in bootstrapper.meets("old", OLD.capabilities())
+    assert "" == bootstrapper.awaited_voter
+    bootstrapper.parted("a")
+    assert "a" == bootstrapper.awaited_voter
+
+    Voters("b", mesh["b"].replica, wall_ms=lambda: mesh.wall_ms).replace("a")
+    assert "" == bootstrapper.awaited_voter
+    assert "" == bootstrapper.meets("old", OLD.capabilities())
+    assert OLD.yields_to(bootstrapper.status)
 
 
 async def test_replica_of_a_dissolved_mesh_renews_its_hellos_and_searches_again(monkeypatch) -> None:
