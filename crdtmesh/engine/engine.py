@@ -44,6 +44,7 @@ from crdtmesh.replication.outputs import (
     PeerExplained,
     Persist,
     Reconciled,
+    Reverted,
     SendTo,
     TicketEvent,
 )
@@ -529,6 +530,8 @@ class Engine:
                 self._tickets.take(event)
             elif isinstance(event, TicketEvent):
                 self._answered(event)
+            elif isinstance(event, Reverted):
+                self.watches.reverted(event.key)
             elif isinstance(event, OffloadedWork):
                 self._offload(event.work).add_done_callback(partial(self._offload_done, event))
             elif isinstance(event, ChangesDelayed):

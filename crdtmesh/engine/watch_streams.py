@@ -190,6 +190,10 @@ class WatchStreams:
             now_ns = self.clock_ns()
             self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)
 
+    def reverted(self, key: EntryKey) -> None:
+        """Notifies the watches that a peer has changed an entry and undone the change; see `Watches.reverted`."""
+        self.watches.reverted(key, now_ns=self.clock_ns())
+
     def work(self, now_ns: int) -> None:
         """Builds the due batches of changes for watching clients. A batch is delivered once its changes are on disk."""
         for ticket in self.watches.tick(now_ns=now_ns):

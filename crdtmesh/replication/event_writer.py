@@ -24,12 +24,12 @@ from crdtmesh.replication.log.checkpoint import Checkpoints, clock_record, count
 from crdtmesh.replication.log.durability import Durability
 from crdtmesh.replication.log.formats import FormatTracker
 from crdtmesh.replication.options import POSTPONED_BYTES_MAX, PUSH_PAUSE_MS, PUSH_WRITE_DELAY_MS
-from crdtmesh.replication.outputs import ROW_VERSION, Changed, ChangesDelayed, EntryKey, Persist
+from crdtmesh.replication.outputs import ROW_VERSION, Changed, ChangesDelayed, EntryKey, Persist, Reverted
 from crdtmesh.replication.push.outbox import FrameEncoder
 from crdtmesh.replication.push.recent_frames import RecentFrames
 from crdtmesh.replication.push.tree import Relay, RelayBatch
 from crdtmesh.replication.state.durable_calls import JOB_PREFIX, is_outbox_call
-from crdtmesh.replication.state.events import Event
+from crdtmesh.replication.state.events import EntryName, Event
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.operation_ids import EXPIRY_MARK, IDS_MARK, SEPARATOR
@@ -204,6 +204,14 @@ class EventWriter:
         self.relay.clear()
 
     # --- reporting changes
+
+    def announce_reverted(self, system: str, received: Iterable[EntryName], changes: Sequence[Change]) -> None:
+        """Emits `Reverted` for each received entry that is not among the changes."""
+        changed = {entry.key for entry, _ in changes}
+        for name in received:
+            key = EntryKey(system, *name)
+            if key not in changed:
+                self._kernel.emit(Reverted(key))
 
     def announce(self, changes: Sequence[Change], size_bytes: int) -> None:
         """Emits `Changed` for each entry that a message of `size_bytes` changed."""

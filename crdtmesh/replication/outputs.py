@@ -180,6 +180,12 @@ class Changed(NamedTuple):
     is_expired: bool = False
 
 
+class Reverted(NamedTuple):
+    """A peer's updates of an entry had no effect here, such as an addition that arrived with its removal."""
+
+    key: EntryKey
+
+
 ROW_VERSION: Final = 1
 """The version of an entry that a shard transfer has added as an encoded row."""
 
@@ -286,6 +292,7 @@ Event = (
     | ReadAt
     | PeerExplained
     | Changed
+    | Reverted
     | ChangesDelayed
     | CaughtUp
     | ShardTaken

@@ -83,7 +83,10 @@ def apply_events(
     event_writer.changes.size_bytes = size_bytes // max(1, len(events))
     for shard, event in events:
         if not shard.has_applied(event):
-            changes += shard.apply_event(event, ready=ready)
+            made = shard.apply_event(event, ready=ready)
+            if len(made) < len(event.parts):
+                event_writer.announce_reverted(shard.system, [part.name for part in event.parts], made)
+            changes += made
     event_writer.announce(changes, size_bytes)
 
 
@@ -103,5 +106,7 @@ def apply_repair(
         return [], False
     event_writer.changes.size_bytes = size_bytes // max(1, len(repair.entries))
     changes, has_grown = shard.apply_states(repair.base, repair.entries, ready=ready)
+    if len(changes) < len(repair.entries):
+        event_writer.announce_reverted(shard.system, [state.name for state in repair.entries], changes)
     event_writer.announce(changes, size_bytes)
     return changes, has_grown

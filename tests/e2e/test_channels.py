@@ -104,6 +104,31 @@ async def test_watch_reports_when_its_reader_joins_and_leaves(trio: Trio) -> Non
         assert await eventually(is_empty)
 
 
+@pytest.mark.parametrize("node", ["a", "b"], ids=["with a host", "without a host"])
+async def test_watch_does_not_stay_on_the_result_of_a_change_that_was_undone(trio, node):
+    async with Client(getattr(trio, node).grpc) as client:
+        results = []
+
+        async def listen():
+            async with contextlib.aclosing(client.answers("test", "room", "people", "ann")) as watching:
+                while True:
+                    results.append(await anext(watching))
+
+        async def shows_only_eve():
+            return results[-1:] == [["eve"]]
+
+        listener = asyncio.create_task(listen())
+        for _ in range(15):
+            await client.invoke("test", "room", "enter", "eve")
+            await client.invoke("test", "room", "enter", "bob")
+            await client.invoke("test", "room", "leave", "bob")
+            assert await eventually(shows_only_eve, timeout_s=3)
+            await client.invoke("test", "room", "leave", "eve")
+            await asyncio.sleep(0.1)  # longer than the watch's interval, so that the next change triggers at once
+        listener.cancel()
+        await asyncio.wait([listener])
+
+
 async def test_a_watch_whose_first_action_is_unknown_does_not_begin(trio: Trio) -> None:
     async with Client(trio.a.grpc) as client:
         watching = client.answers("test", "room", "people", "dan", on_open="entre", on_cancel="leave")

@@ -2,7 +2,8 @@
 
 The trigger is a change of this node's replica of the state, and the result comes from an ordinary call. A watch
 therefore works on any node, even for an opaque actor that is active on another node. A result is never older than the
-change that triggered it, because the call is made after the change.
+change that triggered it, because the call is made after the change. It can be newer, so a change triggers a call even
+if it restores the state that the previous trigger saw.
 
 A watch may name two further actions, for example to show others who is connected. One is called before the first
 result, and the other when the reader has gone. Each is called once, with the watch's payload.
@@ -62,7 +63,7 @@ class AnswerWatches:
         if asked.actor.system in self._engine.runtime.remote_systems.names:
             raise Failed(ErrorCode.INVALID_REQUEST, only_local("watches", asked.actor.system))
         actor = instances.resolve(instances.spawned(asked.actor, asked.templates))
-        selection = Selection(system=actor.system, key=state_key(actor), prefix="", type_name="")
+        selection = Selection(system=actor.system, key=state_key(actor), is_trigger=True)
         stream = self._engine.watches.open(selection, interval_ns=INTERVAL_MS * _MS_NS, token="")
         try:
             if on_open:

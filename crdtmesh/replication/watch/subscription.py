@@ -40,6 +40,8 @@ class Selection:
         key: a single key, or None for all keys that start with `prefix`.
         type_name: restricts the selection to one type; empty for all types.
         is_latest: if True, events have only the current value and no difference, so the watch stores no values.
+        is_trigger: if True, events have no value, and a change is reported even if it has been undone since. This is
+            for a reader that gets the state elsewhere, where it may have seen the change.
     """
 
     system: str
@@ -47,6 +49,7 @@ class Selection:
     prefix: str = ""
     type_name: str = ""
     is_latest: bool = False
+    is_trigger: bool = False
 
     def has(self, key: EntryKey) -> bool:
         """Returns True if an entry is selected. Hidden bookkeeping entries are never selected."""

@@ -214,6 +214,13 @@ class Watches:
                 else:
                     self._activate(watch)
 
+    def reverted(self, key: EntryKey, *, now_ns: int) -> None:
+        """Marks an entry whose change a peer has already undone, in the watches of its key with `is_trigger`."""
+        for watch in self._by_key.get((key.system, key.key), {}).values():
+            if watch.selection.is_trigger and watch.selection.has(key):
+                watch.mark(key, now_ns)
+                self._activate(watch)
+
     def tick(self, *, now_ns: int) -> list[WatchTicket]:
         """Builds the batches of changes that are due. Returns an id (ticket) for each that must wait for the disk.
 
@@ -344,7 +351,7 @@ class Watches:
                 events.append(event)
                 size_bytes += _size(event)
         selection = watch.selection
-        if not watch.is_complete and not watch.snapshot and not watch.shown and selection.key is not None:
+        if not watch.is_complete and not (watch.snapshot or watch.shown or events) and selection.key is not None:
             key = EntryKey(selection.system, selection.key, selection.type_name)
             events.append(WatchEvent(WatchKind.ABSENT, key))
         watch.reads += reads
@@ -356,6 +363,8 @@ class Watches:
 
     def _event(self, watch: Watch, key: EntryKey, *, is_lagged: bool) -> WatchEvent | None:
         """Records an entry's current state as seen by the reader. Returns the event, or None if nothing has changed."""
+        if watch.selection.is_trigger:
+            return WatchEvent(WatchKind.CHANGED, key)
         is_latest = watch.selection.is_latest
         if is_latest and key.type_name != Y_DOCUMENT.name:
             view = self._source.peek(key)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue, encode
-from crdtmesh.replication.outputs import Changed, CommitFailed, Committed, EntryKey
+from crdtmesh.replication.outputs import Changed, CommitFailed, Committed, EntryKey, Reverted
 from crdtmesh.replication.watch.differences import DocumentDifference, MapDifference, SetDifference
 from crdtmesh.replication.watch.subscription import Selection, SnapshotReason, Watch, WatchBatch, WatchEvent, WatchKind
 from crdtmesh.replication.watch.watches import Watches, WatchOptions, WatchTicket
@@ -150,6 +150,8 @@ class Desk:
                 key, _, is_local, version, is_expired = event
                 now_ns = self.mesh.now_ns
                 self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)
+            elif isinstance(event, Reverted):
+                self.watches.reverted(event.key, now_ns=self.mesh.now_ns)
             elif isinstance(event, Committed) and isinstance(event.ticket, WatchTicket):
                 self.watches.committed(event.ticket)
             elif isinstance(event, CommitFailed) and isinstance(event.ticket, WatchTicket):

@@ -12,7 +12,7 @@ from crdtmesh.replication.watch.differences import (
 )
 from crdtmesh.replication.watch.subscription import Selection, SnapshotReason, WatchKind
 from crdtmesh.replication.watch.watches import BATCH_EVENTS_MAX
-from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment
+from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, connected, increment, remove
 from tests.unit.crdtmesh.replication.watchers import Desk, Reader, one
 
 # --- the snapshot
@@ -108,6 +108,31 @@ def test_a_big_snapshot_comes_in_batches_of_bounded_size_and_changes_wait_behind
     kinds = [event.kind for event in reader.events]
     assert [WatchKind.PRESENT] * len(keys) + [WatchKind.CHANGED] * 2 == kinds
     assert desk.state() == reader.shown
+
+
+@pytest.mark.parametrize("route", ["local", "push", "repair"])
+@pytest.mark.parametrize("has_state", [False, True])
+@pytest.mark.parametrize("is_trigger", [False, True])
+def test_only_a_trigger_reports_a_change_that_was_undone(route, has_state, is_trigger):
+    mesh = Mesh("ab") if route == "repair" else connected("ab")
+    desk = Desk(mesh=mesh)
+    desk.update(LIST if has_state else STOCK, add("milk") if has_state else increment())
+    mesh.drain()
+    desk.sync()
+    watch = desk.open(Selection(system=LIST.system, key=LIST.key, is_trigger=is_trigger))
+    desk.sync()
+    desk.watches.advance(watch)
+
+    for operation in (add("tea"), remove("tea")):
+        mesh.update("a" if route == "local" else "b", LIST, operation)
+    if route == "repair":
+        mesh.drain()
+        mesh.connect_all()
+    mesh.advance()
+    mesh.settle()
+    desk.sync()
+
+    assert is_trigger == bool(watch.queue)
 
 
 # --- the disk
