@@ -122,11 +122,12 @@ async def test_watch_does_not_stay_on_the_result_of_a_change_that_was_undone(tri
             await client.invoke("test", "room", "enter", "eve")
             await client.invoke("test", "room", "enter", "bob")
             await client.invoke("test", "room", "leave", "bob")
-            assert await eventually(shows_only_eve, timeout_s=3)
+            assert await eventually(shows_only_eve)
             await client.invoke("test", "room", "leave", "eve")
             await asyncio.sleep(0.1)  # longer than the watch's interval, so that the next change triggers at once
         listener.cancel()
-        await asyncio.wait([listener])
+        with pytest.raises(asyncio.CancelledError):
+            await listener
 
 
 async def test_a_watch_whose_first_action_is_unknown_does_not_begin(trio: Trio) -> None:

@@ -198,7 +198,7 @@ class Bootstrapper:
 
     @property
     def awaited_voter(self) -> str:
-        """The only voter of this node's mesh, if it has no link and must yield before a live member can have one.
+        """The name of this mesh's only voter, if it is unreachable and must yield to another mesh; otherwise empty.
 
         This node cannot yield in its place, because the voter may still be deciding values, or may have gained voters.
         """
