@@ -21,7 +21,7 @@ from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.offloaded_messages import OffloadedMessages
 from crdtmesh.replication.pacing import RANGES_PER_ENTRY
 from crdtmesh.replication.push.recent_frames import describe_run
-from crdtmesh.replication.quorum.messages import configuration_id_of
+from crdtmesh.replication.quorum.messages import Mark, configuration_id_of
 from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.replay import apply_events, apply_repair
 from crdtmesh.replication.state.events import Event
@@ -180,6 +180,16 @@ class Exchange:
         if configuration_id_of(number) is not None:
             self._event_writer.relay.end_interval()
         self._quorum.recovery.on_tell(source, number)
+
+    def on_mark(self, source: str, mark: Mark, system: System, frame: wire.Frame) -> None:
+        """Handles MARK, a peer's list of events to catch up with. If a quorum depends on them, skips the push tree.
+
+        The batch that `on_tell` releases reaches only the peer's neighbours, and each further hop takes an interval.
+        """
+        self._quorum.on_mark(source, mark, system, frame)
+        if self._event_writer.relay.is_on and configuration_id_of(mark.number) is not None:
+            for number, theirs in mark.applied:
+                self._repairer.request_now(source, system.shard(number), theirs)
 
     def on_vectors(self, source: str, vectors: Vectors, system: System, _: wire.Frame) -> None:
         """Handles a VECTORS message, which lists the events that the peer has applied in each shard that differs."""

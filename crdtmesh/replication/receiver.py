@@ -88,7 +88,7 @@ class Receiver:
             Kind.READ: quorum.on_request,
             Kind.HAS: quorum.on_has,
             Kind.TELL: exchange.on_tell,
-            Kind.MARK: quorum.on_mark,
+            Kind.MARK: exchange.on_mark,
             Kind.TOLD: quorum.on_told,
             Kind.PREPARE: quorum.on_request,
             Kind.REFUSED: quorum.on_refused,

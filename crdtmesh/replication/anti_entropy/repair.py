@@ -184,13 +184,17 @@ class Repairer:
         due = {name: missing for name, missing in self._missing.items() if missing.due_ns <= self._kernel.now_ns}
         for name, (shard, peer, events, _) in due.items():
             del self._missing[name]
-            if not events.issubset(shard.applied):
-                self.reset_backoff()  # the request may achieve nothing, and only another round repeats it
-                self._kernel.send_body(peer, wire.Kind.REPAIR, self._request(shard), shard.system)
+            self.request_now(peer, shard, events)
         if self._missing:
             self._kernel.maintenance.arm(
                 MaintenanceTask.LACK, min(missing.due_ns for missing in self._missing.values())
             )
+
+    def request_now(self, peer: str, shard: Shard, events: CausalContext) -> None:
+        """Requests events from a peer if they are missing."""
+        if not events.issubset(shard.applied):
+            self.reset_backoff()  # the request may achieve nothing, and only another round repeats it
+            self._kernel.send_body(peer, wire.Kind.REPAIR, self._request(shard), shard.system)
 
     def request_soon(self, peer: str, shard: Shard, events: CausalContext) -> None:
         """Requests events from a peer if they are still missing after the grace period."""

@@ -324,11 +324,12 @@ def test_catch_up_before_a_removal_does_not_wait_for_backed_off_rounds() -> None
     assert ["handoff"] == [event.ticket for event in mesh["b"].of(ReadAt)]
 
 
-def test_catch_up_before_a_removal_does_not_wait_for_the_interval() -> None:
-    mesh = quiet("ab", TREE)
-    mesh.enlist(*"ab")
+@pytest.mark.parametrize("writer", ["a", "f"], ids=["neighbour", "three hops away"])
+def test_catch_up_before_a_removal_does_not_wait_for_the_interval(writer) -> None:
+    mesh = quiet("abcdef", TREE)
+    mesh.enlist("b", writer)
     for _ in range(2):  # the second update waits in a batch
-        mesh.update("a", STOCK, increment())
+        mesh.update(writer, STOCK, increment())
         mesh.drain()
 
     mesh["b"].replica.take_over("handoff", timeout_ns=10 * SECOND_NS, now_ns=mesh.now_ns)
