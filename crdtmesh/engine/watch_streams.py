@@ -61,7 +61,7 @@ class WatchStream:
                 return batch, token
             # Computing the changes of a large entry is slow, so it runs in a thread.
             batch = await asyncio.to_thread(batch.resolved)
-            if not batch.is_empty:
+            if not batch.is_empty or watch.selection.is_trigger:
                 return batch, token
             self.done()
 

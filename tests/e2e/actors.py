@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 from dataclasses import dataclass, field
 
 from crdtmesh.sdk import Context, LWWRegister, ORSet, PNCounter, System, YDocument, action, applies, listens
@@ -133,6 +134,12 @@ class Room:
     def people(self, ctx: Context[ORSet[str]], name: str) -> list[str]:
         """Returns the people who are present, other than the caller."""
         return sorted(other for other in ctx.state if other != name)
+
+    @action
+    def stay(self, ctx: Context[ORSet[str]], name: str) -> int:
+        """Writes the same value in every call, and returns another result."""
+        ctx.state.add(name)
+        return time.monotonic_ns()
 
 
 @dataclass

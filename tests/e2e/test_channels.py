@@ -130,6 +130,19 @@ async def test_watch_does_not_stay_on_the_result_of_a_change_that_was_undone(tri
             await listener
 
 
+@pytest.mark.parametrize("node", ["a", "b"], ids=["with a host", "without a host"])
+async def test_watch_of_an_action_that_writes_the_same_value_backs_off(trio, node):
+    async with Client(getattr(trio, node).grpc) as client:
+        async with contextlib.aclosing(client.answers("test", "room", "stay", "fay")) as watching:
+            results = [await anext(watching)]
+            with contextlib.suppress(TimeoutError):
+                while len(results) < 20:
+                    results.append(await asyncio.wait_for(anext(watching), 0.5))
+        await client.invoke("test", "room", "leave", "fay")
+
+    assert len(results) < 20
+
+
 async def test_a_watch_whose_first_action_is_unknown_does_not_begin(trio: Trio) -> None:
     async with Client(trio.a.grpc) as client:
         watching = client.answers("test", "room", "people", "dan", on_open="entre", on_cancel="leave")

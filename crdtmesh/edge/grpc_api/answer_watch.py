@@ -2,8 +2,9 @@
 
 The trigger is a change of this node's replica of the state, and the result comes from an ordinary call. A watch
 therefore works on any node, even for an opaque actor that is active on another node. A result is never older than the
-change that triggered it, because the call is made after the change. It can be newer, so a change triggers a call even
-if it restores the state that the previous trigger saw.
+change that triggered it, because the call is made after the change. It can be newer, so updates trigger a call even
+if they restore the value that the previous trigger saw. These rechecks back off until the value changes, because the
+updates may be the action's own, such as adding an element that is already in a set.
 
 A watch may name two further actions, for example to show others who is connected. One is called before the first
 result, and the other when the reader has gone. Each is called once, with the watch's payload.
@@ -12,6 +13,7 @@ result, and the other when the reader has gone. Each is called once, with the wa
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from typing import Final
 
@@ -34,6 +36,7 @@ from crdtmesh.wire.tags import ON_CANCEL_METADATA, ON_OPEN_METADATA
 INTERVAL_MS: Final = 50
 """Changes within this interval cause only one call. This also limits the cost of an action that changes its state."""
 
+_BACKOFF_FACTOR: Final = 4
 _MS_NS: Final = 1_000_000
 
 _LOG: Final = logging.getLogger(__name__)
@@ -79,11 +82,18 @@ class AnswerWatches:
 
     async def _serve(self, stream: WatchStream, request: protocol_pb2.InvocationRequest, context: Context) -> None:
         last = b""
+        backoff_ms = INTERVAL_MS
+        may_be_transient = False
         while True:
-            await stream.next()
-            stream.done()
+            pause_ms = 0 if may_be_transient else backoff_ms
+            if await _next_trigger(stream, pause_ms):
+                backoff_ms = INTERVAL_MS
+            elif pause_ms:
+                backoff_ms *= _BACKOFF_FACTOR
             response = await self._answer(request, context)
             answer = response.SerializeToString(deterministic=True)
+            # A new result is rechecked without a pause, but not twice in a row, because it may differ in every call.
+            may_be_transient = answer != last and not may_be_transient
             if answer != last:
                 last = answer
                 await context.write(response)
@@ -108,6 +118,22 @@ class AnswerWatches:
         if invoked.failure is not None:
             code = invoked.failure.code.name.lower()
             logs.event(_LOG, logging.WARNING, "watch.on_cancel_failed", reason=code, action=request.action_name[:64])
+
+
+async def _next_trigger(stream: WatchStream, pause_ms: int) -> bool:
+    """Waits for an update, and then up to `pause_ms` for a change of the value. Returns whether there was one."""
+
+    async def changes_value() -> bool:
+        batch, _ = await stream.next()
+        stream.done()
+        return not batch.is_empty
+
+    has_changed = await changes_value()
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(pause_ms / 1000):
+            while not has_changed:
+                has_changed = await changes_value()
+    return has_changed
 
 
 def _taken(request: protocol_pb2.InvocationRequest, name: str) -> str:

@@ -40,8 +40,8 @@ class Selection:
         key: a single key, or None for all keys that start with `prefix`.
         type_name: restricts the selection to one type; empty for all types.
         is_latest: if True, events have only the current value and no difference, so the watch stores no values.
-        is_trigger: if True, events have no value, and a change is reported even if it has been undone since. This is
-            for a reader that gets the state elsewhere, where it may have seen the change.
+        is_trigger: if True, updates that leave the value as it was are reported by an empty batch. This is for a reader
+            that gets the state elsewhere, where it may have seen a change that has been undone since.
     """
 
     system: str
@@ -300,7 +300,7 @@ class Watch:
         completes = not self.is_complete and not self.snapshot
         self._is_truncated = self.is_complete and bool(self.dirty)
         self.is_complete = self.is_complete or completes
-        if not events and self.begins is None and not completes:
+        if not events and self.begins is None and not completes and not self.selection.is_trigger:
             return None
         self._seq += 1
         batch = WatchBatch(self._seq, self.begins, tuple(events), completes, size_bytes)

@@ -351,7 +351,7 @@ class Watches:
                 events.append(event)
                 size_bytes += _size(event)
         selection = watch.selection
-        if not watch.is_complete and not (watch.snapshot or watch.shown or events) and selection.key is not None:
+        if not watch.is_complete and not watch.snapshot and not watch.shown and selection.key is not None:
             key = EntryKey(selection.system, selection.key, selection.type_name)
             events.append(WatchEvent(WatchKind.ABSENT, key))
         watch.reads += reads
@@ -363,8 +363,6 @@ class Watches:
 
     def _event(self, watch: Watch, key: EntryKey, *, is_lagged: bool) -> WatchEvent | None:
         """Records an entry's current state as seen by the reader. Returns the event, or None if nothing has changed."""
-        if watch.selection.is_trigger:
-            return WatchEvent(WatchKind.CHANGED, key)
         is_latest = watch.selection.is_latest
         if is_latest and key.type_name != Y_DOCUMENT.name:
             view = self._source.peek(key)
