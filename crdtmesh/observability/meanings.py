@@ -306,8 +306,8 @@ method.not_served
   > See [streams](guides/contracts.md#streams).
 
 link.disk_conflicts
-    No state is exchanged with a peer, because counters would count twice. One of the two runs on an old copy of a disk.
-  > Restart that node to see its unsent updates, and [how to recover it](operations/storage.md#snapshots-and-images).
+    No state is exchanged with a peer, because counters would count twice. One of the two has an old disk's state.
+  > Restart the node on that disk. If the warning stays, [empty one side](operations/storage.md#snapshots-and-images).
 
 watch.on_cancel_failed
     The action that runs at the end of a watch failed.

@@ -310,6 +310,13 @@ class Run:
         return self._await_healthy()
 
     def _await_healthy(self) -> int | None:
+        """Waits for health. An operator steps in only after the whole wait, if an old disk has split the mesh."""
+        took_ns = self._poll_health()
+        if took_ns is None and self.cluster.empty_smaller_side():
+            return self._poll_health()
+        return took_ns
+
+    def _poll_health(self) -> int | None:
         healed_ns = self.scheduler.now_ns
         healthy_ns: int | None = None
         while self.scheduler.now_ns < healed_ns + self.plan.settle_ns:

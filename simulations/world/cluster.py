@@ -176,6 +176,20 @@ class Cluster:
             self.failed(f"{name} was refused, although it has never run on an old copy of its disk")
         self.scheduler.after(0, partial(self._replace, self.nodes.get(name), wipe=True))
 
+    def empty_smaller_side(self) -> bool:
+        """Follows the warning about conflicting disks, if peers have copied the old disk. Returns whether they have."""
+        old = self.nodes.get(self._old_disks.name)
+        if old is None or not old.conflicting_peers or not old.replica.succession.has_links:
+            return False
+        others = sorted(old.conflicting_peers)
+        smaller = min(others, sorted(self.nodes.keys() - others), key=len)
+        self.trace.note("empty_side", ",".join(smaller))
+        for name in smaller:
+            self.crash(name, wipe=True)
+        for name in smaller:
+            self.restart(name)
+        return True
+
     def failed(self, what: str) -> None:
         """Fails the run because production code violated one of its own invariants."""
         self.trace.note("failed", what)

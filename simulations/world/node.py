@@ -235,6 +235,11 @@ class SimulatedNode:
         """The sole voter that `status` tells an operator to start, if any."""
         return self._bootstrapper.awaited_voter if self._is_ready else ""
 
+    @property
+    def conflicting_peers(self) -> list[str]:
+        """The peers that `status` names because their disks conflict with this node's."""
+        return self._admitted.conflicting if self._is_ready else []
+
     def watch_store(self) -> None:
         """Makes the node step aside while its store does not work."""
         health = Health(self.name, self.engine, self.store, self.gossip, partial(setattr, self, "fitness"))

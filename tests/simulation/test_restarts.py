@@ -3,8 +3,19 @@
 import pytest
 
 from simulations.restarts.histories import history
+from simulations.runs.run import RunOptions, simulate
 
 
 @pytest.mark.long
 def test_history_with_hundreds_of_restarts_has_no_violation() -> None:
     assert [] == history(1)
+
+
+@pytest.mark.long
+def test_mesh_that_an_old_disk_has_split_recovers_when_the_smaller_side_is_emptied() -> None:
+    kinds = set()
+
+    result = simulate(309213, RunOptions(actors=True, size="mixed"), observer=lambda note: kinds.add(note.kind))
+
+    assert "empty_side" in kinds, "this seed no longer splits the mesh"
+    assert not result.failures

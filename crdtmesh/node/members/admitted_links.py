@@ -118,9 +118,14 @@ class AdmittedLinks:
             self._answer_queries()
         return channel is not Channel.CONTROL and peer in self._admitted
 
+    @property
+    def conflicting(self) -> list[str]:
+        """The peers whose links stay idle, because their disks conflict with this node's."""
+        return [peer for peer, check in self._held.items() if check.has_conflict]
+
     def warnings(self) -> Iterator[str]:
         """Yields the warnings about disks that conflict."""
-        yield from (Condition.DISK_CONFLICTS.says(name=peer) for peer, each in self._held.items() if each.has_conflict)
+        yield from (Condition.DISK_CONFLICTS.says(name=peer) for peer in self.conflicting)
         if self._succession.has_merged_conflict():
             yield Condition.COUNTED_TWICE.says()
 

@@ -92,8 +92,10 @@ class Condition(Enum):
         "or restored hold it ({holders:.200}). To free it: crdtmesh state reclaim"
     )
     DISK_CONFLICTS = _Row(
-        "no state is exchanged with {name!r:.64}, because counters would count twice: one of the two nodes runs on an "
-        "old copy of a disk. Restart that node to see its unsent updates and how to recover it",
+        "no state is exchanged with {name!r:.64}, because counters would count twice: one of the two nodes has the "
+        "state of an old copy of a disk. Restart the node on that disk to see its unsent updates and how to recover "
+        "it. If this warning stays, other nodes have copied its state: back up and stop all nodes of the smaller "
+        "side, and start them with empty stores",
         event="link.disk_conflicts",
     )
     COUNTED_TWICE = _Row(
