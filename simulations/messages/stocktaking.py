@@ -26,6 +26,7 @@ from simulations.world.inspection import have_applied_the_same
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 DELIVERY: Final = 300
+WARNING_NS: Final = 3 * SECOND_NS
 PATIENCE_NS: Final = 40 * SECOND_NS
 POLL_NS: Final = 250 * MILLISECOND_NS
 TIMEOUT_MS: Final = 30_000
@@ -74,9 +75,13 @@ class Stocktaking:
     def _remove_departed(self) -> None:
         """Removes the voters that have left, and those whose lost disks block the majority, as the warnings say."""
         nodes = list(self._cluster.nodes.values())
+        for name in sorted(nodes[0].all_voters().difference(self._cluster.names)):
+            nodes[0].remove_voter(name)
+        # The warning about lost disks appears only after all remaining voters have responded.
+        self._cluster.scheduler.run_until(self._cluster.scheduler.now_ns + WARNING_NS)
         lost = max((node.replica.voter_list().lost for node in nodes), key=len)
         place = next((node for node in nodes if node.name not in lost), nodes[0])
-        for name in sorted(place.all_voters().difference(self._cluster.names) | lost - {place.name}):
+        for name in sorted(lost - {place.name}):
             place.remove_voter(name)
         self._start_all()
 
