@@ -240,10 +240,10 @@ class Exchange:
         """Compares the events that a peer has applied in each shard with the local events, and sends those it lacks.
 
         The peer gets an incremental repair, or the whole shard if the events are too old to be still indexed. Shards
-        for which `_is_skipped` is True are ignored.
+        for which `_is_skipped` is True are ignored, unless the peer has requested their events (`is_back`).
         """
         outgoing = self._transfer.outgoing
-        vectors = [(shard, theirs) for shard, theirs in vectors if not self._is_skipped(shard)]
+        vectors = [(shard, theirs) for shard, theirs in vectors if is_back or not self._is_skipped(shard)]
         reachable: list[tuple[Shard, CausalContext]] = []
         for shard, theirs in vectors:
             self._kernel.check_own_dots(shard, theirs, source)

@@ -12,6 +12,7 @@ from crdtmesh.replication import offloaded_messages
 from crdtmesh.replication.anti_entropy import missing_parts
 from crdtmesh.replication.anti_entropy.read_repair import entry_messages, owners_of
 from crdtmesh.replication.log.checkpoint import ENTRY_KIND
+from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.offloaded_messages import OffloadedMessage
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
@@ -137,6 +138,26 @@ def test_events_that_are_being_decoded_are_not_sent_again() -> None:
         assert [] == [sent for _, sent in mesh.drain() if len(sent.payload) > 10_000]
     read(mesh, message)
     assert mesh.agree()
+
+
+@pytest.mark.slow
+def test_request_for_events_is_served_while_a_large_message_is_decoded() -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.connect_all()
+    mesh.drain()
+    mesh.update("b", LIST, add("milk"))
+    mesh["b"].sync()
+    mesh.take_sent("b")
+    mesh.update("a", DOCUMENT._replace(key="{list}"), *LONG)
+    mesh.drain()
+    assert come(mesh)
+
+    shard = mesh.shard("a", LIST)
+    request = mesh["a"].replica._exchange._repairer._request(shard)
+    mesh["a"].replica._kernel.send_body("b", Kind.REPAIR, request, shard.system)
+    mesh.drain()
+
+    assert ("milk",) == mesh.value("a", LIST)
 
 
 @pytest.mark.slow
