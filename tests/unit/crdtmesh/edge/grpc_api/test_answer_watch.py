@@ -31,7 +31,7 @@ async def watched_until_a_write_fails(request: protocol_pb2.InvocationRequest) -
     node = Node()
     node.connect(definition(ActorAddress(SYSTEM, "cart"), kind=Kind.UNNAMED))
     engine = Mock(runtime=node.runtime)
-    engine.watches.open.return_value.next = AsyncMock()
+    engine.watches.open.return_value.next = AsyncMock(return_value=(Mock(is_empty=False), "token"))
     response = protocol_pb2.InvocationResponse(status=protocol_pb2.RequestStatus(status=protocol_pb2.OK))
     api = Mock(invoke=AsyncMock(return_value=Invoked(response, None)))
     context = Mock(write=AsyncMock(side_effect=grpc.aio.InternalError))  # as gRPC does if the client has just gone
