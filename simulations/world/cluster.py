@@ -1,4 +1,7 @@
-"""The cluster of one run: its machines and processes, and the faults that can be injected into them."""
+"""The cluster of one run: its machines and processes, and the faults that can be injected into them.
+
+The file is long because each fault is a short method on the same tables of machines and processes.
+"""
 
 import itertools
 import random

@@ -17,5 +17,5 @@ def test_mesh_that_an_old_disk_has_split_recovers_when_the_smaller_side_is_empti
 
     result = simulate(309213, RunOptions(actors=True, size="mixed"), observer=lambda note: kinds.add(note.kind))
 
-    assert "empty_side" in kinds, "this seed no longer splits the mesh"
+    assert "empty_side" in kinds, "the test needs a seed that splits the mesh"
     assert not result.failures
