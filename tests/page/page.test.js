@@ -80,6 +80,39 @@ test("editors at two nodes write one document, and each goes on while the cable 
   assert.deepEqual(page.faults, []);
 });
 
+/** Opens a view, and types at the end of a text box as soon as the box exists, before the browser has painted it. */
+const typeOnOpening = (page, typing) =>
+  page.evaluate(({ view, label, text }) => new Promise((resolve) => {
+    new MutationObserver((_, observer) => {
+      const box = document.querySelector(`[aria-label="${label}"]`);
+      if (!box) return;
+      observer.disconnect();
+      box.focus();
+      box.setSelectionRange(box.value.length, box.value.length);
+      resolve(document.execCommand("insertText", false, text));
+    }).observe(document.body, { childList: true, subtree: true });
+    location.hash = view;
+  }), typing);
+
+for (const { view, labelAt } of [
+  { view: "editor", labelAt: (node) => `The document at ${node}` },
+  { view: "mesh", labelAt: (node) => `The note, as ${node} has it` },
+]) {
+  test(`what is typed while the ${view} view opens is kept`, async (t) => {
+    const page = await open(t, browser, address);
+    await holds(page, "north", "Type here");
+
+    for (const text of ["first visit", "second visit"]) {
+      await page.getByRole("link", { name: "Warnings" }).click();
+      await page.waitForFunction(() => !document.querySelector("textarea"));
+      await typeOnOpening(page, { view, label: labelAt("north"), text });
+      const south = await page.getByRole("textbox", { name: labelAt("south") }).elementHandle();
+      await page.waitForFunction(([box, wanted]) => box.value.includes(wanted), [south, text]);
+    }
+    assert.deepEqual(page.faults, []);
+  });
+}
+
 test("a page of another site opens no document", async () => {
   const headers = { Connection: "Upgrade", Upgrade: "websocket", Origin: "http://elsewhere.example", "Sec-WebSocket-Version": 13, "Sec-WebSocket-Key": "c2l4dGVlbiBieXRlcy4uLg==" };
   const asked = request(new URL("/mesh/y/notes/page?node=north", address), { headers }).end();

@@ -1,6 +1,6 @@
 // The page: one view for each thing that people look for, drawn again when the stream of events brings something.
 
-import { html, render, useEffect, useState } from "./vendor/preact.js";
+import { html, render, useEffect, useLayoutEffect, useState } from "./vendor/preact.js";
 import { areMade, Home, Warnings, warnings } from "./home.js";
 import { route } from "./route.js";
 import { ask, changed, follow, onChange, rest, store } from "./store.js";
@@ -52,8 +52,9 @@ async function begin() {
 function App() {
   const [, draw] = useState(0);
   const view = here();
-  useEffect(() => onChange(() => draw((count) => count + 1)), []);
-  useEffect(() => addEventListener("hashchange", () => draw((count) => count + 1)), []);
+  // Subscribes before the first paint, so that no early response or click is missed.
+  useLayoutEffect(() => onChange(() => draw((count) => count + 1)), []);
+  useLayoutEffect(() => addEventListener("hashchange", () => draw((count) => count + 1)), []);
   const count = warnings().length;
   const name = { mesh: store.isTrial ? "trial" : "mesh", editor: store.isTrial ? "editor" : "mesh" }[view] ?? view;
   const Part = store.isTrial === null ? null : parts[name];

@@ -1,6 +1,6 @@
 // The editor of a trial cluster: one Yjs document, open at each node by the provider that every Yjs editor uses.
 
-import { html, useEffect, useRef, useState } from "./vendor/preact.js";
+import { html, useLayoutEffect, useRef, useState } from "./vendor/preact.js";
 import {
   createAbsolutePositionFromRelativePosition, createRelativePositionFromJSON, createRelativePositionFromTypeIndex, Doc, UndoManager, WebsocketProvider,
 } from "./vendor/yjs.js";
@@ -125,7 +125,8 @@ function Paper({ node }) {
   const box = useRef();
   const [, draw] = useState(0);
   const sheet = useRef();
-  useEffect(() => {
+  // A plain effect runs after the box is painted, so the first keys could be lost.
+  useLayoutEffect(() => {
     sheet.current = sheetOf(node);
     sheet.current.attach(box.current, () => draw((count) => count + 1));
   }, [node]);

@@ -1,7 +1,7 @@
 // The text box of one node: sends what was typed to that node, and takes in what others write meanwhile.
 
 import { editBetween, merged, placeAfter } from "./edits.js";
-import { html, useEffect, useRef } from "./vendor/preact.js";
+import { html, useLayoutEffect, useRef } from "./vendor/preact.js";
 import { ask } from "./store.js";
 
 const RETRY_MS = 500;
@@ -92,11 +92,12 @@ function writerOf(node) {
 export function Note({ node, text, isUp, isRunning }) {
   const box = useRef();
   const writer = writerOf(node);
-  useEffect(() => writer.attach(box.current), [node]);
-  useEffect(() => {
+  // A plain effect runs after the box is painted, so the first keys could be lost.
+  useLayoutEffect(() => writer.attach(box.current), [node]);
+  useLayoutEffect(() => {
     if (text !== undefined) writer.take(text);
   }, [text]);
-  useEffect(() => void writer.wake(isRunning), [isRunning]);
+  useLayoutEffect(() => void writer.wake(isRunning), [isRunning]);
   return html`<textarea ref=${box} rows="4" spellcheck=${false} aria-label=${`The note, as ${node} has it`}
     disabled=${!isUp} onInput=${() => writer.send()}></textarea>`;
 }
