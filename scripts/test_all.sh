@@ -8,7 +8,7 @@ build_go() { background go env CGO_ENABLED=0 GOTOOLCHAIN=local go -C sdks/go vet
 # One test file for each language. A failure of `go vet` is ignored here because the tests report it.
 sdks() {
     finish go >/dev/null || true
-    pytest -n 3 --dist loadfile -m "not long" tests/sdks tests/editors
+    pytest -n 3 --dist loadfile tests/sdks
 }
 
 # Without the control plane's programs, the tests say what is missing and are skipped.
@@ -23,20 +23,24 @@ background control-plane scripts/kubernetes_programs.sh
 scripts/test.sh
 
 # The stages with real processes wait for much of their time. Pure computation fills those gaps.
-background computing "${PYTEST[@]}" -n logical --dist worksteal -m "not long" tests/{simulation,property,attacks} \
-    "${QUICK_SEEDED[@]/#/--ignore=}"
-stage "slow unit tests and seeds" pytest -n 2 --dist worksteal -m slow tests/unit "${QUICK_SEEDED[@]}"
+background computing "${PYTEST[@]}" -n logical --dist worksteal -m "not long" \
+    tests/{simulation,property,attacks} "${QUICK_SEEDED[@]/#/--ignore=}"
+background editors "${PYTEST[@]}" -m "not long" tests/editors
+stage "slow unit tests" pytest -n 2 --dist worksteal -m slow tests/unit
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
 stage "e2e" e2e tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
-stage "previous release" "$PYTHON" -m tests.previous --part sdk
+stage "example shop" pytest examples/shop
 stage "stores" e2e tests/stores
 stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
+background seeds "${PYTEST[@]}" -m slow "${QUICK_SEEDED[@]}"
 beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "kubernetes" kubernetes
-stage "example shop" pytest examples/shop
+stage "previous release" "$PYTHON" -m tests.previous --part sdk
 stage "web UI" finish web
-stage "editors, sdks" sdks
+stage "sdks" sdks
+stage "editors" finish editors
+stage "slow seeds" finish seeds
 stage "simulation, property, attacks" finish computing
 passed "make test-all"

@@ -12,16 +12,23 @@ from simulations.planted.replication import Focus, Planted, forget_to_log_what_m
 
 RUNS = [bug for bug in BUGS if not bug.scenario and bug.history is None]
 QUICK = [bug for bug in BUGS if bug not in RUNS]
+HISTORIES = {(bug.history, bug.first): bug for bug in BUGS if bug.history is not None}
 FIRST = {bug.plant.__module__: bug for bug in reversed(RUNS)}
 # The plans of the bugs in FIRST are omitted, because `catch` already runs them without their bug.
 FOCUSES = {bug.focus.__name__: bug.focus for bug in RUNS if all(bug.focus is not each.focus for each in FIRST.values())}
 
 
-@pytest.mark.parametrize(
-    "planted",
-    [*QUICK, *(pytest.param(bug, marks=pytest.mark.long) for bug in FIRST.values())],
-    ids=lambda planted: planted.plant.__name__,
-)
+def bug_name(planted: Planted) -> str:
+    return planted.plant.__name__
+
+
+@pytest.mark.parametrize("planted", HISTORIES.values(), ids=bug_name)
+def test_history_passes_without_the_bug(planted: Planted) -> None:
+    assert [] == planted.history(planted.first)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("planted", [*QUICK, *FIRST.values()], ids=bug_name)
 def test_planted_bug_is_caught(planted: Planted) -> None:
     count, failure = catch(planted)
     assert count is not None, f"not caught within {SEEDS_MAX} seeds"
