@@ -15,7 +15,7 @@ from simulations.runs.run import RunOptions, execute, simulate
 SECONDS = 20.0
 
 
-@pytest.mark.parametrize("seed", range(1, 6))
+@pytest.mark.parametrize("seed", [1, 3, 4, *(pytest.param(seed, marks=pytest.mark.long) for seed in (2, 5))])
 def test_actor_guarantees_hold(seed: int) -> None:
     result = simulate(seed, RunOptions(seconds=SECONDS, actors=True))
     assert [] == result.failures

@@ -16,11 +16,15 @@ from simulations.world.trace import Note
 SECONDS = 25.0
 
 
-def seeds(*, quick: Sequence[int], slow: Sequence[int]) -> list[object]:
-    return [*quick, *(pytest.param(seed, marks=pytest.mark.slow) for seed in slow)]
+def seeds(*, quick: Sequence[int], slow: Sequence[int], long: Sequence[int] = ()) -> list[object]:
+    return [
+        *quick,
+        *(pytest.param(seed, marks=pytest.mark.slow) for seed in slow),
+        *(pytest.param(seed, marks=pytest.mark.long) for seed in long),
+    ]
 
 
-@pytest.mark.parametrize("seed", seeds(quick=(1, 3, 4), slow=(2, 5, 6)))
+@pytest.mark.parametrize("seed", seeds(quick=(1, 3, 4), slow=(6,), long=(2, 5)))
 def test_guarantees_hold_for_fixed_seeds(seed: int) -> None:
     result = simulate(seed, RunOptions(seconds=SECONDS))
     assert [] == result.failures
@@ -36,7 +40,7 @@ def test_run_without_any_fault_has_nothing_to_report(seed: int) -> None:
     assert [] == execute(plan).failures
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_large_mesh_keeps_its_promises() -> None:
     assert [] == simulate(1, RunOptions(seconds=10, nodes=12)).failures
 
