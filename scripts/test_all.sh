@@ -31,13 +31,14 @@ stage "slow unit tests" pytest -n 2 --dist worksteal -m slow tests/unit
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
 stage "e2e" e2e tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
-stage "example shop" pytest examples/shop
+# These tests give a host process only 5 s to start, so they must not run beside the browser.
+stage "previous release" "$PYTHON" -m tests.previous --part sdk
 stage "stores" e2e tests/stores
 stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
 background seeds "${PYTEST[@]}" -m slow "${QUICK_SEEDED[@]}"
 beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "kubernetes" kubernetes
-stage "previous release" "$PYTHON" -m tests.previous --part sdk
+stage "example shop" pytest examples/shop
 stage "web UI" finish web
 stage "sdks" sdks
 stage "editors" finish editors
