@@ -174,7 +174,7 @@ def warnings_of(
     unsupported = membership.unsupported()
     yield from (Condition.UNSUPPORTED_VERSION.says(name=name) for name in unsupported)
     named = set(unsupported)
-    for gate in (engine.runtime.gate, engine.runtime.gate_0_4):
+    for gate in engine.runtime.gates:
         older = Condition.OLDER_AFTER_UPGRADE if gate.is_open else Condition.OLDER_VERSION
         yield from (older.says(name=name, version=gate.version) for name in gate.older if name not in named)
         named.update(gate.older)

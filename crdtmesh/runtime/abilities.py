@@ -31,6 +31,8 @@ class Ability(enum.Enum):
     """The node supports the features that version 0.3.0 added. See `FeatureGate`."""
     RELEASE_0_4 = "0.4"
     """The node supports the features that version 0.4.0 added."""
+    RELEASE_0_5 = "0.5"
+    """The node supports the features that version 0.5.0 added."""
 
 
 ABILITIES: Final = frozenset(Ability)

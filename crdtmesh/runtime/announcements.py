@@ -26,7 +26,11 @@ from crdtmesh.runtime.messaging.subscribers import Topic
 
 ANNOUNCEMENT_TYPE: Final = "LWWRegister"
 # The field that latches each release's gate. Version 0.3.0 expects exactly its own name in `latched`.
-_LATCH_FIELDS: Final = {Ability.RELEASE_0_3: "latched", Ability.RELEASE_0_4: "latched_0.4"}
+_LATCH_FIELDS: Final = {
+    Ability.RELEASE_0_3: "latched",
+    Ability.RELEASE_0_4: "latched_0.4",
+    Ability.RELEASE_0_5: "latched_0.5",
+}
 # An announcement is one value of at most 3 MiB. With more formats than this, peers treat them all as unknown.
 _FORMATS_CHARS_MAX: Final = 1024 * 1024
 

@@ -88,6 +88,7 @@ class Runtime:
         turnless: the updates that have no turn.
         gate: says whether all members support the features that version 0.2.0 lacks.
         gate_0_4: says whether all members support the features that version 0.3.0 lacks.
+        gate_0_5: says whether all members support the features that version 0.4.0 lacks.
     """
 
     def __init__(
@@ -103,6 +104,8 @@ class Runtime:
         parts = Parts(self._kernel, encode_state)
         self.gate = self._kernel.gate
         self.gate_0_4 = self._kernel.gate_0_4
+        self.gate_0_5 = self._kernel.gate_0_5
+        self.gates = (self.gate, self.gate_0_4, self.gate_0_5)
         self.remote_systems = self._kernel.remote_systems
         self.remote_calls = parts.router.remote_calls
         self.instances = parts.instances

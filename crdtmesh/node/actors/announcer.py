@@ -50,7 +50,7 @@ class Announcer:
         self._node = node
         self._start_id = start_id
         self._engine = engine
-        self._gates = (engine.runtime.gate, engine.runtime.gate_0_4)
+        self._gates = engine.runtime.gates
         self._wall_ms = wall_ms
         self._refused = refused
         self._has_announced = False

@@ -82,6 +82,7 @@ class Kernel:
         lease: says whether this node has a majority, and so which stored calls and jobs it may start.
         gate: says whether all members support the features that version 0.2.0 lacks.
         gate_0_4: says whether all members support the features that version 0.3.0 lacks.
+        gate_0_5: says whether all members support the features that version 0.4.0 lacks.
         remote_systems: the actor systems that run in other meshes.
         unreadable: the queued work that local hosts could not read.
         diverged: the nested writes that a retry has made again with another argument.
@@ -103,6 +104,7 @@ class Kernel:
         self.view_tables: dict[ActorAddress, ViewTable] = {}
         self.gate: Final = FeatureGate(Ability.RELEASE_0_3)
         self.gate_0_4: Final = FeatureGate(Ability.RELEASE_0_4)
+        self.gate_0_5: Final = FeatureGate(Ability.RELEASE_0_5)
         self.remote_systems: Final = RemoteSystems(options.remote_systems, self.gate)
         self.unreadable: Final = UnreadableWork()
         self.diverged: Final = DivergedCalls()
