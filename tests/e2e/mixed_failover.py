@@ -1,4 +1,4 @@
-"""Failover in a mesh of version 0.3.0 and this version. `make e2e` runs it.
+"""Failover in a mesh of the previous release and this version. `make e2e` runs it.
 
 The two nodes that survive have different versions, so no verdict comes about unless each answers the other's polls.
 """
@@ -57,7 +57,6 @@ class Mesh(NamedTuple):
     victim: LocalNode
     heir: LocalNode
     witness: LocalNode
-    is_victim_older: bool
 
     def runs(self):
         """Returns the nodes at which each piece of work has begun, in order."""
@@ -97,7 +96,7 @@ async def mesh(request, tmp_path):
                 return len((await client.status()).majority.voters) == len(nodes)
 
             assert await eventually(all_vote)
-        yield Mesh(*nodes, request.param)
+        yield Mesh(*nodes)
     finally:
         await asyncio.gather(*(each.kill() for each in nodes))
 
@@ -139,5 +138,4 @@ async def test_actors_of_a_stalled_node_move_to_the_other_version_and_back(mesh)
         await asyncio.sleep(2)
         mesh.victim.signal(signal.SIGCONT)
         assert await eventually(lambda: has_sent_each_mail_once(client))
-    if not mesh.is_victim_older:  # version 0.3.0 preempts the running tasks when it resumes
-        assert {} == {mail: nodes for mail, nodes in mesh.runs().items() if "heir" in nodes[:-1]}
+    assert {} == {mail: nodes for mail, nodes in mesh.runs().items() if "heir" in nodes[:-1]}
