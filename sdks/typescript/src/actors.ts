@@ -1,7 +1,8 @@
 /** Actor definitions for hosts. */
+
+import type { ActionTypes } from './action-types.js'
 import { Opaque } from './opaque.js'
 import { type Retry, retryTag } from './retry.js'
-import type { ActionTypes } from './schemas.js'
 import { Replicated } from './states.js'
 import type { Turn } from './turn.js'
 

@@ -1,7 +1,7 @@
 /** Decides when the state operations of a connection share a stream, which costs the node a tenth as much. */
 import type { DescMethod, Message } from '@bufbuild/protobuf'
 import { BinaryReader } from '@bufbuild/protobuf/wire'
-import type { Connection } from './connection.js'
+import type { Channel } from './channel.js'
 import { Multiplex, type SplitRequest } from './multiplex.js'
 import { State } from './wire/crdtmesh/v1/state_pb.js'
 import { Level } from './wire/crdtmesh/v1/values_pb.js'
@@ -37,7 +37,7 @@ export class Batching {
   #count = 0
   #isClosed = false
 
-  constructor(private readonly connection: Connection) {}
+  constructor(private readonly connection: Channel) {}
 
   /**
    * Makes a call on the shared stream, and resolves to the serialized response. Returns or resolves to `undefined` if

@@ -8,7 +8,6 @@
  * A word in a comment or the name of a variable does not show that a release knows a field. So the keys that the code
  * uses as properties are recorded too, and another release knows those only if it uses them as properties itself.
  */
-import type { Hosted } from './actors.js'
 
 /** The names in the source of an actor's handlers. The functions that they call are not visible. */
 export interface CodeNames {
@@ -21,12 +20,12 @@ const WORD = /[\p{ID_Start}$_][\p{ID_Continue}$]*/gu
 const COMMENT = /\/\/.*|\/\*[\s\S]*?\*\//
 const STRING = /'(?:\\.|[^'\\\n])*'|"(?:\\.|[^"\\\n])*"|`(?:\\[\s\S]|[^`\\])*`/
 const TOKEN = new RegExp(`${COMMENT.source}|${STRING.source}|${WORD.source}|\\.{3}|\\S`, 'gu')
-const cache = new WeakMap<Hosted, CodeNames>()
+const cache = new WeakMap<object, CodeNames>()
 
 export const NO_NAMES: ReadonlySet<string> = new Set()
 export const NO_CODE: CodeNames = { words: NO_NAMES, properties: NO_NAMES }
 
-export function codeNamesOf(actor: Hosted | undefined): CodeNames {
+export function codeNamesOf(actor: { handlers: object } | undefined): CodeNames {
   if (!actor) return NO_CODE
   let names = cache.get(actor)
   if (!names) {

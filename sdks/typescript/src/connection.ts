@@ -13,10 +13,12 @@ import {
 } from '@bufbuild/protobuf'
 import type { Transport } from '@connectrpc/connect'
 import { createGrpcTransport, Http2SessionManager } from '@connectrpc/connect-node'
+import { Activity } from './activity.js'
 import { Batching } from './batching.js'
 import { afterStall } from './blocked.js'
+import { type Channel, SENT_BYTES_MAX } from './channel.js'
+import type { Credentials } from './credentials.js'
 import { MeshError, markUntrusted, notApplied, statusError, trailerError } from './errors.js'
-import { Activity } from './silence.js'
 import { Slots } from './slots.js'
 import { isOlder, NODE_VERSION_MIN, VERSION } from './version.js'
 import { WARNING_TRAILER, warnOnce } from './warnings.js'
@@ -25,9 +27,6 @@ import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
 const SERVER_NAME = 'node.crdtmesh.internal' // in the certificate of every node
 
 const TIMEOUT_MS_MAX = 99_999_999 // a gRPC deadline has eight digits: 27 hours
-
-/** The largest message that a node accepts. */
-export const SENT_BYTES_MAX = 16 * 1024 * 1024
 
 /** The most unary calls in flight. Each is an HTTP/2 stream, and many thousands of those break the connection. */
 const IN_FLIGHT_MAX = 256
@@ -38,14 +37,7 @@ const IN_FLIGHT_MAX = 256
  */
 const DISMISSED_WAIT_MS = 1_000
 
-export interface Credentials {
-  /** As `crdtmesh tokens issue` prints it. */
-  token?: string
-  /** The certificate of the cluster's authority, PEM. */
-  authority?: string | Buffer
-}
-
-export class Connection {
+export class Connection implements Channel {
   transport!: Transport
   readonly headers: Record<string, string>
   /** Whether the host is a name, which may resolve to several nodes, as a Kubernetes Service does. */

@@ -1,6 +1,6 @@
 /** Messages on a socket, each prefixed with its length (four bytes, big-endian). */
 import type { OnReadOpts } from 'node:net'
-import { SENT_BYTES_MAX } from './connection.js'
+import { SENT_BYTES_MAX } from './channel.js'
 
 export function frame(message: Uint8Array): Buffer {
   const data = Buffer.allocUnsafe(message.length + 4)

@@ -1,3 +1,4 @@
+export type { ActionTypes } from './action-types.js'
 export { type ActorOptions, actor, type Hosted, Stateless } from './actors.js'
 export { LWWMap, ORSet } from './collections.js'
 export type { Entries, EntryName, NamedEntry, WatchEvent } from './entries.js'
@@ -29,7 +30,6 @@ export {
 export { Opaque, type OpaqueOptions, opaque } from './opaque.js'
 export type { Upcaster } from './releases.js'
 export type { Retry } from './retry.js'
-export type { ActionTypes } from './schemas.js'
 export { Session } from './session.js'
 export type { Operation, StateEntry, StateOptions, SwapOptions, Swapped, TypeName, UpdateOptions } from './state.js'
 export { EWFlag, GCounter, LWWRegister, PNCounter } from './states.js'

@@ -8,11 +8,13 @@ import {
   type MessageInitShape,
   type MessageShape,
 } from '@bufbuild/protobuf'
+import { NodeSilent } from './activity.js'
 import type { Hosted } from './actors.js'
 import { Backoff } from './backoff.js'
 import { afterStall } from './blocked.js'
 import { Calls } from './calls.js'
-import { Connection, type Credentials } from './connection.js'
+import { Connection } from './connection.js'
+import type { Credentials } from './credentials.js'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
 import { Entries } from './entries.js'
 import { MeshError as Failure, type MeshError, needsNewerNode, notApplied, Untrusted } from './errors.js'
@@ -24,7 +26,7 @@ import { JOB_METADATA, JOB_NEW_METADATA, Job, type JobOptions, jobMetadata, pati
 import { type KeptCall, keptCalls, type ScheduleOptions, schedule } from './kept.js'
 import { type Lock, type LockOptions, withLock } from './locks.js'
 import { decodePayload, encodePayload } from './payloads.js'
-import { NodeSilent, waitForReplacement } from './silence.js'
+import { waitForReplacement } from './silence.js'
 import { StateEntry } from './state.js'
 import { openStream, type Stream } from './stream.js'
 import { type ConsumeOptions, consume, type KeptMessage, type Message, subscribe } from './subscribe.js'

@@ -2,7 +2,7 @@
 
 import { create } from '@bufbuild/protobuf'
 import { ConnectError } from '@connectrpc/connect'
-import type { Connection } from './connection.js'
+import type { Channel } from './channel.js'
 import { TIMER_MS_MAX } from './durations.js'
 import { MeshError, statusError } from './errors.js'
 import { openStream, type Stream } from './stream.js'
@@ -55,7 +55,7 @@ export class Multiplex {
   #isRetired = false
   #isClosed = false
 
-  constructor(connection: Connection) {
+  constructor(connection: Channel) {
     this.ended = this.#run(connection)
   }
 
@@ -105,7 +105,7 @@ export class Multiplex {
     }
   }
 
-  async #run(connection: Connection): Promise<boolean> {
+  async #run(connection: Channel): Promise<boolean> {
     const opening = setTimeout(() => this.#isOpen || this.close(), OPEN_TIMEOUT_MS).unref()
     try {
       this.#stream = await openStream(connection, Service.method.unary, (batch) => this.#receive(batch))

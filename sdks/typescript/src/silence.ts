@@ -7,7 +7,6 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Connection } from './connection.js'
-import { MeshError } from './errors.js'
 import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
 
 // Silence is counted in ticks, so that a blocked event loop does not count. A probe is sent after `QUIET_TICKS` without
@@ -24,51 +23,6 @@ const REDIAL_TICKS = 2
 const WATCHING_TICKS = 15
 
 const OTHER_TIMEOUT_MS = 1_000
-
-/** The error of the calls that were in flight when the client left their node. */
-export class NodeSilent extends MeshError {
-  constructor() {
-    super('connection_lost', 'unknown', 'the node stopped answering')
-  }
-}
-
-/** The responses and the calls in flight of one connection. */
-export class Activity {
-  responses = 0
-  watches = 0
-  /** The watches and subscriptions, which `abandon` aborts. */
-  readonly streams = new Set<AbortController>()
-  readonly #rejecters = new Set<(reason: unknown) => void>()
-
-  get hasCalls(): boolean {
-    return this.#rejecters.size > 0
-  }
-
-  /** Settles like the call, unless `abandon` comes first. */
-  track<T>(call: Promise<T>): Promise<T> {
-    return new Promise((resolve, reject) => {
-      this.#rejecters.add(reject)
-      call.then(
-        (response) => {
-          this.#rejecters.delete(reject)
-          this.responses++
-          resolve(response)
-        },
-        (reason) => {
-          this.#rejecters.delete(reject)
-          reject(reason)
-        },
-      )
-    })
-  }
-
-  /** Fails the calls in flight. */
-  abandon(): void {
-    for (const reject of this.#rejecters) reject(new NodeSilent())
-    this.#rejecters.clear()
-    for (const stream of this.streams) stream.abort(new NodeSilent())
-  }
-}
 
 /** Waits until `node` is silent, and resolves to one of `nodes` that responds, or to `undefined` after `stop`. */
 export async function waitForReplacement(

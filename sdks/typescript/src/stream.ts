@@ -7,7 +7,7 @@ import {
   type MessageShape,
   toBinary,
 } from '@bufbuild/protobuf'
-import type { Connection } from './connection.js'
+import type { Channel } from './channel.js'
 import { MeshError, statusError } from './errors.js'
 import { Frames, frame } from './frames.js'
 import { threadedCall } from './threaded.js'
@@ -29,7 +29,7 @@ export interface Stream<I extends DescMessage> {
 
 /** Opens a bidirectional stream. Throws a MeshError if the node is unreachable. For `isThreaded`, see `threaded.ts`. */
 export async function openStream<I extends DescMessage, O extends DescMessage>(
-  connection: Connection,
+  connection: Channel,
   method: DescMethodBiDiStreaming<I, O>,
   onMessage: (message: MessageShape<O>) => void,
   { isThreaded = false, ownHeaders = {} } = {},
@@ -81,9 +81,7 @@ export async function openStream<I extends DescMessage, O extends DescMessage>(
 }
 
 /** Opens a Unix socket for one stream. Returns `undefined` if the node is remote or offers no shortcuts. */
-async function openShortcut(
-  connection: Connection,
-): Promise<{ key: string; socket: Socket; frames: Frames } | undefined> {
+async function openShortcut(connection: Channel): Promise<{ key: string; socket: Socket; frames: Frames } | undefined> {
   const offer = await connection.unary(Shortcuts.method.open, {}, CONNECT_TIMEOUT_MS).catch((error: MeshError) => {
     if (['not_connected', 'connection_lost', 'timeout'].includes(error.code)) throw error
     return undefined

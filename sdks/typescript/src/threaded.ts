@@ -13,7 +13,8 @@ import {
   type MessageShape,
   toBinary,
 } from '@bufbuild/protobuf'
-import type { Connection, Credentials } from './connection.js'
+import type { Channel } from './channel.js'
+import type { Credentials } from './credentials.js'
 import { MeshError } from './errors.js'
 
 /** Asks the thread for a call. `port` carries the serialized messages; `null` ends the requests. */
@@ -50,7 +51,7 @@ async function start(): Promise<Worker | undefined> {
 
 /** Makes a bidirectional call and yields its responses. */
 export async function* threadedCall<I extends DescMessage, O extends DescMessage>(
-  connection: Connection,
+  connection: Channel,
   method: DescMethodBiDiStreaming<I, O>,
   signal: AbortSignal,
   headers: Record<string, string>,

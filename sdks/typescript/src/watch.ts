@@ -2,7 +2,7 @@
 
 import { create } from '@bufbuild/protobuf'
 import { follow } from './follow.js'
-import type { StateEntry } from './state.js'
+import type { Transport } from './transport.js'
 import { fromData, identity, type Value } from './values.js'
 import { warnOnce } from './warnings.js'
 import { State, type StateChange, StateChange_Kind, WatchStateRequestSchema } from './wire/crdtmesh/v1/state_pb.js'
@@ -14,10 +14,9 @@ interface WatchOptions {
 
 /** Yields the entry's value, and again whenever it changes. A slow reader gets only the latest value. */
 export async function* watch(
-  entry: StateEntry,
+  { mesh, system, key }: { mesh: Transport; system: string; key: string },
   { type = '', signal }: WatchOptions,
 ): AsyncGenerator<Value | undefined, void> {
-  const { mesh, system, key } = entry
   const request = create(WatchStateRequestSchema, { system, type, selection: { case: 'key', value: key } })
   const stopped = new AbortController()
   const stop = () => stopped.abort()

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Activity } from '../dist/silence.js'
+import { Activity } from '../dist/activity.js'
 import { watch } from '../dist/watch.js'
 
 /** An entry whose node sends these counts, one per message, and then stays silent until the call ends. */
