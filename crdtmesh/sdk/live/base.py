@@ -8,7 +8,7 @@ recorded operations to the node, which applies them to the CRDT. If the turn fai
 from __future__ import annotations
 
 import abc
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
 from crdtmesh.crdts.core import values
@@ -77,13 +77,15 @@ class LiveState(Readable):
     it has checked an operation and before it changes the copy.
     """
 
-    __slots__ = ("_operations",)
+    __slots__ = ("_forward", "_operations")
 
     type_name: ClassVar[str]
     """The data type's name, as in `crdtmesh.crdts.registry`."""
 
     def __init__(self) -> None:
         self._operations: list[Operation] = []
+        # If this is a value inside a map: records an operation in that map.
+        self._forward: Callable[[LiveState, Operation], None] | None = None
 
     @abc.abstractmethod
     def load_value(self, value: PlainValue) -> None:
@@ -102,6 +104,19 @@ class LiveState(Readable):
         count = len(added) + len(removed)
         raise ValueError(f"expected a whole value for {self.type_name}, got {count} changed elements")
 
+    def apply_parts(self, changed: Mapping[str, PlainValue], removed: Iterable[str]) -> None:
+        """Applies other writers' changes to a map or a document, between turns.
+
+        Args:
+            changed: the keys that were added or changed, with all that a full state has under them.
+            removed: the keys that are absent now.
+
+        Raises:
+            ValueError: this type has no keys, or a value does not match it.
+        """
+        count = len([*changed, *removed])
+        raise ValueError(f"expected a whole value for {self.type_name}, got {count} changed keys")
+
     @property
     def pending(self) -> list[Operation]:
         """The operations done since the last `commit` or `roll_back`, in order."""
@@ -116,7 +131,10 @@ class LiveState(Readable):
         """Undoes the pending operations."""
 
     def _record(self, name: str, *arguments: PlainValue) -> None:
-        self._operations.append(Operation(name, arguments))
+        operation = Operation(name, arguments)
+        if self._forward is not None:
+            self._forward(self, operation)
+        self._operations.append(operation)
 
 
 def identify(value: Any) -> tuple[bytes, PlainValue]:

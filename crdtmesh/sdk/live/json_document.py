@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, ClassVar, TypeAlias, cast, overload
 
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation, shorten
-from crdtmesh.crdts.json.json_edits import require_room
+from crdtmesh.crdts.json.json_edits import SCALARS, require_room
 from crdtmesh.sdk.errors import as_sdk_error, invalid_operation
 from crdtmesh.sdk.live.base import FixedDict, Readable, normal
+from crdtmesh.sdk.live.entries import KeyedEntries
 from crdtmesh.sdk.live.keyed import EditableKeyed, require_text
-from crdtmesh.sdk.live.snapshot import Snapshot
+from crdtmesh.sdk.live.undo import UndoDict, splice
 
 Item: TypeAlias = Any
 """An item of a document: a scalar, a `JsonObject` or a `JsonList`. Its type is not known statically."""
@@ -106,7 +107,7 @@ class _View(Readable):
         path = (*self._steps, step)
         if isinstance(held, Mapping):
             return JsonObject(self._document, path, self._removed)
-        return JsonList(self._document, path, self._removed) if isinstance(held, tuple) else held
+        return JsonList(self._document, path, self._removed) if isinstance(held, list) else held
 
     def __len__(self) -> int:
         return len(self._held)
@@ -131,19 +132,24 @@ class JsonObject(_View, EditableKeyed[Item]):
         written = cast("dict[str, PlainValue]", normal(dict(fields)))
         _require_room(self._path, written)
         if written:
-            self._document._edit("update", self._path, lambda held: {**held, **written}, written)
+            held = self._held
+            self._document._record("update", self._path, written)
+            for key, value in written.items():
+                held[key] = self._document._editable(value)
 
     def __getitem__(self, key: str) -> Item:
         return self._item(key)
 
     def __setitem__(self, key: str, value: Any) -> None:
         require_text(key)
-        self._document._set((*self._path, key), value, lambda held, written: {**held, key: written})
+        path, held = (*self._path, key), self._held
+        held[key] = self._document._editable(self._document._record_set(path, value))
 
     def __delitem__(self, key: str) -> None:
         if key not in self._held:
             raise KeyError(key)
-        self._document._delete((*self._path, key), lambda held: {k: item for k, item in held.items() if k != key})
+        self._document._record("delete", (*self._path, key))
+        del self._held[key]
 
     def __contains__(self, key: object) -> bool:
         return key in self._held
@@ -171,7 +177,8 @@ class JsonList(_View):
         written = normal(value)
         _require_room(self._path, (written,))
         is_append = at == len(self)
-        self._document._edit("insert", self._path, lambda held: (*held[:at], written, *held[at:]), at, written)
+        self._document._record("insert", self._path, at, written)
+        self._splice(at, at, [self._document._editable(written)])
         if not is_append:
             self._shifted(None, None, at)
 
@@ -184,7 +191,9 @@ class JsonList(_View):
         written = cast("tuple[PlainValue, ...]", normal(tuple(items)))
         _require_room(self._path, written)
         if written:
-            self._document._edit("extend", self._path, lambda held: (*held, *written), written)
+            end = len(self)
+            self._document._record("extend", self._path, written)
+            self._splice(end, end, self._document._editable(written))
 
     def move(self, index: int, to: int) -> None:
         """Moves an element to another index.
@@ -201,12 +210,10 @@ class JsonList(_View):
         at, target = self._index(index), self._index(to)
         if at == target:
             return
-
-        def moved(held: tuple[PlainValue, ...]) -> tuple[PlainValue, ...]:
-            rest = (*held[:at], *held[at + 1 :])
-            return (*rest[:target], held[at], *rest[target:])
-
-        self._document._edit("move", self._path, moved, at, target)
+        element = self._held[at]
+        self._document._record("move", self._path, at, target)
+        self._splice(at, at + 1, [])
+        self._splice(target, target, [element])
         self._shifted(None, at, target)
 
     def pop(self, index: int = -1) -> Any:
@@ -247,16 +254,23 @@ class JsonList(_View):
         return self._item(self._index(index))
 
     def __setitem__(self, index: int, value: Any) -> None:
-        at, before = self._index(index), self._held
-        is_written_back = isinstance(value, _View) and value._held is before[at]
-        self._document._set((*self._path, at), value, lambda held, written: (*held[:at], written, *held[at + 1 :]))
+        at = self._index(index)
+        before = self._held[at]
+        written = self._document._record_set((*self._path, at), value)
+        is_written_back = isinstance(value, _View) and value._held is before
         if not is_written_back:
-            self._shifted(before[at], at, at)
+            self._splice(at, at + 1, [self._document._editable(written)])
+            self._shifted(before, at, at)
 
     def __delitem__(self, index: int) -> None:
-        at, before = self._index(index), self._held
-        self._document._delete((*self._path, at), lambda held: (*held[:at], *held[at + 1 :]))
-        self._shifted(before[at], at, None)
+        at = self._index(index)
+        before = self._held[at]
+        self._document._record("delete", (*self._path, at))
+        self._splice(at, at + 1, [])
+        self._shifted(before, at, None)
+
+    def _splice(self, start: int, stop: int, elements: list[Any]) -> None:
+        splice(self._document._undo, self._held, start, stop, elements)
 
     def _shifted(self, removed: PlainValue, source: int | None, target: int | None) -> None:
         """Records an edit for the views of this list's elements; see `_Shift`."""
@@ -277,7 +291,7 @@ class JsonList(_View):
         return index % size
 
 
-class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
+class JsonDocument(KeyedEntries[Any], EditableKeyed[Item]):
     """A document of nested objects and lists: `ctx.state["order"]["lines"].append({"item": "milk"})`.
 
     Reading gives scalars, and views of objects and lists that are changed in place. Concurrent changes at different
@@ -290,7 +304,8 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
 
     def __init__(self, fields: Mapping[str, Any] | None = None) -> None:
         """Creates a document from `fields`, for tests of handlers."""
-        super().__init__(cast("dict[str, PlainValue]", normal(dict(fields or {}))))
+        super().__init__()
+        self.load_value(normal(dict(fields or {})))
         self._shift = _Shift()
 
     @property
@@ -304,15 +319,13 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
         Raises:
             InvalidOperation: the mesh can't hold a value, or it would be nested too deep; nothing was changed.
         """
-        written = normal(dict(fields))
-        _require_room((), written)
-        self._edit("set", (), lambda _: written, written)
+        self._value = self._editable(self._record_set((), dict(fields)))
 
     def clear(self) -> None:
         """Removes all content that this node has seen."""
         if self._value:
             self._record("clear")
-            self._value = {}
+            self._replace_all({})
 
     def update(self, fields: Mapping[str, Any]) -> None:
         """Sets several keys of the root in one change, and leaves the others; raises as `set` does."""
@@ -322,34 +335,23 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
     def _root(self) -> JsonObject:
         return JsonObject(self, ())
 
-    def _parse(self, value: PlainValue) -> dict[str, PlainValue]:
-        if value is not None and not isinstance(value, Mapping):
-            raise ValueError(f"expected a dict for a JsonDocument, got {shorten(value)}")
-        return dict(value or {})
+    def _parse_part(self, key: str, part: PlainValue) -> Any:
+        return self._editable(part)
 
-    def _at(self, path: _Path) -> Any:
-        """Returns the value at a path. Raises KeyError or IndexError if the path no longer exists."""
-        return _value_at(self._value, path)
+    def _editable(self, value: PlainValue) -> Any:
+        """Converts a plain value to the containers of this document: `UndoDict` and `list`."""
+        if type(value) in SCALARS:
+            return value
+        if isinstance(value, Mapping):
+            return UndoDict(self._undo, {key: self._editable(item) for key, item in value.items()})
+        return list(map(self._editable, value)) if isinstance(value, tuple | list) else value
 
-    def _set(self, path: _Path, value: Any, change: Callable[[Any, PlainValue], PlainValue]) -> None:
+    def _record_set(self, path: _Path, value: Any) -> PlainValue:
+        """Checks and records a replacement. Returns the value as it will be stored."""
         written = normal(value)
         _require_room(path, written)
-        self._at(path[:-1])
         self._record("set", path, written)
-        self._change(path[:-1], lambda held: change(held, written))
-
-    def _delete(self, path: _Path, change: Callable[[Any], PlainValue]) -> None:
-        self._record("delete", path)
-        self._change(path[:-1], change)
-
-    def _edit(self, name: str, path: _Path, change: Callable[[Any], PlainValue], *arguments: PlainValue) -> None:
-        self._at(path)
-        self._record(name, path, *arguments)
-        self._change(path, change)
-
-    def _change(self, path: _Path, change: Callable[[Any], PlainValue]) -> None:
-        """Replaces the container at a path by a changed copy, so that existing references keep the old value."""
-        self._value = cast("dict[str, PlainValue]", _changed(self._value, path, change))
+        return written
 
     def __getitem__(self, key: str) -> Item:
         return self._root[key]
@@ -360,30 +362,11 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
     def __delitem__(self, key: str) -> None:
         del self._root[key]
 
-    def __contains__(self, key: object) -> bool:
-        return key in self._value
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(tuple(self._value))
-
-    def __len__(self) -> int:
-        return len(self._value)
-
 
 def _value_at(held: Any, path: _Path) -> Any:
     for step in path:
         held = held[step]
     return held
-
-
-def _changed(held: Any, path: _Path, change: Callable[[Any], PlainValue]) -> PlainValue:
-    if not path:
-        return change(held)
-    step, *rest = path
-    inner = _changed(held[step], tuple(rest), change)
-    if isinstance(step, str):
-        return {**held, step: inner}
-    return (*held[:step], inner, *held[step + 1 :])
 
 
 def _fresh(held: PlainValue) -> PlainValue:

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import ClassVar, TypeAlias, TypeVar, cast
+from collections.abc import Iterable, Mapping
+from typing import ClassVar, TypeVar, cast
 
 from crdtmesh.crdts.core.values import INTEGER_MAX, PlainValue
 from crdtmesh.crdts.errors import shorten
 from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.live.base import FixedDict, identify, normal
+from crdtmesh.sdk.live.entries import KeyedEntries
 from crdtmesh.sdk.live.keyed import EditableKeyed, Keyed, require_text
-from crdtmesh.sdk.live.snapshot import Entries
+from crdtmesh.sdk.live.undo import UndoDict
 
 V = TypeVar("V")
 
 
-class _Map(Entries[str, V]):
+class _Map(KeyedEntries[V]):
     """The common base of the maps of this module."""
 
     __slots__ = ()
@@ -25,21 +26,16 @@ class _Map(Entries[str, V]):
         """Removes a key if it is present. Concurrent changes of the key survive."""
         if key in self._value:
             self._record("remove", key)
-            del self._editable()[key]
+            del self._value[key]
 
     def clear(self) -> None:
         """Removes all keys that this node has seen."""
         if self._value:
             self._record("clear")
-            self._value = {}
+            self._replace_all({})
 
-    def _parse(self, value: PlainValue) -> dict[str, V]:
-        if value is not None and not isinstance(value, Mapping):
-            raise ValueError(f"expected a dict for a {self.type_name}, got {shorten(value)}")
-        return cast("dict[str, V]", dict(value or {}))
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(tuple(self._value))
+    def _parse_part(self, key: str, part: PlainValue) -> V:
+        return cast("V", part)
 
 
 class LWWMap(_Map[T], EditableKeyed[T]):
@@ -70,7 +66,7 @@ class LWWMap(_Map[T], EditableKeyed[T]):
         require_text(key)
         written = _normal(value)
         self._record("put", key, cast("PlainValue", written))
-        self._editable()[key] = written
+        self._value[key] = written
 
     def update(self, entries: Mapping[str, T]) -> None:
         """Writes several keys, and leaves the others; raises as `put` does."""
@@ -136,16 +132,13 @@ class PNCounterMap(_Map[int], Keyed[int]):
             raise invalid_operation(f"{name}: expected an int of 0 or more below 2**63, got {shorten(amount)}")
         if amount:
             self._record(name, key, amount)
-            self._editable()[key] = self[key] + sign * amount
+            self._value[key] = self[key] + sign * amount
 
     def __getitem__(self, key: str) -> int:
         return self._value.get(key, 0)
 
 
-Bindings: TypeAlias = dict[str, dict[bytes, PlainValue]]
-
-
-class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
+class ORMultiMap(_Map[UndoDict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
     """A map from text to sets of values. `ctx.state["k"]` is the tuple of a key's values, empty for an absent key.
 
     `True`, `1`, `1.0` and `"1"` are four distinct values.
@@ -157,7 +150,8 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
 
     def __init__(self, bindings: Mapping[str, Iterable[PlainValue]] | None = None) -> None:
         """Creates a map from `bindings`, for tests of handlers."""
-        super().__init__({key: held for key, bound in (bindings or {}).items() if (held := dict(map(identify, bound)))})
+        super().__init__()
+        self.load_value({key: held for key, bound in (bindings or {}).items() if (held := tuple(bound))})
 
     @property
     def value(self) -> dict[str, tuple[PlainValue, ...]]:
@@ -173,14 +167,16 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
         require_text(key)
         identity, plain = identify(value)
         self._record("add_binding", key, plain)
-        self._bound(key)[identity] = plain
+        if key not in self._value:
+            self._value[key] = UndoDict(self._undo)
+        self._value[key][identity] = plain
 
     def remove_binding(self, key: str, value: PlainValue) -> None:
         """Unbinds a value from a key if it is bound. A concurrent add of it survives."""
         identity, plain = identify(value)
-        if identity in self._value.get(key, {}):
+        if identity in self._value.get(key, ()):
             self._record("remove_binding", key, plain)
-            held = self._bound(key)
+            held = self._value[key]
             del held[identity]
             if not held:
                 del self._value[key]
@@ -196,28 +192,16 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
         if isinstance(values, str | bytes):
             raise invalid_operation(f"put: expected a list of values, got {shorten(values)}; for one call add_binding")
         wanted = dict(map(identify, values))
-        if wanted.keys() != self._value.get(key, {}).keys():
+        if wanted.keys() != set(self._value.get(key, ())):
             self._record("put", key, tuple(wanted.values()))
-            self._editable()[key] = wanted
+            self._value[key] = UndoDict(self._undo, wanted)
             if not wanted:
                 del self._value[key]
 
-    def _bound(self, key: str) -> dict[bytes, PlainValue]:
-        """Returns a key's values for modification, copying them first so that the turn can be rolled back."""
-        bindings = self._editable()
-        if key not in bindings or bindings[key] is self._before.get(key):
-            bindings[key] = dict(bindings.get(key, {}))
-        return bindings[key]
-
-    def _parse(self, value: PlainValue) -> Bindings:
-        if value is not None and not isinstance(value, Mapping):
-            raise ValueError(f"expected a dict for an ORMultiMap, got {shorten(value)}")
-        bindings: Bindings = {}
-        for key, bound in (value or {}).items():
-            if not isinstance(bound, list | tuple):
-                raise ValueError(f"expected a list of values under {key!r:.64}, got {shorten(bound)}")  # noqa: TRY004 - the host expects it
-            bindings[key] = dict(map(identify, bound))
-        return bindings
+    def _parse_part(self, key: str, part: PlainValue) -> UndoDict[bytes, PlainValue]:
+        if not isinstance(part, list | tuple):
+            raise ValueError(f"expected a list of values under {key!r:.64}, got {shorten(part)}")  # noqa: TRY004 - the host expects it
+        return UndoDict(self._undo, map(identify, part))
 
     def __getitem__(self, key: str) -> tuple[PlainValue, ...]:
-        return tuple(self._value.get(key, {}).values())
+        return tuple(self._value[key].values()) if key in self._value else ()

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
+from functools import partial
 from typing import ClassVar, TypeVar, cast
 
 from crdtmesh.crdts.core.operations import Operation
@@ -10,42 +11,29 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import shorten
 from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.base import FixedDict, LiveState, normal
+from crdtmesh.sdk.live.entries import KeyedEntries
 from crdtmesh.sdk.live.keyed import require_text
-from crdtmesh.sdk.live.registry import LIVE_TYPES, live_type
+from crdtmesh.sdk.live.registry import live_type
 
 L = TypeVar("L", bound=LiveState)
 
 
-class _Forwarded(list[Operation]):
-    """The operation list of a value inside a map. It also records each operation in the map, as an `update`."""
-
-    def __init__(self, parent: MixedMap, key: str, type_name: str) -> None:
-        super().__init__()
-        self._to = parent, key, type_name
-
-    def append(self, operation: Operation) -> None:
-        """Records an operation here and in the map."""
-        parent, key, type_name = self._to
-        super().append(operation)
-        parent._record("update", key, type_name, operation.name, *operation.arguments)
-        parent._written[key, type_name] = parent._children[key, type_name]
-
-
-class MixedMap(LiveState):
+class MixedMap(KeyedEntries[Mapping[str, LiveState]]):
     """Base of maps from text to nested CRDTs: `ctx.state["stock", PNCounter].increment()`.
 
     A key may hold one value of each type. A key whose value was emptied in this turn, such as a set without elements,
     stays in the map until the turn ends.
     """
 
-    __slots__ = ("_before", "_children", "_value", "_written")
+    __slots__ = ("_changed", "_empty")
 
     def __init__(self) -> None:
         """An empty map."""
         super().__init__()
-        self._children: dict[tuple[str, str], LiveState] = {}
-        self._written: dict[tuple[str, str], LiveState] = {}
-        self._before: tuple[dict[tuple[str, str], LiveState], dict[tuple[str, str], LiveState]] = ({}, {})
+        # The values with pending operations, including those that were removed afterwards.
+        self._changed: list[LiveState] = []
+        # The values that this turn got for absent entries, by key and type name.
+        self._empty: dict[str, dict[str, LiveState]] = {}
 
     def __getitem__(self, entry: tuple[str, type[L]]) -> L:
         """Returns the value of a type under a key: `ctx.state["stock", PNCounter]`.
@@ -56,72 +44,64 @@ class MixedMap(LiveState):
             raise invalid_operation(f"expected a key and a type, such as [{shorten(entry)}, PNCounter]")
         key, kind = entry
         require_text(key)
-        child = self._children.get((key, kind.type_name))
+        child = self._value.get(key, {}).get(kind.type_name)
         if child is None:
-            child = live_type(kind.type_name)()
-            self._attach(key, kind.type_name, child)
+            child = self._empty.setdefault(key, {}).setdefault(kind.type_name, live_type(kind.type_name)())
+        child._forward = partial(self._record_update, key)
         return cast("L", child)
-
-    def load_value(self, value: PlainValue) -> None:
-        """Loads a full state: a mapping from key to type name to value."""
-        if value is not None and not isinstance(value, Mapping):
-            raise ValueError(f"expected a dict for a {self.type_name}, got {shorten(value)}")
-        self._operations, self._children = [], {}
-        for key, held in (value or {}).items():
-            if not isinstance(held, Mapping):
-                raise ValueError(f"expected types and values under {key!r:.64}, got {shorten(held)}")  # noqa: TRY004 - the host expects it
-            for type_name, inner in held.items():
-                child = live_type(type_name)()
-                child.load_value(inner)
-                self._attach(key, type_name, child)
-        self._written = dict(self._children)
-        self._before = dict(self._children), dict(self._written)
 
     def roll_back(self) -> None:
         """Undoes this turn's changes."""
-        self._operations = []
-        self._children, self._written = dict(self._before[0]), dict(self._before[1])
-        for (key, type_name), child in self._children.items():
-            child.roll_back()
-            self._attach(key, type_name, child)
+        super().roll_back()
+        self._empty.clear()
+        while self._changed:
+            self._changed.pop().roll_back()
 
     def commit(self) -> None:
         """Makes this turn's changes the state."""
-        self._operations = []
-        for (key, type_name), child in self._children.items():
-            child.commit()
-            self._attach(key, type_name, child)
-        self._before = dict(self._children), dict(self._written)
+        super().commit()
+        self._empty.clear()
+        while self._changed:
+            self._changed.pop().commit()
 
     def keys(self) -> tuple[str, ...]:
         """The keys, each once."""
-        return tuple(dict.fromkeys(key for key, _ in self._written))
+        return tuple(self._value)
 
     @property
     def value(self) -> dict[str, PlainValue]:
         """The plain values, as `{key: {type name: value}}`."""
-        read: dict[str, dict[str, PlainValue]] = {}
-        for (key, type_name), child in self._written.items():
-            read.setdefault(key, {})[type_name] = normal(child.value)
-        return FixedDict({key: FixedDict(held) for key, held in read.items()})
+        return FixedDict(
+            (key, FixedDict({type_name: normal(child.value) for type_name, child in children.items()}))
+            for key, children in self._value.items()
+        )
+
+    def _parse_part(self, key: str, part: PlainValue) -> Mapping[str, LiveState]:
+        if not isinstance(part, Mapping):
+            raise ValueError(f"expected types and values under {key!r:.64}, got {shorten(part)}")  # noqa: TRY004 - the host expects it
+        children = {type_name: live_type(type_name)() for type_name in part}
+        for type_name, child in children.items():
+            child.load_value(part[type_name])
+        return children
+
+    def _record_update(self, key: str, child: LiveState, operation: Operation) -> None:
+        """Records an operation of a nested value. Raises KeyError if its key was removed after it was read."""
+        children = self._value.get(key, {})
+        if child.type_name not in children:
+            children = {**children, child.type_name: self._empty[key][child.type_name]}
+        self._record("update", key, child.type_name, operation.name, *operation.arguments)
+        self._value[key] = children
+        if not child._operations:
+            self._changed.append(child)
 
     def _forget(self, key: str) -> None:
-        for type_name in LIVE_TYPES:
-            self._children.pop((key, type_name), None)
-            self._written.pop((key, type_name), None)
+        self._value.discard(key)
+        self._empty.pop(key, None)
 
-    def _attach(self, key: str, type_name: str, child: LiveState) -> None:
-        child._operations = _Forwarded(self, key, type_name)
-        self._children[key, type_name] = child
-
-    def __contains__(self, key: object) -> bool:
-        return any((key, type_name) in self._written for type_name in LIVE_TYPES)
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self.keys())
-
-    def __len__(self) -> int:
-        return len(self.keys())
+    def _forget_all(self) -> None:
+        if self._value:
+            self._replace_all({})
+        self._empty.clear()
 
 
 class RemovedWithKey(MixedMap):
@@ -137,9 +117,9 @@ class RemovedWithKey(MixedMap):
 
     def clear(self) -> None:
         """Removes all keys that this node has seen."""
-        if self._written:
+        if self._value:
             self._record("clear")
-        self._children, self._written = {}, {}
+        self._forget_all()
 
 
 class ORMap(RemovedWithKey):
@@ -176,7 +156,7 @@ class RWMap(MixedMap):
         Concurrent updates survive.
         """
         self._record("reset")
-        self._children, self._written = {}, {}
+        self._forget_all()
 
 
 class UWMap(RemovedWithKey):

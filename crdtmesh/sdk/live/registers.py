@@ -112,7 +112,7 @@ class MVRegister(Elements[T]):
         """
         key, plain = identify(value)
         self._record("set", plain)
-        self._value = {key: plain}
+        self._replace_all({key: plain})
 
     def resolve(self, choose: Callable[[tuple[T, ...]], T]) -> None:
         """If there are several values, replaces them with the result of `choose(values)`.
@@ -123,12 +123,12 @@ class MVRegister(Elements[T]):
         if len(self._value) > 1:
             key, plain = identify(choose(self.value))
             self._record("resolve", plain)
-            self._value = {key: plain}
+            self._replace_all({key: plain})
 
     def clear(self) -> None:
         """Removes the values that this node has seen. A concurrent write survives."""
         self._record("clear")
-        self._value = {}
+        self._replace_all({})
 
 
 class Extreme(Snapshot[int | float | None]):

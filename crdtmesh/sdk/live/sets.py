@@ -9,12 +9,16 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidValue, shorten
 from crdtmesh.sdk.live.any_class import T
-from crdtmesh.sdk.live.base import LiveState, identify
-from crdtmesh.sdk.live.snapshot import Entries
+from crdtmesh.sdk.live.base import identify
+from crdtmesh.sdk.live.entries import Entries
+from crdtmesh.sdk.live.undo import UndoDict
 
 
 class Elements(Entries[bytes, PlainValue], Generic[T]):
-    """Base of `ctx.state` classes that read as a sequence of distinct elements."""
+    """Base of `ctx.state` classes that read as a sequence of distinct elements.
+
+    They are keyed by their canonical bytes, because Python's own equality would merge 1, 1.0 and True.
+    """
 
     __slots__ = ()
 
@@ -27,10 +31,10 @@ class Elements(Entries[bytes, PlainValue], Generic[T]):
         """The elements, with this turn's changes so far."""
         return cast("tuple[T, ...]", tuple(self._value.values()))
 
-    def _parse(self, value: PlainValue) -> dict[bytes, PlainValue]:
+    def _parse(self, value: PlainValue) -> UndoDict[bytes, PlainValue]:
         if value is not None and not isinstance(value, list | tuple):
             raise ValueError(f"expected a list for a {self.type_name}, got {shorten(value)}")
-        return dict(map(identify, value or ()))
+        return UndoDict(self._undo, map(identify, value or ()))
 
     def __contains__(self, element: object) -> bool:
         try:
@@ -38,63 +42,50 @@ class Elements(Entries[bytes, PlainValue], Generic[T]):
         except InvalidValue:
             return False
 
-    def _put_in(self, element: T) -> None:
-        key, plain = identify(element)
-        self._record("add", plain)
-        self._editable()[key] = plain
-
-    def _take_out(self, element: T) -> None:
-        key, plain = identify(element)
-        self._record("remove", plain)
-        self._editable().pop(key, None)
-
     def _is_alike(self, other: object) -> bool:
-        return holds_alike(self._value, other)
+        """Whether `other` is a collection of the same elements, in any order."""
+        if not isinstance(other, Collection) or isinstance(other, str | bytes):
+            return False
+        try:
+            return set(self._value) == {values.encode(element) for element in other}
+        except InvalidValue:
+            return False
 
     def __iter__(self) -> Iterator[T]:
         return iter(self.value)
 
 
-def holds_alike(elements: dict[bytes, PlainValue], other: object) -> bool:
-    """Whether `other` is a collection of the same elements, in any order.
+class _Set(Elements[T]):
+    """The common base of the sets."""
 
-    Args:
-        elements: the elements, keyed by their canonical bytes.
-        other: any object, such as a set, a list or another live object.
-    """
-    if not isinstance(other, Collection) or isinstance(other, str | bytes):
-        return False
-    try:
-        return elements.keys() == {values.encode(element) for element in other}
-    except InvalidValue:
-        return False
+    __slots__ = ()
+
+    def apply_change(self, added: Sequence[PlainValue], removed: Sequence[PlainValue]) -> None:
+        """Applies other writers' changes. The elements then have the same order as after loading the full state."""
+        self._merge(self._parse(added), map(values.encode, removed))
+        self._value.sort()
+
+    def _put_in(self, element: T) -> None:
+        key, plain = identify(element)
+        self._record("add", plain)
+        self._value[key] = plain
+
+    def _take_out(self, element: T) -> None:
+        key, plain = identify(element)
+        self._record("remove", plain)
+        self._value.discard(key)
 
 
-class ORSet(LiveState, Generic[T]):
+class ORSet(_Set[T]):
     """A set in which an add wins over every concurrent removal of the same element.
 
     `True`, `1`, `1.0` and `"1"` are four distinct elements. Lists come back as tuples. The order of iteration is
     unspecified.
     """
 
-    __slots__ = ("_elements", "_undo")
+    __slots__ = ()
 
     type_name: ClassVar[str] = "ORSet"
-
-    def __init__(self, elements: Iterable[T] = ()) -> None:
-        """Creates a set of `elements`, for tests of handlers."""
-        super().__init__()
-        # Canonical bytes to element. Python's own equality would merge 1, 1.0 and True.
-        self._elements: dict[bytes, PlainValue] = {}
-        # The undo log of the turn, oldest first: each changed element's canonical bytes, and the element or ABSENT
-        # before.
-        self._undo: list[tuple[bytes, PlainValue | _Absent]] = []
-        self.load_value([cast("PlainValue", element) for element in elements])
-
-    @property
-    def value(self) -> tuple[T, ...]:
-        """The elements, with this turn's changes so far."""
-        return cast("tuple[T, ...]", tuple(self._elements.values()))
 
     def add(self, element: T) -> None:
         """Adds an element.
@@ -104,10 +95,7 @@ class ORSet(LiveState, Generic[T]):
         Raises:
             InvalidValue: the mesh can't hold the element; nothing was changed.
         """
-        key, plain = identify(element)
-        self._record("add", plain)
-        self._undo.append((key, self._elements.get(key, ABSENT)))
-        self._elements[key] = plain
+        self._put_in(element)
 
     def remove(self, element: T) -> None:
         """Removes an element.
@@ -115,86 +103,30 @@ class ORSet(LiveState, Generic[T]):
         Raises:
             KeyError: it is not in the set; nothing was changed.
         """
-        if not self._take_out(element):
+        if identify(element)[0] not in self._value:
             raise KeyError(element)
+        self._take_out(element)
 
     def discard(self, element: T) -> None:
         """Removes an element if it is in the set."""
-        self._take_out(element)
+        if identify(element)[0] in self._value:
+            self._take_out(element)
 
     def clear(self) -> None:
         """Removes all elements that this node has seen."""
-        if not self._elements:
-            return
-        self._record("clear")
-        self._undo.extend(self._elements.items())
-        self._elements.clear()
-
-    def load_value(self, value: PlainValue) -> None:
-        """Loads a full state: a sequence of elements."""
-        if value is not None and not isinstance(value, list | tuple):
-            raise ValueError(f"expected a list for an ORSet, got {shorten(value)}")
-        self._elements = dict(map(identify, value or ()))
-        self._operations = []
-        self._undo.clear()
+        if self._value:
+            self._record("clear")
+            self._replace_all({})
 
     def apply_change(self, added: Sequence[PlainValue], removed: Sequence[PlainValue]) -> None:
-        """Applies other writers' additions and removals."""
-        for element in removed:
-            self._elements.pop(values.encode(element), None)
-        for element in added:
-            key, plain = identify(element)
-            self._elements[key] = plain
-
-    def roll_back(self) -> None:
-        """Undoes this turn's changes."""
-        self._operations = []
-        for key, element in reversed(self._undo):
-            if isinstance(element, _Absent):
-                self._elements.pop(key, None)
-            else:
-                self._elements[key] = element
-        self._undo.clear()
-
-    def commit(self) -> None:
-        """Makes this turn's changes the state."""
-        self._operations = []
-        self._undo.clear()
-
-    def _take_out(self, element: T) -> bool:
-        key = values.encode(cast("PlainValue", element))
-        if key not in self._elements:
-            return False
-        self._record("remove", self._elements[key])
-        self._undo.append((key, self._elements.pop(key)))
-        return True
-
-    def __contains__(self, element: object) -> bool:
-        try:
-            return values.encode(cast("PlainValue", element)) in self._elements
-        except InvalidValue:
-            return False
-
-    def _is_alike(self, other: object) -> bool:
-        return holds_alike(self._elements, other)
+        """Applies other writers' changes. New elements come last, as in the other SDKs."""
+        self._merge(self._parse(added), map(values.encode, removed))
 
     def __iter__(self) -> Iterator[T]:
-        return iter(cast("Iterable[T]", self._elements.values()))
-
-    def __len__(self) -> int:
-        return len(self._elements)
+        return iter(cast("Iterable[T]", self._value.values()))
 
 
-class _Absent:
-    """Marks an element that was not in the set."""
-
-    __slots__ = ()
-
-
-ABSENT = _Absent()
-
-
-class RWSet(Elements[T]):
+class RWSet(_Set[T]):
     """A set in which a removal wins over every concurrent add of the same element."""
 
     __slots__ = ()
@@ -220,10 +152,10 @@ class RWSet(Elements[T]):
     def reset(self) -> None:
         """Forgets the adds and removals that this node has seen. Concurrent updates survive."""
         self._record("reset")
-        self._value = {}
+        self._replace_all({})
 
 
-class TwoPhaseSet(Elements[T]):
+class TwoPhaseSet(_Set[T]):
     """A set whose removed elements never return, until a `reset`.
 
     `True`, `1`, `1.0` and `"1"` are four distinct elements. This copy does not know which elements were removed. If a
@@ -253,10 +185,10 @@ class TwoPhaseSet(Elements[T]):
     def reset(self) -> None:
         """Forgets the adds and removals that this node has seen. Concurrent updates survive."""
         self._record("reset")
-        self._value = {}
+        self._replace_all({})
 
 
-class GSet(Elements[T]):
+class GSet(_Set[T]):
     """A grow-only set. Elements can be removed only by resetting the whole set."""
 
     __slots__ = ()
@@ -275,4 +207,4 @@ class GSet(Elements[T]):
     def reset(self) -> None:
         """Removes all elements that this node has seen. Concurrent adds survive."""
         self._record("reset")
-        self._value = {}
+        self._replace_all({})

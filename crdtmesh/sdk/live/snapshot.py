@@ -1,4 +1,4 @@
-"""The base of `ctx.state` classes that keep a copy of their whole state from before the turn."""
+"""The base of `ctx.state` classes that roll back by restoring their value from before the turn."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.wire.model_notes import sent_fields
 
-K = TypeVar("K")
 V = TypeVar("V")
 
 OBJECT_STATES: Final[dict[Any, Callable[..., Any]]] = {}
@@ -62,21 +61,3 @@ class Snapshot(LiveState, Generic[V]):
         """Makes this turn's changes the state."""
         self._operations = []
         self._before = self._value
-
-
-class Entries(Snapshot[dict[K, V]]):
-    """A `ctx.state` object whose value is a dict. The dict is copied once per turn, at the first change."""
-
-    __slots__ = ()
-
-    def _editable(self) -> dict[K, V]:
-        """Returns the value for modification, copying it first so that the turn can be rolled back."""
-        if self._value is self._before:
-            self._value = dict(self._value)
-        return self._value
-
-    def __contains__(self, key: object) -> bool:
-        return key in self._value
-
-    def __len__(self) -> int:
-        return len(self._value)

@@ -140,28 +140,6 @@ def test_live_types_are_named_as_their_data_types(name: str) -> None:
     assert name == live_type(name).type_name == live_type(name).__name__ == registry.get(name).name
 
 
-@pytest.mark.parametrize(
-    ("state", "names"),
-    [
-        (LWWMap({"k": 1, "l": 1}), ["put", "remove"]),
-        (PNCounterMap({"k": 1, "l": 1}), ["increment", "remove"]),
-        (ORMultiMap({"k": [1], "l": [1]}), ["add_binding", "remove"]),
-        (GSet(["k"]), ["add"]),
-        (RWSet(["k"]), ["add", "remove"]),
-        (TwoPhaseSet(["k"]), ["add", "remove"]),
-    ],
-)
-def test_turn_copies_a_changed_value_only_once(state: Any, names: list[str]) -> None:
-    def change(name: str, key: str) -> int:
-        getattr(state, name)(key, *([1] if name in {"put", "increment", "add_binding"} else []))
-        return id(state._value)
-
-    before = id(state._value)
-    copies = {change(name, key) for name in names for key in "mkl"}
-    assert 1 == len(copies)
-    assert before not in copies
-
-
 def test_every_data_type_has_a_live_object() -> None:
     assert sorted(registry.names()) == sorted(LIVE_TYPES)
 
