@@ -14,7 +14,7 @@ _INTERNAL: Final = {
     "Refused": {"refusal"},
     "Session": {"saw"},
 }
-_INTERNAL_IN_STATES: Final = {"apply_change", "commit", "load_value", "pending", "read_out", "roll_back"}
+_INTERNAL_IN_STATES: Final = {"apply_change", "apply_parts", "commit", "load_value", "pending", "read_out", "roll_back"}
 
 COMMON_TO_HANDLES: Final = {"get", "delete"}
 

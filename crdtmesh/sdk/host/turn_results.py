@@ -64,7 +64,7 @@ class TurnResults:
         except Exception as error:
             self.fail(record, turn, error, context)
         else:
-            if mutations and record.state is not None:
+            if record.state is not None:  # also after a read, so that the state forgets the objects that it handed out
                 record.state.commit()
             if effects is not None and record.opaque is not None:
                 record.opaque.commit()

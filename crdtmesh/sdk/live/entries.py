@@ -21,11 +21,6 @@ class Entries(Snapshot[UndoDict[K, V]]):
         self._undo: UndoLog = []
         super().__init__(UndoDict(self._undo, entries))
 
-    def load_value(self, value: PlainValue) -> None:
-        """Loads a full state."""
-        super().load_value(value)
-        self.commit()
-
     def roll_back(self) -> None:
         """Undoes this turn's changes."""
         while self._undo:
@@ -44,6 +39,7 @@ class Entries(Snapshot[UndoDict[K, V]]):
 
     def _merge(self, changed: Mapping[K, V], removed: Iterable[K]) -> None:
         """Applies changes from the node, between turns."""
+        self.roll_back()  # the node never gets changes that were made outside of a turn
         for key in removed:
             self._value.discard(key)
         for key, value in changed.items():

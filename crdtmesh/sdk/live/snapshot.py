@@ -45,8 +45,8 @@ class Snapshot(LiveState, Generic[V]):
 
     def load_value(self, value: PlainValue) -> None:
         """Loads a full state."""
-        self._value = self._before = self._parse(value)
-        self._operations = []
+        self._value = self._parse(value)
+        self.commit()
 
     def _parse(self, value: PlainValue) -> V:
         """Converts a plain value to the internal format. Raises ValueError if it does not match the type."""

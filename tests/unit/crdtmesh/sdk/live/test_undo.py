@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.sdk import JsonDocument, LWWMap, ORMap, PNCounter
+from crdtmesh.sdk import JsonDocument, LWWMap, LWWRegister, ORMap, PNCounter
 from crdtmesh.sdk.live.registry import live_type
 from crdtmesh.sdk.live.undo import UndoDict
 
@@ -100,6 +100,7 @@ def test_changed_keys_give_the_value_and_order_of_a_full_state(name: str, part: 
 @pytest.mark.parametrize("name", ["GSet", "RWSet", "TwoPhaseSet"])
 def test_changed_elements_give_the_order_of_a_full_state(name: str) -> None:
     state = loaded(name, ["b", "c", "aa"])
+    state.add("outside of a turn")
     state.apply_change(["a"], ["c"])
     assert ["a", "b", "aa"] == list(state)
 
@@ -116,6 +117,10 @@ def test_object_that_was_read_does_not_hide_a_change_from_the_node() -> None:
     assert Product(2) == state["tea"]
     state.load_value({"tea": {"cents": 3}})
     assert Product(3) == state["tea"]
+    register = LWWRegister[Product](Product(1))
+    assert Product(1) == register.value
+    register.load_value({"cents": 2})
+    assert Product(2) == register.value
 
 
 @pytest.mark.parametrize("state", [LWWMap(), JsonDocument(), ORMap()["k", LWWMap]])
