@@ -131,3 +131,11 @@ def test_the_start_script_closes_keys_that_a_mount_has_opened_to_the_group(tmp_p
     subprocess.run([DEPLOY / "container" / "start", "up"], env=environment, cwd=tmp_path, check=True)
 
     assert b"key" == read_secret(identity.certificate("a"))
+
+
+def test_unit_outlives_a_killed_host_and_stops_before_its_tunnel_and_database() -> None:
+    lines = (DEPLOY / "systemd/crdtmesh.service").read_text().splitlines()
+    after = {unit for line in lines if line.startswith("After=") for unit in line.removeprefix("After=").split()}
+
+    assert "OOMPolicy=continue" in lines
+    assert {"wg-quick@sites.service", "postgresql.service", "mariadb.service"} <= after
