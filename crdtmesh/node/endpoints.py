@@ -28,6 +28,7 @@ from crdtmesh.edge.user_functions.hosts import HttpHosts
 from crdtmesh.edge.user_functions.registrations import Registrations
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.actors.announcer import Announcer
+from crdtmesh.node.background import start_task
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.warnings.member_warnings import is_here
 from crdtmesh.ui.own_node import OwnPage
@@ -136,4 +137,6 @@ class Endpoints:
             await self.http.add_loopback()
         self._closing.callback(documents.close)
         self.grpc.serve_http(self.http.connection)
+        readiness = start_task(self.grpc.follow_readiness(lambda: node.is_ready), name="readiness")
+        self._closing.callback(readiness.cancel)
         await hosts.restore()

@@ -73,6 +73,10 @@ POLL_S: Final = 0.05
 # How many polls clients then get to end their streams. Clients that know no other node keep theirs open.
 STREAM_POLLS: Final = 20
 
+READINESS: Final = "readiness"
+"""The name under which the health service reports what `/health/ready` reports."""
+READINESS_POLL_S: Final = 0.25
+
 
 @dataclass(frozen=True, slots=True)
 class Service:
@@ -110,6 +114,29 @@ class _Health(health.aio.HealthServicer):  # type: ignore[misc]  # it has no typ
     def __init__(self) -> None:
         super().__init__()
         self._names: dict[str, None] = {}
+        self._is_ready: Callable[[], bool] | None = None  # None while the node starts
+        self._was_ready: bool | None = None
+
+    async def follow_readiness(self, is_ready: Callable[[], bool]) -> None:
+        """Keeps `READINESS` current for watchers, until it is cancelled."""
+        self._is_ready = is_ready
+        while True:
+            await self.update_readiness()
+            await asyncio.sleep(READINESS_POLL_S)
+
+    async def update_readiness(self) -> None:
+        """Sets the status of `READINESS`, if it has changed."""
+        is_ready = self._is_ready is not None and self._is_ready()
+        if is_ready != self._was_ready:
+            self._was_ready = is_ready
+            statuses = health_pb2.HealthCheckResponse
+            await self.set(READINESS, statuses.SERVING if is_ready else statuses.NOT_SERVING)
+
+    async def Check(self, request: Any, context: Any) -> Any:  # noqa: N802 - the protocol's name
+        """Returns the current status of a service."""
+        if request.service == READINESS:
+            await self.update_readiness()
+        return await super().Check(request, context)
 
     async def set(self, service: str, status: Any) -> None:
         """Sets the status of a service."""
@@ -118,7 +145,7 @@ class _Health(health.aio.HealthServicer):  # type: ignore[misc]  # it has no typ
 
     async def serve_only(self, services: Sequence[str]) -> None:
         """Reports every known service that is not in `services` as not serving."""
-        for name in self._names.keys() - services:
+        for name in self._names.keys() - {READINESS, *services}:
             await self.set(name, health_pb2.HealthCheckResponse.NOT_SERVING)
 
     async def List(self, request: Any, context: Any) -> Any:  # noqa: N802 - the protocol's name
@@ -282,6 +309,7 @@ class GrpcServer:
             raise StartError(f"the Unix socket {socket_path} is unavailable; set another by --socket") from None
         self._socket = socket_path
         await self._shortcuts.start(socket_path.with_name(f"{socket_path.name}.streams"))
+        await self._health.update_readiness()
         await self._server.start()
         socket_path.chmod(0o600)
         await self.set_serving(serving=True)
@@ -317,6 +345,10 @@ class GrpcServer:
         await self._health.serve_only(names)
         for name in names:
             await self._health.set(name, status)
+
+    async def follow_readiness(self, is_ready: Callable[[], bool]) -> None:
+        """Reports `is_ready` in the health service, until it is cancelled."""
+        await self._health.follow_readiness(is_ready)
 
     def dismiss(self) -> None:
         """Tells clients to move to another node."""

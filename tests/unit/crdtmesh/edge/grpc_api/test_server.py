@@ -172,3 +172,23 @@ async def test_service_that_a_reload_removed_is_not_serving(tmp_path: Path) -> N
                     assert (answer.SERVING if name in ("", *names) else answer.NOT_SERVING) == answer.status
     finally:
         await server.stop(grace_s=0)
+
+
+@pytest.mark.slow
+async def test_only_the_name_readiness_follows_the_nodes_readiness(server: GrpcServer) -> None:
+    request, statuses = health_pb2.HealthCheckRequest(service="readiness"), health_pb2.HealthCheckResponse
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
+        health = health_pb2_grpc.HealthStub(channel)
+        watch = health.Watch(request)
+        assert statuses.NOT_SERVING == (await watch.read()).status
+
+        is_ready = Mock(return_value=True)
+        following = asyncio.create_task(server.follow_readiness(is_ready))
+        assert statuses.SERVING == (await watch.read()).status
+        await server.services_changed()
+        assert statuses.SERVING == (await health.Check(request)).status
+
+        is_ready.return_value = False
+        assert statuses.NOT_SERVING == (await health.Check(request)).status
+        assert statuses.SERVING == (await health.Check(health_pb2.HealthCheckRequest())).status
+        following.cancel()
