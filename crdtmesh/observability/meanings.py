@@ -40,8 +40,9 @@ _TEXT: Final = """
 # The disk and the node itself
 
 storage.failed
-    The disk refused a write. The node [steps aside](operations/storage.md#when-the-store-does-not-work) meanwhile.
-  > Free space or fix the disk. Restart the node only if `crdtmesh status` says so.
+    The disk refused a write, or another program has locked the store.
+    The node [steps aside](operations/storage.md#when-the-store-does-not-work) meanwhile.
+  > Free space, fix the disk or end that program. Restart the node only if `crdtmesh status` says so.
 
 storage.not_locked
     The file system of the data directory has no locks, as NFS without a lock manager. A second node could open the

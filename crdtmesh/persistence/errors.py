@@ -15,6 +15,7 @@ MeshError
     ├── StoreUnreachable   the database does not answer; the store retries
     └── StoreFailed        a commit failed; nothing after it is written
         ├── WriteRefused       the disk is full or reports an I/O error; the same commit may be repeated
+        │   └── WriteLocked        another program holds the write lock of the SQLite file
         └── StoreLost          another process took the store, or the database lost commits
 """
 
@@ -79,6 +80,10 @@ class StoreFailed(StorageError):
 
 class WriteRefused(StoreFailed):
     """The disk is full or reports an I/O error. Repeating the commit is safe, and succeeds once the disk is fixed."""
+
+
+class WriteLocked(WriteRefused):
+    """Another program holds the write lock of the SQLite file. The commit succeeds once the lock is released."""
 
 
 class StoreLost(StoreFailed):

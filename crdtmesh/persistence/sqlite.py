@@ -23,7 +23,7 @@ from typing import Any, Final
 from crdtmesh.persistence.backend import TABLES, Checksums, MetaCheck, Row, Table, Transaction
 from crdtmesh.persistence.base import Completion, StoreMeta
 from crdtmesh.persistence.directory_lock import PATIENCE_S, DirectoryLock, lock
-from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, WriteRefused, shown
+from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, WriteLocked, WriteRefused, shown
 from crdtmesh.persistence.meta_checks import check_meta
 from crdtmesh.persistence.row_codec import StorageKeys
 from crdtmesh.persistence.store_files import (
@@ -215,9 +215,12 @@ class _SqliteBackend:
         except (sqlite3.Error, OSError, MemoryError) as error:
             if connection.in_transaction:
                 connection.rollback()
+            code = getattr(error, "sqlite_errorcode", 0) & 0xFF
+            if code == sqlite3.SQLITE_BUSY:
+                raise WriteLocked(f"another program has locked {DATABASE_NAME}") from error
             # A repetition writes every frame of the transaction again, so it does not rely on pages that the kernel
             # may have dropped after a failed sync.
-            is_refused = getattr(error, "sqlite_errorcode", 0) & 0xFF in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR)
+            is_refused = code in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR)
             raise (WriteRefused if is_refused else StoreFailed)(f"{type(error).__name__}: {error}") from error
 
     def _require_in_place(self) -> None:

@@ -32,6 +32,7 @@ from crdtmesh.persistence.errors import (
     StoreFailed,
     StoreLost,
     StoreUnreachable,
+    WriteLocked,
     WriteRefused,
 )
 from crdtmesh.persistence.folding import FileRecord, Folder
@@ -116,6 +117,7 @@ class ThreadedStore:
         reencryption: the pass that is running, if any.
         outage: the error of the commit that is being repeated; empty while the store works.
         is_refusing: that error is a `WriteRefused`.
+        is_locked: while `is_refusing`, whether that error is a `WriteLocked`.
         failure: why the store takes no more writes; None while it does.
     """
 
@@ -147,6 +149,7 @@ class ThreadedStore:
         self.reencryption: Reencryption | None = None
         self.outage = ""
         self.is_refusing = False
+        self.is_locked = False
         self.failure: StorageError | None = None
 
     @property
@@ -386,6 +389,7 @@ class ThreadedStore:
             except WriteRefused as error:
                 if not (self._awaits_disk and self._is_open):
                     raise
+                self.is_locked = isinstance(error, WriteLocked)
                 self.outage, self.is_refusing = str(error), True
             else:
                 self.is_refusing, self.outage = False, ""

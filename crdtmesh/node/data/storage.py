@@ -213,7 +213,8 @@ class NodeStorage:
         """The warning about a store that does not work, but may recover; empty without one."""
         store = self.store
         if store.is_refusing and store.failure is None:
-            return Condition.DISK_REFUSES.says(directory=self.config.data_path, reason=store.outage)
+            condition = Condition.STORE_LOCKED if store.is_locked else Condition.DISK_REFUSES
+            return condition.says(directory=self.config.data_path, reason=store.outage)
         if self._url is None and store.silent_s >= OUTAGE_S:
             return Condition.DISK_HANGS.says(directory=self.config.data_path, seconds=round(store.silent_s))
         if store.failure is not None or store.silent_s < OUTAGE_S:
@@ -296,17 +297,22 @@ class NodeStorage:
         """Runs until it is cancelled, or the store has failed."""
         store, clock = self.store, asyncio.get_running_loop().time
         was_unreachable, key_ids, files_due_s = False, store.key_ids, 0.0
+        was_refusing = False
         while store.failure is None:
             await asyncio.sleep(WATCH_PERIOD_S)
+            is_refusing = store.is_refusing
             if (is_unreachable := bool(self.outage)) and not was_unreachable:
                 self._log_outage()
                 # Another process may soon take the store, so this node must not answer as a voter meanwhile.
                 _await_store(engine)
+            elif is_refusing and not was_refusing:  # a locked file is silent at first, because SQLite waits for it
+                self._log_outage()
             elif was_unreachable and not is_unreachable and store.failure is None:
                 logs.event(_LOG, logging.INFO, "store.reachable", store=self.location)
             if len(key_ids) > 1 and len(store.key_ids) == 1:
                 logs.event(_LOG, logging.INFO, "store.encrypted", key=store.key_ids[0])
             was_unreachable, key_ids = is_unreachable, store.key_ids
+            was_refusing = is_refusing
             self._record_voter()
             self._log_spawn_warning(engine.replica)
             if clock() >= files_due_s:

@@ -60,6 +60,10 @@ class Condition(Enum):
         "the disk of {directory} refuses writes ({reason}); nothing is acknowledged: free some space or fix the disk, "
         "and the node resumes by itself"
     )
+    STORE_LOCKED = _Row(
+        "{reason} in {directory}; nothing is acknowledged: end that program's transaction, and the node resumes by "
+        "itself"
+    )
     DISK_HANGS = _Row(
         "a write to the disk of {directory} is {seconds} s overdue; nothing is acknowledged: check the disk, and the "
         "node resumes by itself"

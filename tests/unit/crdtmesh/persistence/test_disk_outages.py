@@ -1,5 +1,7 @@
 """A store whose disk hangs or refuses writes."""
 
+import contextlib
+import sqlite3
 import threading
 from queue import SimpleQueue
 from types import SimpleNamespace
@@ -135,3 +137,17 @@ def test_commit_without_changes_writes_to_the_disk(disk):
     disk.store.write(2, [RequireFormat(FORMAT_FIRST)])
     assert (2, None) == disk.completions.get(timeout=30)
     assert before < log.stat().st_size
+
+
+def test_write_waits_while_another_program_locks_the_file(disk, tmp_path):
+    disk.connection.execute("PRAGMA busy_timeout=0")
+    with contextlib.closing(sqlite3.connect(tmp_path / "state.sqlite3", isolation_level=None)) as other:
+        other.execute("BEGIN IMMEDIATE")
+        disk.store.write(1, [LARGE])
+        disk.paused.get(timeout=30)
+        assert disk.store.is_locked
+        assert "another program has locked state.sqlite3" == disk.store.refusal
+    disk.resumed.release()
+
+    assert (1, None) == disk.completions.get(timeout=30)
+    assert [LARGE] == disk.stored()
