@@ -417,7 +417,12 @@ type ReplyBatch struct {
 	TypeUrl  []uint32               `protobuf:"varint,3,rep,packed,name=type_url,json=typeUrl,proto3" json:"type_url,omitempty"`
 	Payload  [][]byte               `protobuf:"bytes,4,rep,name=payload,proto3" json:"payload,omitempty"`
 	// Calls that failed; they are not in the columns.
-	Failures      []*CallFailure `protobuf:"bytes,5,rep,name=failures,proto3" json:"failures,omitempty"`
+	Failures []*CallFailure `protobuf:"bytes,5,rep,name=failures,proto3" json:"failures,omitempty"`
+	// A piece of a serialized ReplyBatch, instead of the other fields. It is sent only if the stream has the metadata
+	// `crdtmesh-reply-parts: 1`, and shows a caller on a slow line that a large reply is still arriving.
+	Part []byte `protobuf:"bytes,6,opt,name=part,proto3" json:"part,omitempty"`
+	// The next message has another piece of the same batch.
+	HasMoreParts  bool `protobuf:"varint,7,opt,name=has_more_parts,json=hasMoreParts,proto3" json:"has_more_parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -485,6 +490,20 @@ func (x *ReplyBatch) GetFailures() []*CallFailure {
 		return x.Failures
 	}
 	return nil
+}
+
+func (x *ReplyBatch) GetPart() []byte {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *ReplyBatch) GetHasMoreParts() bool {
+	if x != nil {
+		return x.HasMoreParts
+	}
+	return false
 }
 
 type CallFailure struct {
@@ -4188,14 +4207,16 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x06caller\x18\x03 \x01(\v2\x15.spawn.actors.ActorIdR\x06caller\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb9\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x01\n" +
 	"\n" +
 	"ReplyBatch\x120\n" +
 	"\bbindings\x18\x01 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x0e\n" +
 	"\x02id\x18\x02 \x03(\x04R\x02id\x12\x19\n" +
 	"\btype_url\x18\x03 \x03(\rR\atypeUrl\x12\x18\n" +
 	"\apayload\x18\x04 \x03(\fR\apayload\x124\n" +
-	"\bfailures\x18\x05 \x03(\v2\x18.crdtmesh.v1.CallFailureR\bfailures\"\xad\x01\n" +
+	"\bfailures\x18\x05 \x03(\v2\x18.crdtmesh.v1.CallFailureR\bfailures\x12\x12\n" +
+	"\x04part\x18\x06 \x01(\fR\x04part\x12$\n" +
+	"\x0ehas_more_parts\x18\a \x01(\bR\fhasMoreParts\"\xad\x01\n" +
 	"\vCallFailure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12*\n" +
 	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +

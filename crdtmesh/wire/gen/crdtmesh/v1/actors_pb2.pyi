@@ -77,18 +77,22 @@ class CallExtra(_message.Message):
     def __init__(self, id: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., caller: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ...) -> None: ...
 
 class ReplyBatch(_message.Message):
-    __slots__ = ("bindings", "id", "type_url", "payload", "failures")
+    __slots__ = ("bindings", "id", "type_url", "payload", "failures", "part", "has_more_parts")
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     TYPE_URL_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     FAILURES_FIELD_NUMBER: _ClassVar[int]
+    PART_FIELD_NUMBER: _ClassVar[int]
+    HAS_MORE_PARTS_FIELD_NUMBER: _ClassVar[int]
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
     id: _containers.RepeatedScalarFieldContainer[int]
     type_url: _containers.RepeatedScalarFieldContainer[int]
     payload: _containers.RepeatedScalarFieldContainer[bytes]
     failures: _containers.RepeatedCompositeFieldContainer[CallFailure]
-    def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[CallFailure, _Mapping]]] = ...) -> None: ...
+    part: bytes
+    has_more_parts: bool
+    def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[CallFailure, _Mapping]]] = ..., part: _Optional[bytes] = ..., has_more_parts: _Optional[bool] = ...) -> None: ...
 
 class CallFailure(_message.Message):
     __slots__ = ("id", "code", "outcome", "message", "refusal")
