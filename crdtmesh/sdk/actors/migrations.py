@@ -44,6 +44,11 @@ class Migrations:
             holders = {field for field, hint in fields if not kinds.isdisjoint(classes_named(hint))}
             self._versions.append(NestedVersion(stored_name, len(upcasters), tuple(sorted(holders))))
 
+    @property
+    def has_upcasters(self) -> bool:
+        """Whether the type or a class within it has an upcaster."""
+        return bool(self._outer or self._nested)
+
     def current_url(self, type_url: str, preserved: Sequence[NestedVersion] = ()) -> str:
         """Returns a type URL with the versions of this release, and with the given versions of other classes."""
         return versioned_url(type_url, len(self._outer), sorted([*self._versions, *preserved]))

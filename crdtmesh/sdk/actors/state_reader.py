@@ -8,15 +8,20 @@ from __future__ import annotations
 
 import functools
 import json
-from typing import Any
+import warnings
+from typing import Any, Final
 
 from crdtmesh.common.state_formats import FORMAT_BYTES_MAX, StateFormat
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for, is_record
 from crdtmesh.sdk.actors.conversions import json_value
+from crdtmesh.sdk.actors.evolution import UpcastFailed
 from crdtmesh.sdk.actors.migrations import Migrations
 from crdtmesh.sdk.actors.state_schema import state_schema
 from crdtmesh.sdk.actors.type_hints import classes_named, classes_within
 from crdtmesh.wire import payloads
+
+_GENERATED: Final = "a value lacks a field whose default factory may differ at each read; write the value again"
+_MIGRATED: Final = "a state has passed upcasters that the class in of= lacks; check that its fields keep their meaning"
 
 
 class StateReader:
@@ -48,6 +53,8 @@ class StateReader:
         self._check = check_for(annotation, purpose)
         self.migrations = Migrations(annotation if has_versions else Any, name)
         self.type_url = self.migrations.current_url(base_url)
+        # Whether each warning has been given. A live copy reads in the background, and warns its caller later.
+        self._warnings: dict[str, bool] = {}
 
     def declaration(self, *, is_collection: bool = False) -> str:
         """Returns the text of `format` for a node, or that of a map or list of such values."""
@@ -96,18 +103,44 @@ class StateReader:
         """Returns the object for a reader that cannot store it. `stored` is not modified.
 
         Raises:
-            Mismatch: it does not fit, or lacks a generated value, which this reader must not invent.
-            UpcastFailed: as for `migrated`.
+            Mismatch: it does not fit, or is a single-writer state that lacks a generated value. Its host will store
+                one, so this reader must not invent another. Nothing migrates a CRDT's value, so that gets a warning.
+            UpcastFailed: as for `migrated`, unless the type has no upcasters and all its fields are stored.
         """
+        if self._skips_version_check(type_url, stored):
+            return self._check(_copied(stored))
         value = self._check(self.migrated(type_url, _copied(stored)))
         if not self.format.is_current(type_url, stored) and self.has_generated(value, type_url, _copied(stored)):
-            remedy = "call its actor, or run crdtmesh actors migrate" if type_url else "write the value again"
-            raise Mismatch(f"it awaits migration, because it lacks a field with a generated value; {remedy}")
+            if type_url:
+                raise Mismatch(
+                    "it awaits migration, because it lacks a field with a generated value; "
+                    "call its actor, or run crdtmesh actors migrate"
+                )
+            self._warnings.setdefault(_GENERATED, False)
         return value
+
+    def _skips_version_check(self, type_url: str, stored: Any) -> bool:
+        """Whether the type is a reader's own view of a migrated state. A default could hide a renamed field."""
+        if self.migrations.has_upcasters or type_url in (self.type_url, ""):
+            return False
+        try:
+            self.migrations.check_readable(type_url)
+        except UpcastFailed:
+            if self.format.is_current("", stored):
+                self._warnings.setdefault(_MIGRATED, False)
+                return True
+        return False
+
+    def give_warnings(self, subject: str) -> None:
+        """Gives each warning that `read` has recorded once, as a `RuntimeWarning`."""
+        for message, is_given in list(self._warnings.items()):
+            if not is_given:
+                self._warnings[message] = True
+                warnings.warn(f"{subject}: {message}", RuntimeWarning, stacklevel=4)
 
     def fields(self, type_url: str, stored: Any) -> Any:
         """Returns what `read` returns, as plain data that also has the unknown fields. Raises as `read` does."""
-        if self.format.is_current(type_url, stored):
+        if self.format.is_current(type_url, stored) or self._skips_version_check(type_url, stored):
             return stored
         value = self.read(type_url, stored)
         if hasattr(value, "DESCRIPTOR"):
