@@ -14,11 +14,30 @@ DECIMAL_COLLATION: Final = "COLLATE crdtmesh_decimal"
 
 # The formats of protobuf and of SQLite's date functions: day, minute, second, fraction and offset.
 _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d)?(\.\d+)? ?(?:Z|([+-]\d\d(?::?\d\d)?))?)?")
+_OUTSIDE_UTC: Final = re.compile(r":[\d.]+ ?[+-][0:]*[1-9]")
+_WITHOUT_ZONE: Final = re.compile(r"\d{4}[-\d]*(?:[T ][\d:.]*)?|\d\d:[\d:.]+")
 
 
-def add_value_collations(database: sqlite3.Connection) -> None:
+class ZoneCheck:
+    """The collation of times, which also records whether it compared a time without a zone with one outside UTC."""
+
+    def __init__(self) -> None:
+        self.has_mixed = False
+
+    def __call__(self, a: str, b: str) -> int:
+        """Returns -1, 0 or 1."""
+        if not self.has_mixed and a[-6:] != b[-6:]:
+            self.has_mixed = _mixes_zones(a, b) or _mixes_zones(b, a)
+        return _compare_times(a, b)
+
+
+def _mixes_zones(local: str, other: str) -> bool:
+    return bool(_OUTSIDE_UTC.search(local) and _WITHOUT_ZONE.fullmatch(other))
+
+
+def add_value_collations(database: sqlite3.Connection, zones: ZoneCheck | None = None) -> None:
     """Defines TIME_COLLATION and DECIMAL_COLLATION for a connection."""
-    database.create_collation("crdtmesh_time", _compare_times)
+    database.create_collation("crdtmesh_time", zones or _compare_times)
     database.create_collation("crdtmesh_decimal", lambda a, b: compare(_decimal_key(a), _decimal_key(b)))
 
 

@@ -36,6 +36,7 @@ class Shape:
         kind: DECIMAL, TIME or NUMBER for such a scalar; otherwise empty.
         items: the shape of the items of a list or map.
         alternatives: the members of a union, without null.
+        positions: the shapes of a tuple's items.
     """
 
     kind: str = ""
@@ -44,16 +45,34 @@ class Shape:
     defaults: dict[str, Any] = field(default_factory=dict)
     items: Shape | None = None
     alternatives: list[Shape] = field(default_factory=list)
+    positions: list[Shape] = field(default_factory=list)
 
-    def reachable(self) -> list[Shape]:
-        """Returns this shape and all shapes within it."""
+    def reachable(self, *, enters_tuples: bool = False) -> list[Shape]:
+        """Returns this shape and all shapes within it. Earlier hosts do not describe the items of tuples."""
         found, seen = [self], {self}
         for shape in found:
-            for part in (*shape.fields.values(), shape.items, *shape.alternatives):
+            positions = shape.positions if enters_tuples else []
+            for part in (*shape.fields.values(), shape.items, *shape.alternatives, *positions):
                 if part is not None and part not in seen:
                     seen.add(part)
                     found.append(part)
         return found
+
+    def part(self, key: str | int) -> Shape | None:
+        """Returns the shape of a field, of a map's value or of a list's item, if that is known."""
+        if isinstance(key, str):
+            return self.fields.get(key, self.items)
+        return self.positions[key] if key < len(self.positions) else self.items
+
+    @property
+    def members(self) -> list[Shape]:
+        """The members of a union, or else the shape itself."""
+        return self.alternatives or [self]
+
+    @functools.cached_property
+    def has_decimals(self) -> bool:
+        """Whether it is a decimal, or has one at any depth."""
+        return any(each.kind == DECIMAL for each in self.reachable(enters_tuples=True))
 
     @property
     def is_container(self) -> bool:
@@ -184,6 +203,7 @@ class _ShapeReader:
         items = schema.get("items", schema.get("additionalProperties"))
         if isinstance(items, dict):
             shape.items = self.read(items)
+        shape.positions = list(map(self.read, schema.get("prefixItems", ())))
         for part in map(self.read, schema.get("allOf", ())):
             shape.fields = part.fields | shape.fields
             shape.defaults = part.defaults | shape.defaults

@@ -13,10 +13,10 @@ import math
 import sqlite3
 import sys
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
 from typing import Any, Final, TypeVar
 
-from crdtmesh.common.entry_keys import page_token, split_entry_key
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, entry_key, page_token, split_entry_key
 from crdtmesh.mirror.journals import AWAY, PAUSE_S, Journals
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
@@ -29,7 +29,7 @@ from crdtmesh.sdk.entries.declared_actors import (
     presented,
     type_url_of,
 )
-from crdtmesh.sdk.entries.tables import Entry, Tables, is_locked
+from crdtmesh.sdk.entries.tables import CALLS, ENTRIES, EVENTS, Entry, Tables, is_locked
 from crdtmesh.sdk.errors import LimitReached
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
@@ -110,6 +110,9 @@ class Mirror:
         # By watched prefix or key: the entries reported, and whether each is stored in the table of a named actor.
         self._shown: dict[_Part, dict[Entry, bool]] = {}
         self._awaited: set[_Part] = set()
+        # The parts to copy, and the prefixes within them to leave out.
+        self._selected: set[_Part] = {(prefix, False)}
+        self._skipped: set[str] = set()
         self._actors: set[str] = set()
         self._new_actors: set[str] = set()
         self._looked_s = -math.inf
@@ -141,6 +144,26 @@ class Mirror:
                     raise
             self._outages += 1
             await asyncio.sleep(PAUSE_S)
+
+    async def select(self, names: Collection[str]) -> None:
+        """Limits the copy to the entries that the tables with these names need. The other tables may stay empty.
+
+        A table that no host declares is found only if its name is exactly that of its template.
+        """
+        wanted = {name.casefold(): name for name in names}
+        if EVENTS in wanted or INSTANCE_SEPARATOR in self._prefix:  # any state may have a history
+            return
+        await self._read_actors()
+        declared = {owner: self.tables.names_of(owner, actor.names) for owner, (actor, _) in self._declared.items()}
+        owners = {owner for owner, tables in declared.items() if not tables.isdisjoint(wanted)}
+        if ENTRIES in wanted:
+            unused = [entry_key("", owner) for owner in declared.keys() - owners]
+            self._skipped = {prefix for prefix in unused if await self._is_large(prefix)}
+            return
+        owners.update(wanted[name] for name in set(wanted).difference([CALLS], *declared.values()))
+        owners = {owner for owner in owners if owner.startswith(self._prefix)}
+        self._selected = {(entry_key("", owner), False) for owner in owners}
+        self._selected |= {(owner, True) for owner in owners & self._actors}
 
     async def fill(self) -> None:
         """Fills the tables once, and commits them.
@@ -192,7 +215,10 @@ class Mirror:
         """Runs the watches until `end` has finished or a task has failed."""
         self._failed = asyncio.get_running_loop().create_future()
         ending = self._start(end)
-        self._begin((self._prefix, False), {})
+        for part in sorted(self._selected):
+            self._begin(part, {})
+        if not self._awaited:
+            self.whole.set()
         try:
             await asyncio.wait((ending, self._failed), return_when=asyncio.FIRST_COMPLETED)
             if self._failed.done():
@@ -220,9 +246,13 @@ class Mirror:
 
         With `is_all`, the part has all entries of a prefix that was too large, so it is split without trying a watch.
         """
+        text, is_key = part
+        if text in self._skipped:
+            return
+        is_split = is_all or (not is_key and any(each.startswith(text) for each in self._skipped))
         self._shown[part] = shown
         self._awaited.add(part)
-        self._watches[part] = self._start(self._split(part) if is_all else self._watch(part))
+        self._watches[part] = self._start(self._split(part) if is_split else self._watch(part))
 
     async def _watch(self, part: _Part) -> None:
         """Watches a part (a key or a key prefix), and splits it if it is too large.

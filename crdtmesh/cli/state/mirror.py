@@ -17,10 +17,15 @@ from crdtmesh.cli.state.outdated import warn_of_outdated
 from crdtmesh.cli.support.client import client_command, fail, split_prefix
 from crdtmesh.cli.support.node_types import request_types
 from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.terminal_text import visible
 
 if TYPE_CHECKING:
     from crdtmesh.mirror.mirror import Mirror
     from crdtmesh.sdk.client.client import Client
+
+numeric_decimals_option = click.option(
+    "--numeric-decimals", is_flag=True, help="Store decimals as numbers of 15 digits, also inside JSON."
+)
 
 
 @click.command(name="mirror")
@@ -29,10 +34,20 @@ if TYPE_CHECKING:
 @click.option("--events", is_flag=True, help="Add the table `events` with the histories of all actors.")
 @click.option("--calls", is_flag=True, help="Add the table `calls` with what `crdtmesh calls` lists.")
 @click.option("--follow", is_flag=True, help="Keep the file up to date until interrupted.")
-@click.option("--by-value", is_flag=True, help="Store decimals as numbers of 15 digits, and times in UTC.")
+@click.option("--by-value", is_flag=True, help="Store decimal columns as numbers, and time columns in UTC.")
+@numeric_decimals_option
 @client_command
-async def command(
-    client: Client, *, output: str, prefix: str, file: Path, events: bool, calls: bool, follow: bool, by_value: bool
+async def command(  # noqa: PLR0913 - one for each option
+    client: Client,
+    *,
+    output: str,
+    prefix: str,
+    file: Path,
+    events: bool,
+    calls: bool,
+    follow: bool,
+    by_value: bool,
+    numeric_decimals: bool = False,
 ) -> None:
     """Copy a system's state into an SQLite file.
 
@@ -45,12 +60,16 @@ async def command(
     from crdtmesh.sdk.entries.tables import CALLS, EVENTS, NoMirror, require_mirror
 
     notified = 0
+    warned: set[str] = set()
 
     def waiting() -> None:
         echo(f"waiting for another program to release its lock on {file}", err=True)
 
     def notify() -> None:
         nonlocal notified
+        for warning in (each for table in found.tables.all for each in table.warnings() if each not in warned):
+            warned.add(warning)
+            echo(f"warning: {visible(warning)}", err=True)
         if len(found.outdated) != notified:
             notified = len(found.outdated)
             warn_of_outdated(found.outdated.counts(), split_prefix(prefix)[0])
@@ -62,7 +81,7 @@ async def command(
     def start() -> Mirror:
         require_mirror(database)
         database.execute("PRAGMA journal_mode = WAL")  # readers and the writer do not wait for each other
-        return mirror_of(client, prefix, database, journals, converts=by_value)
+        return mirror_of(client, prefix, database, journals, converts=by_value, has_numeric_decimals=numeric_decimals)
 
     journals = [name for name, is_wanted in ((EVENTS, events), (CALLS, calls)) if is_wanted]
     try:
@@ -95,11 +114,17 @@ def _tell(found: Mirror, output: str, file: Path) -> None:
 
 
 def mirror_of(
-    client: Client, prefix: str, database: sqlite3.Connection, journals: Collection[str], *, converts: bool = False
+    client: Client,
+    prefix: str,
+    database: sqlite3.Connection,
+    journals: Collection[str],
+    *,
+    converts: bool = False,
+    has_numeric_decimals: bool = False,
 ) -> Mirror:
     """Empties the mirror's tables, and returns an unstarted mirror of `[SYSTEM/][PREFIX]`.
 
-    `journals` and `converts` are as for `Tables`.
+    The arguments after `database` are as for `Tables`.
 
     Raises:
         NoMirror, sqlite3.Error: as for `Tables`.
@@ -131,4 +156,5 @@ def mirror_of(
         except DecodeError:
             return None
 
-    return Mirror(client, *split_prefix(prefix), Tables(database, journals, converts=converts), decoded=decoded)
+    tables = Tables(database, journals, converts=converts, has_numeric_decimals=has_numeric_decimals)
+    return Mirror(client, *split_prefix(prefix), tables, decoded=decoded)

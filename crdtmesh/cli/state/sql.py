@@ -12,12 +12,13 @@ import re
 import sqlite3
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
-from crdtmesh.cli.state.mirror import mirror_of
+from crdtmesh.cli.state.mirror import mirror_of, numeric_decimals_option
 from crdtmesh.cli.state.outdated import warn_of_outdated
 from crdtmesh.cli.support.client import client_command, fail, split_prefix
 from crdtmesh.cli.support.tables import echo, table_lines
@@ -26,6 +27,7 @@ from crdtmesh.common.terminal_text import visible
 from crdtmesh.sdk.entries.json_values import plain_json, shown
 
 if TYPE_CHECKING:
+    from crdtmesh.mirror.mirror import Mirror
     from crdtmesh.sdk.client.client import Client
     from crdtmesh.sdk.entries.tables import Tables
 
@@ -34,6 +36,8 @@ if TYPE_CHECKING:
 # A longer run of such spaces is escaped unread, which keeps the search linear.
 _SKIPPED: Final = r'[\s\x00-\x1f\ufeff"]'
 _FORMULA: Final = re.compile(rf"(^|[;\t\r\n])(?={_SKIPPED}{{0,64}}+(?:[-=+@\uff0d\uff1d\uff0b\uff20]|{_SKIPPED}))")
+
+_NEGATIVE_NUMBER: Final = re.compile(r"-[0-9]+(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")
 
 _LEADING_COMMENT: Final = re.compile(r"--.*\n\s*\S")
 
@@ -56,38 +60,45 @@ class _QueryCommand(click.Command):
 @click.command(name="sql", cls=_QueryCommand)
 @click.argument("prefix", metavar="[SYSTEM/][PREFIX]")
 @click.argument("query")
+@numeric_decimals_option
 @client_command
-async def command(client: Client, *, output: str, prefix: str, query: str) -> None:
+async def command(client: Client, *, output: str, prefix: str, query: str, numeric_decimals: bool = False) -> None:
     """Query a system's state with SQL.
 
-    The query runs on a temporary copy with the tables of `crdtmesh mirror`, and can only read.
+    The query runs on a temporary copy of the tables that it uses, and can only read. See `crdtmesh mirror` for them.
 
     crdtmesh sql shop/ "select name, total from cart where total > 10"
     """
-    from crdtmesh.sdk.entries.comparisons import by_value, without_annotations
-    from crdtmesh.sdk.entries.tables import JOURNALS
+    from crdtmesh.sdk.entries.comparisons import without_annotations
+    from crdtmesh.sdk.entries.queries import MIXED_ZONES, decimal_results, prepare
 
-    journals = [name for name in JOURNALS if re.search(rf"\b{name}\b", query, re.IGNORECASE)]
     with contextlib.closing(sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)) as database:
-        found = mirror_of(client, prefix, database, journals)
-        await found.fill()
+        found = await _copy(client, prefix, database, query, has_numeric_decimals=numeric_decimals)
         hints = _hints(found.tables, query)
         read: set[str] = set()
         try:
-            head, batches = await _run(database, by_value(query, found.tables.formats), read)
+            text, warnings = prepare(found.tables, query, "--numeric-decimals")
+            head, batches = await _run(database, text, read)
+            for warning in warnings:
+                echo(f"warning: {visible(warning)}", err=True)
             head = list(map(without_annotations, head))
             counts = found.outdated.counts().items()
             outdated = {owner: count for owner, count in counts if found.tables.table_of(owner).casefold() in read}
             warn_of_outdated(outdated, split_prefix(prefix)[0])
             if output == "json":
                 await _print_json(head, batches, sum(outdated.values()))
+            elif output == "csv":
+                decimals = await _in_thread(database, lambda: decimal_results(database, text, len(head)))
+                await _print_csv(head, batches, decimals)
             else:
-                await {"csv": _print_csv, "text": _print_table}[output](head, batches)
+                await _print_table(head, batches)
         except (sqlite3.Error, sqlite3.Warning, ValueError) as error:
             if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_AUTH or "may not be modified" in str(error):
                 fail("crdtmesh sql only reads; change state with crdtmesh invoke or crdtmesh state", output=output)
             names = ", ".join((*found.tables.names, *found.tables.other_names))
             fail("; ".join((str(error), f"the tables are {names}", *hints)), output=output)
+    if found.tables.zones.has_mixed:
+        echo(f"warning: {MIXED_ZONES}", err=True)
     for hint in hints:
         echo(f"hint: {visible(hint)}", err=True)
 
@@ -95,6 +106,29 @@ async def command(client: Client, *, output: str, prefix: str, query: str) -> No
 for _option in command.params:
     if _option.name == "output":  # `client_command` gives every command the two other formats
         _option.type = click.Choice(["text", "json", "csv"])
+
+
+async def _copy(
+    client: Client, prefix: str, database: sqlite3.Connection, query: str, *, has_numeric_decimals: bool
+) -> Mirror:
+    """Copies the tables that a query uses. If one of them is not found that way, copies all."""
+    from crdtmesh.sdk.entries.queries import table_names
+    from crdtmesh.sdk.entries.tables import JOURNALS
+    from crdtmesh.sdk.errors import InvalidRequest, LimitReached
+
+    journals = [name for name in JOURNALS if re.search(rf"\b{name}\b", query, re.IGNORECASE)]
+    empty_mirror = partial(mirror_of, client, prefix, database, journals, has_numeric_decimals=has_numeric_decimals)
+    if (names := table_names(query)) is not None:
+        with contextlib.suppress(InvalidRequest, LimitReached):  # a name is no valid key, or needs too many watches
+            found = empty_mirror()
+            await found.select(names)
+            await found.fill()
+            existing = {name.casefold() for name in (*found.tables.names, *found.tables.other_names)}
+            if existing.issuperset(map(str.casefold, names)):
+                return found
+    found = empty_mirror()
+    await found.fill()
+    return found
 
 
 async def _print_json(head: Sequence[str], batches: AsyncIterator[list[Any]], outdated_count: int = 0) -> None:
@@ -106,9 +140,9 @@ async def _print_json(head: Sequence[str], batches: AsyncIterator[list[Any]], ou
     click.echo(f'], "awaiting_migration": {outdated_count}}}' if outdated_count else "]}")
 
 
-async def _print_csv(head: Sequence[str], batches: AsyncIterator[list[Any]]) -> None:
+async def _print_csv(head: Sequence[str], batches: AsyncIterator[list[Any]], decimals: Collection[int] = ()) -> None:
     async for rows in batches:
-        click.echo(csv_text(head, rows, is_terminal=sys.stdout.isatty()).encode(), nl=False)
+        click.echo(csv_text(head, rows, is_terminal=sys.stdout.isatty(), decimals=decimals).encode(), nl=False)
         head = ()
 
 
@@ -182,15 +216,20 @@ def _hints(tables: Tables, query: str) -> list[str]:
     ]
 
 
-def csv_text(head: Sequence[str], rows: Sequence[Sequence[Any]], *, is_terminal: bool) -> str:
-    """Returns CSV as in RFC 4180. An apostrophe precedes text that a spreadsheet could take for a formula."""
+def csv_text(
+    head: Sequence[str], rows: Sequence[Sequence[Any]], *, is_terminal: bool, decimals: Collection[int] = ()
+) -> str:
+    """Returns CSV as in RFC 4180. An apostrophe precedes text that a spreadsheet could take for a formula.
 
-    def cell(value: Any) -> Any:
+    `decimals` has the positions of the columns whose texts are numbers.
+    """
+
+    def cell(position: int, value: Any) -> Any:
         text = base64.b64encode(value).decode() if isinstance(value, bytes) else value
-        if not isinstance(text, str):
+        if not isinstance(text, str) or (position in decimals and _NEGATIVE_NUMBER.fullmatch(text)):
             return text
         return _FORMULA.sub(r"\1'", visible(text) if is_terminal else text)
 
     written = io.StringIO()
-    csv.writer(written).writerows([*map(cell, row)] for row in (head, *rows) if row)
+    csv.writer(written).writerows([cell(*each) for each in enumerate(row)] for row in (head, *rows) if row)
     return written.getvalue()

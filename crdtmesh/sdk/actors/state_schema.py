@@ -76,6 +76,8 @@ class _SchemaWriter:
             return {"additionalProperties": self.of(arguments[-1], by_alias)}
         if kind in _SEQUENCES and arguments and arguments[1:] in ((), (...,)):
             return {"items": self.of(arguments[0], by_alias)}
+        if kind is tuple and arguments:
+            return {"prefixItems": [self.of(each, by_alias) for each in arguments]}
         if kind in (int, float):
             return {"type": "number"}
         if getattr(kind, "__name__", "") in _TIME_TYPE_NAMES:

@@ -9,7 +9,7 @@ import warnings
 from collections.abc import AsyncGenerator, ItemsView, Iterator, Mapping, ValuesView
 from decimal import Decimal
 from enum import Enum
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeVar, overload
 from uuid import UUID
 
 from crdtmesh.common.entry_keys import key_text
@@ -30,6 +30,9 @@ if TYPE_CHECKING:
 
 D = TypeVar("D")
 
+# A program that formats its values into queries has endless distinct ones, and Python remembers each warning.
+_QUERY_WARNINGS_MAX: Final = 1_000
+
 
 class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
     """A read-only mapping from keys, or from the names of instances, to their values; see `Client.live`.
@@ -49,6 +52,7 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         parent: str,
         of: type[R],
         timeout_s: float,
+        numeric_decimals: bool = False,
     ) -> None:
         self._nodes = nodes
         self._run = run
@@ -56,6 +60,8 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         self._parent = parent
         self._reader = None if of is Any else StateReader(of, getattr(of, "__name__", ""))
         self._has_warned = False
+        self._has_numeric_decimals = numeric_decimals
+        self._query_warnings: set[tuple[str, str]] = set()
         self._timeout_s = timeout_s
         self._feed: LiveFeed | None = None
 
@@ -84,7 +90,8 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
 
         Raises:
             UnreadableAnswer: the value does not fit the class in `of`, has passed an upcaster that the class lacks, or
-                lacks a generated default that its host has not stored yet.
+                lacks a generated default that its host has not stored yet. A class without any upcaster reads a
+                migrated state, with a `RuntimeWarning`, if all its fields are stored.
             ValueError: the key has entries of several data types.
         """
         feed = self._usable()
@@ -102,7 +109,8 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
 
         The tables are those of `crdtmesh sql`, without `events` and `calls`: one for each template and named actor,
         with `name` and a column for each field, and `entries` for the rest. Lists and objects are JSON text. Rows have
-        the migrations and defaults of the class in `of`. Decimals and times compare by value.
+        the migrations and defaults of the class in `of`. Times compare by value. Decimals are text, unless the
+        copy has `numeric_decimals`. A query that may compare them as text gives one `RuntimeWarning`.
 
         Args:
             parameters: the values for `?`. They may be dates, UUIDs, decimals and enum members too.
@@ -113,8 +121,16 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         """
         if parameters and named:
             raise TypeError("expected parameters by position or by name, got both")
-        by_name = {name: _sql_parameter(value) for name, value in named.items()}
-        rows = self._usable().tables.query(query, named or parameters, by_name or list(map(_sql_parameter, parameters)))
+        if self._has_numeric_decimals:
+            parameters = tuple(map(_numeric, parameters))
+            named = {name: _numeric(value) for name, value in named.items()}
+        cells = {name: _sql_parameter(value) for name, value in named.items()} or list(map(_sql_parameter, parameters))
+        messages: list[str] = []
+        rows = self._usable().tables.query(query, named or parameters, cells, messages)
+        for message in messages:
+            self._warn_of_query(query, message)
+        if self._reader is not None:
+            self._reader.give_warnings("live copy")
         self._warn_of_outdated()
         return rows
 
@@ -207,7 +223,14 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
 
         if self._feed is not None:
             raise RuntimeError("this live copy is already open")
-        feed = LiveFeed(self._nodes, self._request, self._parent, self._timeout_s, self._reader)
+        feed = LiveFeed(
+            self._nodes,
+            self._request,
+            self._parent,
+            self._timeout_s,
+            self._reader,
+            has_numeric_decimals=self._has_numeric_decimals,
+        )
         try:
             await feed.loaded()
         except BaseException:
@@ -248,8 +271,15 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
                 raise UnreadableAnswer(f"the value of {key_text(name)}: {error}") from None
         if self._reader is None or not self._reader.has_classes:
             self._warn_of_outdated()
+        else:
+            self._reader.give_warnings("live copy")
         value: R = types.converted
         return value
+
+    def _warn_of_query(self, query: str, message: str) -> None:
+        if (query, message) not in self._query_warnings and len(self._query_warnings) < _QUERY_WARNINGS_MAX:
+            self._query_warnings.add((query, message))
+            warnings.warn(f"live copy: {message} (query: {query})", RuntimeWarning, stacklevel=3)
 
     def _warn_of_outdated(self) -> None:
         """Warns once each time that the copy begins to have outdated states."""
@@ -260,6 +290,10 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
 
             notice = migration_notice(count, f"{self._request.system}/{self._parent}")
             warnings.warn(f"live copy: {notice}", RuntimeWarning, stacklevel=3)
+
+
+def _numeric(value: Any) -> Any:
+    return float(value) if isinstance(value, Decimal) else value
 
 
 def _sql_parameter(value: Any) -> Any:

@@ -94,10 +94,12 @@ class LiveFeed:
         parent: str,
         timeout_s: float,
         reader: StateReader | None = None,
+        *,
+        has_numeric_decimals: bool = False,
     ) -> None:
         self.entries: dict[str, ValuesByType] = {}
         self.lock = threading.Lock()
-        self.tables = LiveTables(None if reader is None else reader.format)
+        self.tables = LiveTables(None if reader is None else reader.format, has_numeric_decimals=has_numeric_decimals)
         self.table_names: dict[str, str] = {parent: parent} if parent else {}
         self.outdated_count = 0
         self._reader = reader

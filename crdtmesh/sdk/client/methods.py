@@ -464,7 +464,14 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return watch_events(self._dialer(patience).watch_state, request)
 
     def live(
-        self, system: str, prefix: str = "", *, parent: str = "", type_name: str = "", of: type[AnswerT] = ANY_CLASS
+        self,
+        system: str,
+        prefix: str = "",
+        *,
+        parent: str = "",
+        type_name: str = "",
+        of: type[AnswerT] = ANY_CLASS,
+        numeric_decimals: bool = False,
     ) -> LiveCopy[AnswerT, Mode]:
         """Returns a local copy of some entries. Entering it loads them, and a watch keeps them current until it exits.
 
@@ -478,6 +485,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             parent: copy only the states of this template's instances; the prefix then applies to their names.
             type_name: copy only entries of this type; empty for all.
             of: the class of the values, such as the dataclass of the template's state.
+            numeric_decimals: SQL has decimals as floats instead of text, also inside JSON, so that every expression
+                compares them by value. A `RuntimeWarning` says if one loses digits. Other reads stay exact.
 
         Raises:
             CallError: on entering; `LimitReached` if more than 100,000 entries are selected.
@@ -485,7 +494,15 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         request = watch_request(
             system, None, prefix=entry_key(prefix, parent), type_name=type_name, interval_ms=None, token="", latest=True
         )
-        return LiveCopy(self._stream, self._run, request, parent=parent, of=of, timeout_s=self.timeout)
+        return LiveCopy(
+            self._stream,
+            self._run,
+            request,
+            parent=parent,
+            of=of,
+            timeout_s=self.timeout,
+            numeric_decimals=numeric_decimals,
+        )
 
     @stream
     async def history(

@@ -5,13 +5,15 @@ from __future__ import annotations
 import re
 import sqlite3
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.sqlite_values import distinct, only_reads, quoted
 from crdtmesh.common.state_formats import StateFormat
-from crdtmesh.sdk.entries.comparisons import Parameters, by_value, without_annotations
+from crdtmesh.sdk.entries.comparisons import Parameters, without_annotations
 from crdtmesh.sdk.entries.declared_actors import DeclaredActor
+from crdtmesh.sdk.entries.queries import MIXED_ZONES, prepare
 from crdtmesh.sdk.entries.tables import Entry, Tables
 
 DELETED: Final = object()
@@ -28,12 +30,12 @@ class Row(NamedTuple):
 
 
 class LiveTables:
-    """An in-memory database with a row for each entry. `own_format` is as for `Tables`."""
+    """An in-memory database with a row for each entry. The arguments are as for `Tables`."""
 
-    def __init__(self, own_format: StateFormat | None = None) -> None:
+    def __init__(self, own_format: StateFormat | None = None, *, has_numeric_decimals: bool = False) -> None:
         self._database = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
         self._database_lock = threading.Lock()
-        self._tables = Tables(self._database, own_format=own_format)
+        self._tables = Tables(self._database, own_format=own_format, has_numeric_decimals=has_numeric_decimals)
         self._tables.commit()
         # The latest values of the entries that changed during a query. The next update or query writes them.
         self._pending: dict[Row, Any] = {}
@@ -55,8 +57,12 @@ class LiveTables:
             finally:
                 self._database_lock.release()
 
-    def query(self, query: str, parameters: Parameters, cells: Parameters) -> list[dict[str, Any]]:
+    def query(
+        self, query: str, parameters: Parameters, cells: Parameters, warnings: list[str] | None = None
+    ) -> list[dict[str, Any]]:
         """Runs a statement that only reads, and returns its rows. `cells` are the parameters as SQLite takes them.
+
+        Warnings about the result are added to `warnings`.
 
         Raises:
             sqlite3.Error: the statement is invalid, or would write.
@@ -64,7 +70,7 @@ class LiveTables:
         with self._database_lock:
             self._write_pending()
             try:
-                return self._read_with_assumed_columns(by_value(query, self._tables.formats, parameters), cells)
+                return self._read_with_assumed_columns(partial(self._read, query, parameters, cells, warnings))
             except sqlite3.DatabaseError as error:
                 if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_AUTH:
                     error.args = ("a live copy can only be read; change state through the client",)
@@ -94,16 +100,25 @@ class LiveTables:
                 self._tables.put(row.entry, value, is_actor=row.is_actor)
         self._tables.commit()
 
-    def _read(self, query: str, parameters: Parameters) -> list[dict[str, Any]]:
+    def _read(
+        self, query: str, parameters: Parameters, cells: Parameters, warnings: list[str] | None
+    ) -> list[dict[str, Any]]:
+        prepared = prepare(self._tables, query, "live(numeric_decimals=True)", parameters, cells)
+        self._tables.zones.has_mixed = False
         self._database.set_authorizer(only_reads)
         try:
-            cursor = self._database.execute(query, parameters)
+            cursor = self._database.execute(prepared.text, cells)
             names = distinct([without_annotations(name) for name, *_ in cursor.description or ()])
-            return [dict(zip(names, row, strict=True)) for row in cursor]
+            rows = [dict(zip(names, row, strict=True)) for row in cursor]
         finally:
             self._database.set_authorizer(None)
+        if warnings is not None:
+            warnings += prepared.warnings
+            if self._tables.zones.has_mixed:
+                warnings.append(MIXED_ZONES)
+        return rows
 
-    def _read_with_assumed_columns(self, query: str, parameters: Parameters) -> list[dict[str, Any]]:
+    def _read_with_assumed_columns(self, read: Callable[[], list[dict[str, Any]]]) -> list[dict[str, Any]]:
         """Runs a query, for which each empty table temporarily has the columns that the query needs.
 
         Columns come from the entries, so a correct query would otherwise fail until the first entry arrives.
@@ -112,7 +127,7 @@ class LiveTables:
         try:
             while True:
                 try:
-                    return self._read(query, parameters)
+                    return read()
                 except sqlite3.OperationalError as error:
                     unknown = _UNKNOWN_COLUMN.fullmatch(str(error))
                     if unknown is None or not self._assume(unknown[1]):

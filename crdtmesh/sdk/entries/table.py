@@ -8,14 +8,16 @@ import json
 import re
 import sqlite3
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.sqlite_collations import DECIMAL_COLLATION, TIME_COLLATION
 from crdtmesh.common.sqlite_values import quoted, scalar_cell, well_formed
-from crdtmesh.common.state_formats import DECIMAL, TIME, StateFormat
+from crdtmesh.common.state_formats import DECIMAL, TIME, Shape, StateFormat
 from crdtmesh.common.terminal_text import json_text
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.sdk.entries.json_values import payload_json, shown
+from crdtmesh.sdk.entries.numeric_decimals import NumericDecimals
+from crdtmesh.sdk.entries.read_values import JsonState
 
 # A state may be a map with a key for each user. SQLite allows 2,000 columns, but wide rows are slower to read.
 COLUMNS_MAX: Final = 200
@@ -29,13 +31,30 @@ _SHAPES_MAX: Final = 100
 OWN: Final = "/* crdtmesh mirror */"
 """Marks the definitions of the mirror's own tables and views."""
 
-COLLATED_TYPES: Final = {DECIMAL: f" TEXT {DECIMAL_COLLATION}", TIME: f" TEXT {TIME_COLLATION}"}
-"""Types of columns by `Shape.kind`: a decimal or a time keeps its text, and a collation compares it."""
+_COLLATED_TYPES: Final = {DECIMAL: f" TEXT {DECIMAL_COLLATION}", TIME: f" TEXT {TIME_COLLATION}"}
+_ANY_TYPE: Final = "|".join(map(re.escape, (*_COLLATED_TYPES.values(), " NUMERIC", " REAL")))
 
-CONVERTED_TYPES: Final = {DECIMAL: " NUMERIC"}
-"""The types for programs that lack the collations: decimals become numbers, and times are converted to UTC."""
 
-_ANY_TYPE: Final = "|".join(map(re.escape, (*COLLATED_TYPES.values(), *CONVERTED_TYPES.values())))
+class ValueRules(NamedTuple):
+    """How the tables of one database store decimals and times. By default they keep their text.
+
+    Attributes:
+        has_collations: collations compare the texts by value. Other programs that read a file lack them.
+        converts: decimal columns are numeric, and time columns are in UTC.
+        has_numeric_decimals: all decimals are floats, also within JSON.
+    """
+
+    has_collations: bool
+    converts: bool
+    has_numeric_decimals: bool
+
+    def column_type(self, kind: str) -> str:
+        """Returns what follows the name in the definition of a column with this `Shape.kind`."""
+        if kind == DECIMAL and self.has_numeric_decimals:
+            return " REAL"
+        if self.converts:
+            return " NUMERIC" if kind == DECIMAL else ""
+        return _COLLATED_TYPES.get(kind, "") if self.has_collations else ""
 
 
 class Table:
@@ -46,18 +65,18 @@ class Table:
         formats: the formats that give the columns their types. The first that knows a field's type decides.
     """
 
-    def __init__(
-        self, database: sqlite3.Connection, name: str, keys: tuple[str, ...], types: Mapping[str, str]
-    ) -> None:
+    def __init__(self, database: sqlite3.Connection, name: str, keys: tuple[str, ...], rules: ValueRules) -> None:
         self.name = name
         self.formats: Sequence[StateFormat] = ()
-        self._types = types
+        self._rules = rules
+        self._decimals = NumericDecimals()
+        self._has_json_states = False
         self._message_type: Any = None
         self._timestamps: set[str] = set()
         self._kinds: dict[str, str] = {}
         self.columns: dict[str, str] = {}
         self._database = database
-        self._keys = keys
+        self.keys = keys
         self._taken = {*keys, MORE}
         self._has_more = False
         self._statements: dict[tuple[str, ...], str] = {}
@@ -73,6 +92,23 @@ class Table:
         self._kinds = {field: self._kind_of(field) for field in self.columns}
         self._retype()
 
+    def shapes_of(self, column: str) -> list[Shape]:
+        """Returns what the formats say about the values in a column."""
+        shapes = [member for each in self.formats for member in each.shape.members]
+        field = next((field for field, name in self.columns.items() if name == column), None)
+        if field is None:
+            return shapes if column == MORE else []
+        whole = [shape for shape in shapes if field == "value" and not shape.fields]  # the state is not an object
+        return whole + [part for shape in shapes if (part := shape.part(field)) is not None]
+
+    def warnings(self) -> list[str]:
+        """Returns where the conversion of decimals to numbers has fallen short."""
+        if self._has_json_states and not self.formats:
+            return [f"no running host declares the types of {self.name}, so any decimals in it are text"]
+        if text := self._decimals.first_rounded:
+            return [f"a decimal in {self.name} loses digits as a number: {text:.64} becomes {float(text)}"]
+        return []
+
     def _kind_of(self, field: str) -> str:
         return (
             TIME if field in self._timestamps else next(filter(None, (f.column_kind(field) for f in self.formats)), "")
@@ -87,7 +123,7 @@ class Table:
         after = before
         for field, kind in self._kinds.items():
             column = f"(, {re.escape(quoted(self.columns[field]))})(?:{_ANY_TYPE})?(?=[,)])"
-            after = re.sub(column, r"\g<1>" + self._types.get(kind, ""), after, count=1, flags=re.IGNORECASE)
+            after = re.sub(column, r"\g<1>" + self._rules.column_type(kind), after, count=1, flags=re.IGNORECASE)
         if after == before:
             return
         found = self._database.execute("SELECT name FROM pragma_table_info(?)", (self.name,)).fetchall()
@@ -104,18 +140,22 @@ class Table:
 
     def put(self, key: tuple[str, ...], value: Any) -> None:
         """Inserts or updates the row of a value."""
+        if self._rules.has_numeric_decimals:
+            self._has_json_states |= isinstance(value, JsonState)
+            for each in self.formats:
+                value = self._decimals.converted(value, [each.shape])
         fields = _fields(value)
         if (descriptor := getattr(value, "DESCRIPTOR", self._message_type)) is not self._message_type:
             self._message_type = descriptor
             self._timestamps = set(filter(None, map(_timestamp_name, descriptor.fields)))
             self.set_formats(self.formats)
-        if self._types is CONVERTED_TYPES and self.formats:
+        if self._rules.converts and self.formats:
             fields = {name: _in_utc(item) if self._kind_of(name) == TIME else item for name, item in fields.items()}
         known = self._statements.get(tuple(fields))
         if known is not None:
             self._database.execute(known, (*key, *map(_cell, fields.values())))
             return
-        cells: dict[str, Any] = dict(zip(self._keys, key, strict=True))
+        cells: dict[str, Any] = dict(zip(self.keys, key, strict=True))
         more = {}
         for field, item in fields.items():
             if column := self.column(field):
@@ -139,12 +179,12 @@ class Table:
         updated = [quoted(each) for each in (*self.columns.values(), *[MORE] * self._has_more)]
         action = "UPDATE SET " + ", ".join(f"{each} = excluded.{each}" for each in updated) if updated else "NOTHING"
         names, places = ", ".join(map(quoted, columns)), ", ".join("?" * len(columns))
-        conflict = f"ON CONFLICT ({', '.join(self._keys)}) DO {action}"
+        conflict = f"ON CONFLICT ({', '.join(self.keys)}) DO {action}"
         return f"INSERT INTO {quoted(self.name)} ({names}) VALUES ({places}) {conflict}"  # noqa: S608
 
     def remove(self, key: tuple[str, ...]) -> None:
         """Deletes a row, if it exists."""
-        which = " AND ".join(f"{each} = ?" for each in self._keys)
+        which = " AND ".join(f"{each} = ?" for each in self.keys)
         self._database.execute(f"DELETE FROM {quoted(self.name)} WHERE {which}", key)  # noqa: S608
 
     def column(self, field: str) -> str:
@@ -156,7 +196,7 @@ class Table:
             self.columns[field] = column
             self._taken.add(column.casefold())
             self._kinds[field] = self._kind_of(field)
-            if self._kinds[field] in COLLATED_TYPES:
+            if self._kinds[field] in _COLLATED_TYPES:
                 self._retype()
         return self.columns.get(field, "")
 

@@ -15,10 +15,10 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
 
 from crdtmesh.common.entry_keys import split_entry_key
-from crdtmesh.common.sqlite_collations import add_value_collations
+from crdtmesh.common.sqlite_collations import ZoneCheck, add_value_collations
 from crdtmesh.common.sqlite_values import quoted, scalar_cell
 from crdtmesh.common.state_formats import StateFormat
-from crdtmesh.sdk.entries.table import COLLATED_TYPES, CONVERTED_TYPES, OWN, Table, free_name
+from crdtmesh.sdk.entries.table import OWN, Table, ValueRules, free_name
 
 APPLICATION_ID: Final = 0x6D657368
 """Marks a file as a mirror, so that another program's database is never overwritten."""
@@ -78,8 +78,8 @@ class Tables:
         database: empty, or the mirror of an earlier run, whose rows are replaced.
         journals: the names from JOURNALS that are wanted.
         own_format: the format of the reader's own class. It types the columns of all tables.
-        converts: use `CONVERTED_TYPES`. Otherwise a file has the stored texts, because a conversion loses digits and
-            time zones that its readers may need.
+        converts, has_numeric_decimals: as in `ValueRules`. They are options, because a conversion loses digits and time
+            zones that readers may need.
 
     Raises:
         NoMirror: the database belongs to another program, or a reader has taken the name of `entries` or a journal.
@@ -93,12 +93,17 @@ class Tables:
         own_format: StateFormat | None = None,
         *,
         converts: bool = False,
+        has_numeric_decimals: bool = False,
     ) -> None:
-        self._database = database
+        self.database = database
         is_file = any(path for _, _, path in database.execute("PRAGMA database_list"))
-        self._types = CONVERTED_TYPES if converts else {} if is_file else COLLATED_TYPES
+        self._rules = ValueRules(
+            has_collations=not is_file, converts=converts, has_numeric_decimals=has_numeric_decimals
+        )
+        self.has_numeric_decimals = has_numeric_decimals
+        self.zones = ZoneCheck()
         self._own_formats = [] if own_format is None else [own_format]
-        add_value_collations(database)
+        add_value_collations(database, self.zones)
         self.journals = journals
         require_mirror(database)
         database.execute("PRAGMA secure_delete = ON")  # deleted data must not remain in free pages
@@ -117,16 +122,16 @@ class Tables:
 
     def _empty(self) -> set[str]:
         """Drops or empties the tables of an earlier run. Returns the casefolded names of all other schema objects."""
-        schema = self._database.execute("SELECT type, name, tbl_name, sql FROM sqlite_schema").fetchall()
+        schema = self.database.execute("SELECT type, name, tbl_name, sql FROM sqlite_schema").fetchall()
         tables = {name: sql for kind, name, _, sql in schema if kind == "table"}
         own = {name for name, sql in tables.items() if OWN in sql or _OWN_BEFORE.fullmatch(sql)}
         views = {name for kind, name, _, sql in schema if kind == "view" and OWN in sql}
         for name in sorted(views):
-            self._database.execute(f"DROP VIEW {quoted(name)}")
+            self.database.execute(f"DROP VIEW {quoted(name)}")
         # Dropping a table would drop a reader's indexes and triggers with it.
         extended = {table.casefold() for kind, _, table, sql in schema if kind in ("index", "trigger") and sql}
         for name in sorted(own):
-            self._database.execute(f"{'DELETE FROM' if name.casefold() in extended else 'DROP TABLE'} {quoted(name)}")
+            self.database.execute(f"{'DELETE FROM' if name.casefold() in extended else 'DROP TABLE'} {quoted(name)}")
         return {name.casefold() for _, name, _, _ in schema if name not in own | views}
 
     @property
@@ -140,19 +145,23 @@ class Tables:
         return list(self._views.values())
 
     @property
-    def formats(self) -> list[StateFormat]:
-        """The formats that are known for any table."""
-        return [each for table in (self._others, *self._tables.values()) for each in table.formats]
+    def all(self) -> list[Table]:
+        """The tables that hold states."""
+        return [self._others, *self._tables.values()]
 
     @property
     def renamed_fields(self) -> list[tuple[str, str, str]]:
         """Table, field and column of each field whose name was already taken."""
-        tables = (self._others, *self._tables.values())
-        return [(each.name, *pair) for each in tables for pair in each.columns.items() if pair[0] != pair[1]]
+        return [(each.name, *pair) for each in self.all for pair in each.columns.items() if pair[0] != pair[1]]
 
     def table_of(self, owner: str) -> str:
         """Returns the name of the table that has the states of an actor or template."""
         return self._tables.get(owner, self._others).name
+
+    def names_of(self, owner: str, other_names: Iterable[str]) -> set[str]:
+        """Returns the casefolded names of a declared actor's table and of its views."""
+        views = [self._views[name] for name in other_names if name in self._views]
+        return {name.casefold() for name in (self.table_of(owner), *views)}
 
     def begin(self) -> None:
         """Takes the write lock, unless this connection has it.
@@ -160,8 +169,8 @@ class Tables:
         Raises:
             sqlite3.OperationalError: another connection has it; see `is_locked`.
         """
-        if not self._database.in_transaction:
-            self._database.execute("BEGIN IMMEDIATE")
+        if not self.database.in_transaction:
+            self.database.execute("BEGIN IMMEDIATE")
 
     def declare(
         self, owner: str, fields: Iterable[str], declared: StateFormat | None = None, other_names: Iterable[str] = ()
@@ -183,9 +192,9 @@ class Tables:
             if name not in self._views and name.casefold() != table.name.casefold():
                 self._tables.pop(name, None)
                 view = self._views[name] = free_name(name, self._taken())
-                self._database.execute(f"DROP TABLE IF EXISTS {quoted(view)}")  # an empty table of the mirror
+                self.database.execute(f"DROP TABLE IF EXISTS {quoted(view)}")  # an empty table of the mirror
                 query = f"SELECT {OWN} * FROM {quoted(table.name)}"  # noqa: S608
-                self._database.execute(f"CREATE VIEW {quoted(view)} AS {query}")
+                self.database.execute(f"CREATE VIEW {quoted(view)} AS {query}")
 
     def put(self, entry: Entry, value: Any, *, is_actor: bool = False) -> None:
         """Adds an entry or updates its value. The entry of a named actor has a table of its own."""
@@ -204,12 +213,12 @@ class Tables:
         self.begin()
         places = ", ".join("?" * len(rows[0]))
         cells = [[*map(scalar_cell, row)] for row in rows]
-        self._database.executemany(f"REPLACE INTO {journal} VALUES ({places})", cells)  # noqa: S608
+        self.database.executemany(f"REPLACE INTO {journal} VALUES ({places})", cells)  # noqa: S608
 
     def replace(self, journal: str, rows: Sequence[Sequence[Any]]) -> None:
         """Replaces all rows of the `events` or `calls` table."""
         self.begin()
-        self._database.execute(f"DELETE FROM {journal}")  # noqa: S608
+        self.database.execute(f"DELETE FROM {journal}")  # noqa: S608
         if rows:
             self.add(journal, rows)
 
@@ -217,12 +226,12 @@ class Tables:
         """Removes an actor's events up to a sequence number."""
         self.begin()
         statement = f"DELETE FROM {EVENTS} WHERE template = ? AND name = ? AND place <= ?"  # noqa: S608
-        self._database.execute(statement, (template, name, up_to))
+        self.database.execute(statement, (template, name, up_to))
 
     def commit(self) -> None:
         """Makes the changes visible to readers, and releases the write lock."""
-        if self._database.in_transaction:
-            self._database.execute("COMMIT")
+        if self.database.in_transaction:
+            self.database.execute("COMMIT")
 
     def _place(self, entry: Entry, is_actor: bool) -> tuple[Table, tuple[str, ...]]:
         key, type_name = entry
@@ -237,7 +246,7 @@ class Tables:
         return table
 
     def _new_table(self, name: str, keys: tuple[str, ...]) -> Table:
-        table = Table(self._database, name, keys, self._types)
+        table = Table(self.database, name, keys, self._rules)
         table.formats = self._own_formats
         return table
 

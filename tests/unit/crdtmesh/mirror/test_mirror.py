@@ -186,3 +186,25 @@ async def test_losing_siblings_do_not_take_the_place_of_a_state():
         await made.fill()
         assert [("ann", 7)] == database.execute("SELECT * FROM cart").fetchall()
         assert 1 == made.entries
+
+
+@pytest.mark.parametrize(
+    ("names", "count"), [(["CART"], 2), (["basket", "order"], 5), (["undeclared"], 1), (["entries"], 3), ([], 0)]
+)
+async def test_selection_copies_only_the_entries_of_its_tables(names, count):
+    instances = {"cart": "ab", "order": "abc", "undeclared": "a"}
+    keys = [entry_key(name, template) for template, own in instances.items() for name in own]
+    node = Node([], sorted([*keys, "carton", "stock"]))
+    watch_prefix = node.watch
+    node.watch = lambda system, key, *, prefix, **_: watch_prefix(system, None, prefix=prefix or f"{key}\0")
+
+    async def list_actors(*_):
+        cart = ActorInfo(id={"name": "basket"}, stored_name="cart", state_type="T")
+        return SimpleNamespace(actors=[cart, ActorInfo(id={"name": "order"}, state_type="T")])
+
+    node.unary = list_actors
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
+        made = mirror.Mirror(node, "shop", "", Tables(database), decoded=None)
+        await made.select(names)
+        await made.fill()
+    assert count == made.entries

@@ -4,9 +4,11 @@ import asyncio
 import sqlite3
 import threading
 from dataclasses import dataclass
+from decimal import Decimal
 
 import pytest
 
+from crdtmesh.common.state_versions import versioned_url
 from crdtmesh.sdk import LiveCopy, evolves
 from crdtmesh.sdk.client import live_feed
 from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, InvalidRequest, LimitReached
@@ -28,8 +30,10 @@ class OldNode:
         self.responses = asyncio.Queue()
         self.actors = []
 
-    def live(self, of=ANY_CLASS, timeout_s=30):
-        return LiveCopy(self, None, state_pb2.WatchStateRequest(system="shop"), parent="", of=of, timeout_s=timeout_s)
+    def live(self, of=ANY_CLASS, timeout_s=30, **options):
+        return LiveCopy(
+            self, None, state_pb2.WatchStateRequest(system="shop"), parent="", of=of, timeout_s=timeout_s, **options
+        )
 
     def send(self, entries, *, begins=False, completes=False, type_name="LWWRegister"):
         response = state_pb2.WatchStateResponse(snapshot_begins=int(begins), snapshot_complete=completes)
@@ -220,3 +224,34 @@ async def test_losing_siblings_do_not_take_the_place_of_a_state(node):
         await node.responses.join()
         assert {"total": 7} == copy["till"]
         assert [{"total": 7}] == copy.sql("select total from till")
+
+
+@dataclass
+class Bill:
+    total: Decimal = Decimal(0)
+
+
+async def test_query_that_may_compare_decimals_as_text_warns_once(node):
+    node.snapshot({"a": {"total": "9.50"}})
+    async with node.live(of=Bill) as copy:
+        with pytest.warns(RuntimeWarning, match="numeric_decimals=True") as given:
+            _ = [copy.sql(f"SELECT min(total, {cap}) FROM entries") for cap in (50, 50, 60)]
+    assert [__file__] * 2 == [each.filename for each in given]
+
+
+async def test_numeric_decimals_apply_to_sql_and_its_parameters_but_not_to_values(node):
+    node.snapshot({"a": {"total": "9.50"}})
+    async with node.live(of=Bill, numeric_decimals=True) as copy:
+        assert [{"capped": 5.0}] == copy.sql("SELECT min(total, ?) AS capped FROM entries", Decimal(5))
+        assert "9.50" == str(copy["a"].total)
+
+
+async def test_class_without_upcasters_reads_a_migrated_state_only_if_all_its_fields_are_stored(node):
+    url = versioned_url(payloads.JSON_TYPE_URL, 1, [])
+    states = {"whole": {"total": "1", "note": ""}, "renamed": {"amount": "1"}}
+    node.snapshot({name: (url, payloads.encode(state)[1], {}) for name, state in states.items()})
+    async with node.live(of=Bill) as copy:
+        with pytest.warns(RuntimeWarning, match="upcasters"):
+            assert Bill(Decimal(1)) == copy["whole"]
+        with pytest.raises(payloads.UnreadableAnswer, match="later release"):
+            copy.get("renamed")

@@ -1,0 +1,76 @@
+"""The tokens of a user's query, and the little structure that can be read from them without a parser."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from crdtmesh.common.sqlite_values import TOKEN
+
+COMPARISONS: Final = frozenset({"=", "==", "!=", "<>", "<", "<=", ">", ">=", "between"})
+
+BOUNDARIES: Final = COMPARISONS | {
+    *("", ",", ";", "and", "or", "not", "is", "in", "like", "when", "then", "else", "as", "asc", "desc", "nulls"),
+    *("select", "distinct", "from", "join", "on", "where", "group", "having", "order", "by", "limit"),
+    *("union", "except", "intersect"),
+}
+"""The words that end an operand."""
+
+_NESTING: Final = {"(": 1, ")": -1, "case": 1, "end": -1}
+
+# The tokens of views, and also a whole number with its sign and fraction, and a numbered parameter.
+_TOKEN: Final = re.compile(
+    rf"(?:(?<=[<>=\s])-)?\d+(?:\.\d*)?(?:[eE][-+]?\d+)?(?![\w.])|\?\d*|{TOKEN.pattern}", re.DOTALL
+)
+
+
+class Words:
+    """A query's tokens without comments. Indexing returns one in lower case, or "" beyond either end."""
+
+    def __init__(self, query: str) -> None:
+        self.matches = [each for each in _TOKEN.finditer(query) if not each[0].startswith(("--", "/*"))]
+        self.all = [each[0].lower() for each in self.matches]
+
+    def __getitem__(self, at: int) -> str:
+        return self.all[at] if 0 <= at < len(self.all) else ""
+
+    def name(self, at: int) -> str:
+        """Returns the field that a column's name or a JSON path ends with."""
+        word = self[at]
+        if word.startswith("'") and not (self[at - 1] == "->>" or word.startswith("'$.")):
+            return ""
+        return word.rpartition(".")[2].strip("'\"`[]")
+
+    def start(self, at: int) -> int:
+        """Returns where a column's name begins, which is earlier if it has a table's name."""
+        if self[at - 1] == ".":
+            return at - 2
+        return at - 1 if self[at].startswith(".") else at
+
+    def is_constant(self, at: int) -> bool:
+        """Whether a token is a literal or a parameter."""
+        return self[at].lstrip("-")[:1].isdigit() or self[at].startswith(("'", "?", ":", "@", "$"))
+
+    def is_nested(self, at: int) -> bool:
+        """Whether a token is in parentheses."""
+        return self.all[:at].count("(") > self.all[:at].count(")")
+
+    def operand_names(self, at: int, step: int) -> set[str]:
+        """Returns the names in the operand that begins at `at` if `step` is 1, or ends there if it is -1."""
+        names, depth = set(), 0
+        while self[at] and (depth or self[at] not in BOUNDARIES):
+            depth += step * _NESTING.get(self[at], 0)
+            if depth < 0:
+                break
+            if self[at + 1][:1] not in ("(", "."):  # those are functions and tables
+                names.add(self.name(at))
+            at += step
+        return names
+
+    def aliases(self, names: set[str]) -> set[str]:
+        """Returns the names that `AS` gives to expressions which use any of these names."""
+        found: set[str] = set()
+        for at, word in enumerate(self.all):
+            if word == "as" and self.operand_names(at - 1, -1) & (names | found):
+                found.add(self.name(at + 1))
+        return found

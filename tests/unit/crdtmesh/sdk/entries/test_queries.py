@@ -1,0 +1,148 @@
+"""What is known about a query before it runs: its tables, its warnings and its decimal results."""
+
+import contextlib
+import datetime as dt
+import json
+import sqlite3
+from dataclasses import dataclass
+from decimal import Decimal
+
+import pytest
+
+from crdtmesh.cli.state.sql import csv_text
+from crdtmesh.common.entry_keys import entry_key
+from crdtmesh.sdk.actors.state_reader import StateReader
+from crdtmesh.sdk.entries import queries
+from crdtmesh.sdk.entries.read_values import JsonState
+from crdtmesh.sdk.entries.tables import Tables
+
+
+@dataclass
+class Line:
+    sku: str
+    price: Decimal
+
+
+@dataclass
+class Bill:
+    code: str
+    stock: int
+    total: Decimal
+    at: dt.datetime
+    line: Line
+    taxes: dict[str, Decimal | int]
+    label: Decimal | str
+
+
+BILL = {
+    "code": "007",
+    "stock": 2,
+    "total": "-9.50",
+    "at": "2030-01-01T18:00:00-08:00",
+    "line": {"sku": "12", "price": "10.00"},
+    "taxes": {"vat": "1.10", "city": 2},
+    "label": "1.0",
+}
+
+
+@contextlib.contextmanager
+def bills(*changes, **options):
+    with contextlib.closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
+        tables = Tables(database, **options)
+        tables.declare("bill", (), StateReader(Bill, "Bill").format, ["basket"])
+        for number, change in enumerate([{}, *changes]):
+            tables.put((entry_key(str(number), "bill"), "LWWRegister"), BILL | change)
+        yield tables
+
+
+def rows(tables, query):
+    return tables.database.execute(queries.prepare(tables, query, "OPTION").text).fetchall()
+
+
+@pytest.mark.parametrize(
+    ("query", "warns"),
+    [
+        ("select * from bill", False),
+        ("select b.total as due, line from bill b where total > 10 order by due desc", False),
+        ("select code, sum(total), max(total) from bill where total is not null group by code", False),
+        ("select code from bill where line ->> '$.sku' = '12'", False),
+        ("select max(total) as due from bill having due > 2 * 3", True),
+        ("select min(total, 50) from basket", True),
+        ("select code from bill where stock > (select total from bill)", True),
+        ("select code from bill order by line ->> '$.price'", True),
+        ("select max(value) from bill, json_each(taxes)", True),
+    ],
+)
+def test_only_a_query_that_may_compare_decimals_as_text_warns(query, warns):
+    with bills() as tables:
+        assert warns == ("OPTION" in str(queries.prepare(tables, query, "OPTION").warnings))
+    with bills(has_numeric_decimals=True) as tables:
+        assert (query, []) == queries.prepare(tables, query, "OPTION")
+
+
+@pytest.mark.parametrize(
+    "condition", ["stock -1 > 0", "code = 7", "7 = lower(code)", "c = 7", "line ->> '$.sku' = 12", "total -1 < 0"]
+)
+def test_selected_decimal_does_not_change_another_filter(condition):
+    query = f"select code as c, total from bill where {condition}"
+    with bills() as tables:
+        assert tables.database.execute(query).fetchall() == rows(tables, query)
+
+
+def test_numeric_decimals_convert_only_what_is_declared_as_a_decimal():
+    with bills(has_numeric_decimals=True) as tables:
+        ((code, total, line, taxes, label),) = rows(tables, "select code, total, line, taxes, label from bill")
+        assert [(2.5,)] == rows(tables, "select (line ->> '$.price') / 4 from bill")
+    assert ("007", -9.5, "1.0") == (code, total, label)
+    assert {"sku": "12", "price": 10} == json.loads(line)
+    assert {"vat": 1.1, "city": 2} == json.loads(taxes)
+
+
+def test_numeric_decimals_warn_of_lost_digits_and_of_unknown_types():
+    with bills({"total": "12345678901234567.81"}, has_numeric_decimals=True) as tables:
+        tables.put((entry_key("a", "other"), "LWWRegister"), JsonState(BILL, "json", {}))
+        lost, unknown = queries.prepare(tables, "select * from bill, other", "").warnings
+    assert "12345678901234567.81 becomes" in lost
+    assert "no running host" in unknown
+
+
+def test_join_of_decimals_uses_a_real_index_where_an_automatic_one_loses_rows(monkeypatch):
+    monkeypatch.setattr(queries, "_HAS_FAULTY_BLOOM_FILTER", True)
+    query = "select a.name from bill a join bill b on a.total = b.total where a.stock = 2 and b.stock = 3"
+    with bills({"total": "-9.5", "stock": 3}) as tables:
+        assert [("0",)] == rows(tables, query)
+        assert "USING INDEX crdtmesh" in str(tables.database.execute(f"explain query plan {query}").fetchall())
+
+
+@pytest.mark.parametrize(
+    ("bound", "is_mixed"),
+    [("2030-01-02", True), ("2030-01", True), ("2030-01-02 10:00", True), ("2030-01-02T00:00Z", False)],
+)
+def test_time_without_a_zone_is_noticed_only_beside_times_outside_utc(bound, is_mixed):
+    with bills({"at": "2030-01-01T18:00:00+00:00"}) as tables:
+        rows(tables, f"select at < '{bound}' from bill where name = '1'")
+        assert not tables.zones.has_mixed
+        rows(tables, f"select at < '{bound}' from bill")
+        assert is_mixed == tables.zones.has_mixed
+
+
+def test_csv_has_a_negative_decimal_as_a_number_and_equal_text_as_text():
+    query = "select total, code, min(total), line ->> '$.price' from bill where name = '1'; -- refunds"
+    with bills({"code": "-9.50", "line": {"price": "-1"}}) as tables:
+        decimals = queries.decimal_results(tables.database, queries.prepare(tables, query, "").text, 4)
+        assert "-9.50,'-9.50,-9.50,-1\r\n" == csv_text((), rows(tables, query), is_terminal=False, decimals=decimals)
+
+
+@pytest.mark.parametrize(
+    ("query", "names"),
+    [
+        ("select 1", set()),
+        ("select customer from \"order\" where note = 'from x'", {"order"}),
+        ("select a, (select max(b) from y) from x join z using (id) where c in w", {"w", "x", "y", "z"}),
+        ("with t as (select a from x) select * from t, json_each(t.a)", {"x"}),
+        ("select name from sqlite_schema", None),
+        ("selec", None),
+    ],
+)
+def test_tables_of_a_query_are_found_without_any_schema(query, names):
+    assert names == queries.table_names(query)
