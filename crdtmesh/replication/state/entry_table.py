@@ -8,11 +8,9 @@ The module is long because all its methods maintain the same tables of names and
 """
 
 from array import array
-from bisect import bisect_left
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from heapq import merge
-from itertools import islice
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -30,6 +28,7 @@ from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE, with_pieces
 from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.replication.state.rows import CACHED_ROW_BYTES_MAX, is_bottom_in, name_in, names_in, read_row, write_row
+from crdtmesh.replication.state.sorted_keys import SortedKeys
 
 _NOTHING: Final[Mapping[bytes, int]] = MappingProxyType({})
 
@@ -61,7 +60,6 @@ class EntryTable:
         "_numbered",
         "_orders",
         "_pieces",
-        "_removals",
         "_returned",
         "_system",
         "_table",
@@ -94,10 +92,8 @@ class EntryTable:
         # entries that were removed and then recreated in that time.
         self._dropped: dict[tuple[str, str], int] = {}
         self._returned: dict[tuple[str, str], Entry] = {}
-        # Cache for paged listings: the sorted keys of each type, with the value of `_removals` at that time. Any
-        # removal invalidates it.
-        self._orders: dict[str, tuple[int, list[bytes]]] = {}
-        self._removals = 0
+        # The sorted keys of each type that has been listed. Adding rows in bulk discards them.
+        self._orders: dict[str, SortedKeys] = {}
         # The highest version of any dropped entry. New entries start here, so a recreated entry reuses no version.
         self._version = 0
 
@@ -326,6 +322,7 @@ class EntryTable:
             self._numbered.extend(remaining)
             numbers.extend(range(first, len(self._numbered)))
             self._by_type.setdefault(type_name, {}).update(zip(by_key, numbers, strict=True))
+            self._orders.pop(type_name, None)
             added += numbers
         self._find_voter_lists()
         return added
@@ -372,6 +369,7 @@ class EntryTable:
         if not len(numbered) <= first <= last < ENTRIES_PER_SHARD_MAX:
             return False
         count = len(self)
+        self._orders.clear()
         names_in(zip(numbers, rows, strict=True), self._by_type)
         if len(self) != count + len(rows):
             raise ValueError(f"one of the entries {first} to {last} has the same name as another entry")
@@ -401,7 +399,10 @@ class EntryTable:
         key, type_name = name
         if type_name not in self._by_type:
             self._by_type[type_name] = {}
-        self._by_type[type_name][key.encode()] = number
+        data = key.encode()
+        self._by_type[type_name][data] = number
+        if type_name in self._orders:
+            self._orders[type_name].add(data)
         if type_name == VOTERS_TYPE and key.startswith(VOTERS_PREFIX):
             self._voter_lists.add(number)
 
@@ -462,8 +463,7 @@ class EntryTable:
     ) -> Iterator[tuple[EntryName, int]]:
         """Yields the names and numbers of entries in order, restricted to the type `only` if given. Decodes no entries.
 
-        Complexity: O(entries yielded) if the cached order is current. New names are merged into it, and a dropped entry
-        forces a full sort.
+        Complexity: O(entries yielded), except that the first listing of a type sorts its keys.
         """
         types = [type_name for type_name in self._by_type if only in ("", type_name)]
         for name in merge(*[self._names_from(max(prefix, after[0]), type_name) for type_name in types]):
@@ -486,35 +486,28 @@ class EntryTable:
         """Returns the sorted UTF-8 keys of one type that start with a prefix, including those of empty entries."""
         if type_name not in self._by_type:
             return []
-        keys, start = self._ordered(type_name), prefix.encode()
-        return keys[bisect_left(keys, start) : bisect_left(keys, start + b"\xff")]  # 0xff never occurs in UTF-8
+        start = prefix.encode()
+        return self._ordered(type_name).between(start, start + b"\xff")  # 0xff never occurs in UTF-8
 
     def _names_from(self, first: str, type_name: str) -> Iterator[EntryName]:
-        keys = self._ordered(type_name)
-        for at in range(bisect_left(keys, first.encode()), len(keys)):
-            yield EntryName(keys[at].decode(), type_name)
+        for key in self._ordered(type_name).starting_at(first.encode()):
+            yield EntryName(key.decode(), type_name)
 
-    def _ordered(self, type_name: str) -> list[bytes]:
-        """Returns the sorted keys of a type.
-
-        The order is cached. If keys were only added since, the new keys are merged in from the end of the dict.
-        """
-        numbers = self._by_type[type_name]
-        removals, keys = self._orders.get(type_name, (-1, []))
-        if removals != self._removals:
-            keys = sorted(numbers)
-        elif len(keys) < len(numbers):
-            keys = sorted([*keys, *islice(numbers, len(keys), None)])
-        self._orders[type_name] = self._removals, keys
-        return keys
+    def _ordered(self, type_name: str) -> SortedKeys:
+        if type_name not in self._orders:
+            self._orders[type_name] = SortedKeys(self._by_type[type_name])
+        return self._orders[type_name]
 
     def voter_lists(self) -> Iterator[Entry]:
         """Yields the non-empty voter lists, which are in the internal system `_mesh`. Complexity: O(voter lists)."""
         return (e for number in self._voter_lists if (e := self.numbered(number)) is not None and not e.is_bottom)
 
     def _remove(self, entry: Entry) -> None:
-        del self._by_type[entry.name.type_name][entry.name.key.encode()]
+        key, type_name = entry.name
+        data = key.encode()
+        del self._by_type[type_name][data]
+        if type_name in self._orders:
+            self._orders[type_name].remove(data)
         self._decoded.queue.pop(entry, None)
-        self._removals += 1
         self._voter_lists.discard(entry.number)
         self._numbered[entry.number] = None
