@@ -624,7 +624,10 @@ type HostBatch struct {
 	// queued after a running turn of their actor. Send it with any message, and on its own after `wants_report`.
 	Started uint32 `protobuf:"varint,31,opt,name=started,proto3" json:"started,omitempty"`
 	// With `started`: for how many microseconds since the last report turns were waiting to be dealt with.
-	BusyUs        uint64 `protobuf:"varint,32,opt,name=busy_us,json=busyUs,proto3" json:"busy_us,omitempty"`
+	BusyUs uint64 `protobuf:"varint,32,opt,name=busy_us,json=busyUs,proto3" json:"busy_us,omitempty"`
+	// With `register`: the host applies `StateUpdate.parts` to maps and documents, and `StateUpdate.set` to every type of
+	// set. Other hosts get changes only for an ORSet, and otherwise the full state.
+	AppliesParts  bool `protobuf:"varint,50,opt,name=applies_parts,json=appliesParts,proto3" json:"applies_parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -783,6 +786,13 @@ func (x *HostBatch) GetBusyUs() uint64 {
 		return x.BusyUs
 	}
 	return 0
+}
+
+func (x *HostBatch) GetAppliesParts() bool {
+	if x != nil {
+		return x.AppliesParts
+	}
+	return false
 }
 
 // The argument and result of one action, each as a JSON Schema (draft 2020-12); empty if there is none or it is
@@ -1555,6 +1565,7 @@ type StateUpdate struct {
 	//	*StateUpdate_Value
 	//	*StateUpdate_Set
 	//	*StateUpdate_Opaque
+	//	*StateUpdate_Parts
 	Update        isStateUpdate_Update `protobuf_oneof:"update"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1631,6 +1642,15 @@ func (x *StateUpdate) GetOpaque() *ActorState {
 	return nil
 }
 
+func (x *StateUpdate) GetParts() *ChangedParts {
+	if x != nil {
+		if x, ok := x.Update.(*StateUpdate_Parts); ok {
+			return x.Parts
+		}
+	}
+	return nil
+}
+
 type isStateUpdate_Update interface {
 	isStateUpdate_Update()
 }
@@ -1641,7 +1661,7 @@ type StateUpdate_Value struct {
 }
 
 type StateUpdate_Set struct {
-	// The changes that other writers have made since the last update.
+	// The elements of a set that may differ from the copy.
 	Set *SetChange `protobuf:"bytes,3,opt,name=set,proto3,oneof"`
 }
 
@@ -1650,11 +1670,18 @@ type StateUpdate_Opaque struct {
 	Opaque *ActorState `protobuf:"bytes,4,opt,name=opaque,proto3,oneof"`
 }
 
+type StateUpdate_Parts struct {
+	// The keys of a map or document that may differ from the copy.
+	Parts *ChangedParts `protobuf:"bytes,5,opt,name=parts,proto3,oneof"`
+}
+
 func (*StateUpdate_Value) isStateUpdate_Update() {}
 
 func (*StateUpdate_Set) isStateUpdate_Update() {}
 
 func (*StateUpdate_Opaque) isStateUpdate_Update() {}
+
+func (*StateUpdate_Parts) isStateUpdate_Update() {}
 
 type SetChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1708,6 +1735,115 @@ func (x *SetChange) GetRemoved() []*Data {
 	return nil
 }
 
+type ChangedParts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for a map. For a document, one for each object that has changed keys.
+	Objects       []*ChangedKeys `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangedParts) Reset() {
+	*x = ChangedParts{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangedParts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangedParts) ProtoMessage() {}
+
+func (x *ChangedParts) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangedParts.ProtoReflect.Descriptor instead.
+func (*ChangedParts) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ChangedParts) GetObjects() []*ChangedKeys {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+type ChangedKeys struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The keys that lead to the object; empty for a map and for the root of a document. Where the copy has no object on
+	// this path, the host first puts an empty one.
+	Path []string `protobuf:"bytes,1,rep,name=path,proto3" json:"path,omitempty"`
+	// Each key with all that the full state has under it.
+	Changed map[string]*Data `protobuf:"bytes,2,rep,name=changed,proto3" json:"changed,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Keys that are absent now. The copy may lack them already.
+	Removed       []string `protobuf:"bytes,3,rep,name=removed,proto3" json:"removed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangedKeys) Reset() {
+	*x = ChangedKeys{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangedKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangedKeys) ProtoMessage() {}
+
+func (x *ChangedKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangedKeys.ProtoReflect.Descriptor instead.
+func (*ChangedKeys) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ChangedKeys) GetPath() []string {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *ChangedKeys) GetChanged() map[string]*Data {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
+func (x *ChangedKeys) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
 // The result of one turn of a streaming action. The action is called once per item, with the metadata
 // `crdtmesh.stream`: `open:ID` for the first item (the caller chooses the ID), `next:ID` for further items, and
 // `close:ID` to end early.
@@ -1739,7 +1875,7 @@ type StreamItem struct {
 
 func (x *StreamItem) Reset() {
 	*x = StreamItem{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1887,7 @@ func (x *StreamItem) String() string {
 func (*StreamItem) ProtoMessage() {}
 
 func (x *StreamItem) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1900,7 @@ func (x *StreamItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamItem.ProtoReflect.Descriptor instead.
 func (*StreamItem) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StreamItem) GetIsEnd() bool {
@@ -1843,7 +1979,7 @@ type CallStatus struct {
 
 func (x *CallStatus) Reset() {
 	*x = CallStatus{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1855,7 +1991,7 @@ func (x *CallStatus) String() string {
 func (*CallStatus) ProtoMessage() {}
 
 func (x *CallStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1868,7 +2004,7 @@ func (x *CallStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallStatus.ProtoReflect.Descriptor instead.
 func (*CallStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CallStatus) GetCode() int32 {
@@ -1906,7 +2042,7 @@ type RefusalInfo struct {
 
 func (x *RefusalInfo) Reset() {
 	*x = RefusalInfo{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1918,7 +2054,7 @@ func (x *RefusalInfo) String() string {
 func (*RefusalInfo) ProtoMessage() {}
 
 func (x *RefusalInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1931,7 +2067,7 @@ func (x *RefusalInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalInfo.ProtoReflect.Descriptor instead.
 func (*RefusalInfo) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RefusalInfo) GetReason() string {
@@ -1965,7 +2101,7 @@ type DeleteActorsRequest struct {
 
 func (x *DeleteActorsRequest) Reset() {
 	*x = DeleteActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1977,7 +2113,7 @@ func (x *DeleteActorsRequest) String() string {
 func (*DeleteActorsRequest) ProtoMessage() {}
 
 func (x *DeleteActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1990,7 +2126,7 @@ func (x *DeleteActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteActorsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeleteActorsRequest) GetActors() []*ActorId {
@@ -2010,7 +2146,7 @@ type DeleteActorsResponse struct {
 
 func (x *DeleteActorsResponse) Reset() {
 	*x = DeleteActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2022,7 +2158,7 @@ func (x *DeleteActorsResponse) String() string {
 func (*DeleteActorsResponse) ProtoMessage() {}
 
 func (x *DeleteActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2035,7 +2171,7 @@ func (x *DeleteActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteActorsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteActorsResponse) GetFound() []bool {
@@ -2055,7 +2191,7 @@ type StopActorsRequest struct {
 
 func (x *StopActorsRequest) Reset() {
 	*x = StopActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2203,7 @@ func (x *StopActorsRequest) String() string {
 func (*StopActorsRequest) ProtoMessage() {}
 
 func (x *StopActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2216,7 @@ func (x *StopActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopActorsRequest.ProtoReflect.Descriptor instead.
 func (*StopActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StopActorsRequest) GetActors() []*ActorId {
@@ -2100,7 +2236,7 @@ type StopActorsResponse struct {
 
 func (x *StopActorsResponse) Reset() {
 	*x = StopActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2248,7 @@ func (x *StopActorsResponse) String() string {
 func (*StopActorsResponse) ProtoMessage() {}
 
 func (x *StopActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2261,7 @@ func (x *StopActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopActorsResponse.ProtoReflect.Descriptor instead.
 func (*StopActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StopActorsResponse) GetStopped() []bool {
@@ -2146,7 +2282,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2158,7 +2294,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2171,7 +2307,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SubscribeRequest) GetSystem() string {
@@ -2202,7 +2338,7 @@ type ChannelMessage struct {
 
 func (x *ChannelMessage) Reset() {
 	*x = ChannelMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2214,7 +2350,7 @@ func (x *ChannelMessage) String() string {
 func (*ChannelMessage) ProtoMessage() {}
 
 func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2227,7 +2363,7 @@ func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelMessage.ProtoReflect.Descriptor instead.
 func (*ChannelMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ChannelMessage) GetLagged() uint64 {
@@ -2261,7 +2397,7 @@ type ListActorsRequest struct {
 
 func (x *ListActorsRequest) Reset() {
 	*x = ListActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2409,7 @@ func (x *ListActorsRequest) String() string {
 func (*ListActorsRequest) ProtoMessage() {}
 
 func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2422,7 @@ func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsRequest.ProtoReflect.Descriptor instead.
 func (*ListActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListActorsRequest) GetSystem() string {
@@ -2305,7 +2441,7 @@ type ListActorsResponse struct {
 
 func (x *ListActorsResponse) Reset() {
 	*x = ListActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2317,7 +2453,7 @@ func (x *ListActorsResponse) String() string {
 func (*ListActorsResponse) ProtoMessage() {}
 
 func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2330,7 +2466,7 @@ func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsResponse.ProtoReflect.Descriptor instead.
 func (*ListActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListActorsResponse) GetActors() []*ActorInfo {
@@ -2369,7 +2505,7 @@ type ActorInfo struct {
 
 func (x *ActorInfo) Reset() {
 	*x = ActorInfo{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2517,7 @@ func (x *ActorInfo) String() string {
 func (*ActorInfo) ProtoMessage() {}
 
 func (x *ActorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2530,7 @@ func (x *ActorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorInfo.ProtoReflect.Descriptor instead.
 func (*ActorInfo) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{29}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ActorInfo) GetId() *ActorId {
@@ -2495,7 +2631,7 @@ type ActionTimes struct {
 
 func (x *ActionTimes) Reset() {
 	*x = ActionTimes{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2507,7 +2643,7 @@ func (x *ActionTimes) String() string {
 func (*ActionTimes) ProtoMessage() {}
 
 func (x *ActionTimes) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2520,7 +2656,7 @@ func (x *ActionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionTimes.ProtoReflect.Descriptor instead.
 func (*ActionTimes) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{30}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ActionTimes) GetAction() string {
@@ -2564,7 +2700,7 @@ type JobStep struct {
 
 func (x *JobStep) Reset() {
 	*x = JobStep{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +2712,7 @@ func (x *JobStep) String() string {
 func (*JobStep) ProtoMessage() {}
 
 func (x *JobStep) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +2725,7 @@ func (x *JobStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStep.ProtoReflect.Descriptor instead.
 func (*JobStep) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JobStep) GetTurn() uint64 {
@@ -2631,7 +2767,7 @@ type JobRequest struct {
 
 func (x *JobRequest) Reset() {
 	*x = JobRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +2779,7 @@ func (x *JobRequest) String() string {
 func (*JobRequest) ProtoMessage() {}
 
 func (x *JobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +2792,7 @@ func (x *JobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRequest.ProtoReflect.Descriptor instead.
 func (*JobRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *JobRequest) GetId() string {
@@ -2728,7 +2864,7 @@ type JobState struct {
 
 func (x *JobState) Reset() {
 	*x = JobState{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2740,7 +2876,7 @@ func (x *JobState) String() string {
 func (*JobState) ProtoMessage() {}
 
 func (x *JobState) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2753,7 +2889,7 @@ func (x *JobState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobState.ProtoReflect.Descriptor instead.
 func (*JobState) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *JobState) GetId() string {
@@ -2853,7 +2989,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2865,7 +3001,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2878,7 +3014,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RebuildRequest) GetActor() *ActorId {
@@ -2916,7 +3052,7 @@ type RebuildProgress struct {
 
 func (x *RebuildProgress) Reset() {
 	*x = RebuildProgress{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2928,7 +3064,7 @@ func (x *RebuildProgress) String() string {
 func (*RebuildProgress) ProtoMessage() {}
 
 func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2941,7 +3077,7 @@ func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildProgress.ProtoReflect.Descriptor instead.
 func (*RebuildProgress) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RebuildProgress) GetIsProjection() bool {
@@ -2983,7 +3119,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2995,7 +3131,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3008,7 +3144,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HistoryRequest) GetActor() *ActorId {
@@ -3062,7 +3198,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3074,7 +3210,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3087,7 +3223,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *HistoryResponse) GetEvents() []*HistoryEvent {
@@ -3137,7 +3273,7 @@ type HistoryEvent struct {
 
 func (x *HistoryEvent) Reset() {
 	*x = HistoryEvent{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3149,7 +3285,7 @@ func (x *HistoryEvent) String() string {
 func (*HistoryEvent) ProtoMessage() {}
 
 func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3162,7 +3298,7 @@ func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryEvent.ProtoReflect.Descriptor instead.
 func (*HistoryEvent) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HistoryEvent) GetPlace() uint64 {
@@ -3224,7 +3360,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3372,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3385,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PublishRequest) GetSystem() string {
@@ -3304,7 +3440,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3316,7 +3452,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3329,7 +3465,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PublishResponse) GetWrite() string {
@@ -3366,7 +3502,7 @@ type ConsumeBatch struct {
 
 func (x *ConsumeBatch) Reset() {
 	*x = ConsumeBatch{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3514,7 @@ func (x *ConsumeBatch) String() string {
 func (*ConsumeBatch) ProtoMessage() {}
 
 func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3527,7 @@ func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeBatch.ProtoReflect.Descriptor instead.
 func (*ConsumeBatch) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ConsumeBatch) GetSystem() string {
@@ -3477,7 +3613,7 @@ type Taken struct {
 
 func (x *Taken) Reset() {
 	*x = Taken{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3489,7 +3625,7 @@ func (x *Taken) String() string {
 func (*Taken) ProtoMessage() {}
 
 func (x *Taken) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3502,7 +3638,7 @@ func (x *Taken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Taken.ProtoReflect.Descriptor instead.
 func (*Taken) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Taken) GetId() uint64 {
@@ -3545,7 +3681,7 @@ type KeptMessage struct {
 
 func (x *KeptMessage) Reset() {
 	*x = KeptMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3557,7 +3693,7 @@ func (x *KeptMessage) String() string {
 func (*KeptMessage) ProtoMessage() {}
 
 func (x *KeptMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3570,7 +3706,7 @@ func (x *KeptMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptMessage.ProtoReflect.Descriptor instead.
 func (*KeptMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *KeptMessage) GetId() uint64 {
@@ -3627,7 +3763,7 @@ type CreateSubscriptionRequest struct {
 
 func (x *CreateSubscriptionRequest) Reset() {
 	*x = CreateSubscriptionRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3639,7 +3775,7 @@ func (x *CreateSubscriptionRequest) String() string {
 func (*CreateSubscriptionRequest) ProtoMessage() {}
 
 func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3652,7 +3788,7 @@ func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CreateSubscriptionRequest) GetSystem() string {
@@ -3686,7 +3822,7 @@ type CreateSubscriptionResponse struct {
 
 func (x *CreateSubscriptionResponse) Reset() {
 	*x = CreateSubscriptionResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3698,7 +3834,7 @@ func (x *CreateSubscriptionResponse) String() string {
 func (*CreateSubscriptionResponse) ProtoMessage() {}
 
 func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3711,7 +3847,7 @@ func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionResponse.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CreateSubscriptionResponse) GetCreated() bool {
@@ -3732,7 +3868,7 @@ type UnsubscribeRequest struct {
 
 func (x *UnsubscribeRequest) Reset() {
 	*x = UnsubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3744,7 +3880,7 @@ func (x *UnsubscribeRequest) String() string {
 func (*UnsubscribeRequest) ProtoMessage() {}
 
 func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3757,7 +3893,7 @@ func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeRequest.ProtoReflect.Descriptor instead.
 func (*UnsubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UnsubscribeRequest) GetSystem() string {
@@ -3791,7 +3927,7 @@ type UnsubscribeResponse struct {
 
 func (x *UnsubscribeResponse) Reset() {
 	*x = UnsubscribeResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +3939,7 @@ func (x *UnsubscribeResponse) String() string {
 func (*UnsubscribeResponse) ProtoMessage() {}
 
 func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +3952,7 @@ func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeResponse.ProtoReflect.Descriptor instead.
 func (*UnsubscribeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *UnsubscribeResponse) GetFound() bool {
@@ -3837,7 +3973,7 @@ type ReleasePage struct {
 
 func (x *ReleasePage) Reset() {
 	*x = ReleasePage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +3985,7 @@ func (x *ReleasePage) String() string {
 func (*ReleasePage) ProtoMessage() {}
 
 func (x *ReleasePage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +3998,7 @@ func (x *ReleasePage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasePage.ProtoReflect.Descriptor instead.
 func (*ReleasePage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReleasePage) GetRefusals() []string {
@@ -3902,7 +4038,7 @@ type StoredItem struct {
 
 func (x *StoredItem) Reset() {
 	*x = StoredItem{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3914,7 +4050,7 @@ func (x *StoredItem) String() string {
 func (*StoredItem) ProtoMessage() {}
 
 func (x *StoredItem) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3927,7 +4063,7 @@ func (x *StoredItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredItem.ProtoReflect.Descriptor instead.
 func (*StoredItem) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StoredItem) GetKind() string {
@@ -3996,7 +4132,7 @@ type ListCallsRequest struct {
 
 func (x *ListCallsRequest) Reset() {
 	*x = ListCallsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4008,7 +4144,7 @@ func (x *ListCallsRequest) String() string {
 func (*ListCallsRequest) ProtoMessage() {}
 
 func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4021,7 +4157,7 @@ func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListCallsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{50}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListCallsRequest) GetLimit() uint32 {
@@ -4042,7 +4178,7 @@ type ListCallsResponse struct {
 
 func (x *ListCallsResponse) Reset() {
 	*x = ListCallsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4054,7 +4190,7 @@ func (x *ListCallsResponse) String() string {
 func (*ListCallsResponse) ProtoMessage() {}
 
 func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4067,7 +4203,7 @@ func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListCallsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{51}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListCallsResponse) GetCalls() []*OpenCall {
@@ -4103,7 +4239,7 @@ type OpenCall struct {
 
 func (x *OpenCall) Reset() {
 	*x = OpenCall{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4115,7 +4251,7 @@ func (x *OpenCall) String() string {
 func (*OpenCall) ProtoMessage() {}
 
 func (x *OpenCall) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4128,7 +4264,7 @@ func (x *OpenCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenCall.ProtoReflect.Descriptor instead.
 func (*OpenCall) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{52}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *OpenCall) GetActor() *ActorId {
@@ -4222,7 +4358,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
-	"\arefusal\x18\x05 \x01(\tR\arefusal\"\x89\x06\n" +
+	"\arefusal\x18\x05 \x01(\tR\arefusal\"\xae\x06\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -4242,7 +4378,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\rstate_formats\x18( \x03(\v2(.crdtmesh.v1.HostBatch.StateFormatsEntryR\fstateFormats\x12%\n" +
 	"\x0ereports_starts\x18\x1e \x01(\bR\rreportsStarts\x12\x18\n" +
 	"\astarted\x18\x1f \x01(\rR\astarted\x12\x17\n" +
-	"\abusy_us\x18  \x01(\x04R\x06busyUs\x1a?\n" +
+	"\abusy_us\x18  \x01(\x04R\x06busyUs\x12#\n" +
+	"\rapplies_parts\x182 \x01(\bR\fappliesParts\x1a?\n" +
 	"\x11StateFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x01\n" +
@@ -4320,16 +4457,26 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\"\n" +
 	"\n" +
 	"FieldPaths\x12\x14\n" +
-	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xb9\x01\n" +
+	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xec\x01\n" +
 	"\vStateUpdate\x12\x14\n" +
 	"\x05actor\x18\x01 \x01(\rR\x05actor\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x12.crdtmesh.v1.ValueH\x00R\x05value\x12*\n" +
 	"\x03set\x18\x03 \x01(\v2\x16.crdtmesh.v1.SetChangeH\x00R\x03set\x122\n" +
-	"\x06opaque\x18\x04 \x01(\v2\x18.spawn.actors.ActorStateH\x00R\x06opaqueB\b\n" +
+	"\x06opaque\x18\x04 \x01(\v2\x18.spawn.actors.ActorStateH\x00R\x06opaque\x121\n" +
+	"\x05parts\x18\x05 \x01(\v2\x19.crdtmesh.v1.ChangedPartsH\x00R\x05partsB\b\n" +
 	"\x06update\"a\n" +
 	"\tSetChange\x12'\n" +
 	"\x05added\x18\x01 \x03(\v2\x11.crdtmesh.v1.DataR\x05added\x12+\n" +
-	"\aremoved\x18\x02 \x03(\v2\x11.crdtmesh.v1.DataR\aremoved\"\xa2\x04\n" +
+	"\aremoved\x18\x02 \x03(\v2\x11.crdtmesh.v1.DataR\aremoved\"B\n" +
+	"\fChangedParts\x122\n" +
+	"\aobjects\x18\x01 \x03(\v2\x18.crdtmesh.v1.ChangedKeysR\aobjects\"\xcb\x01\n" +
+	"\vChangedKeys\x12\x12\n" +
+	"\x04path\x18\x01 \x03(\tR\x04path\x12?\n" +
+	"\achanged\x18\x02 \x03(\v2%.crdtmesh.v1.ChangedKeys.ChangedEntryR\achanged\x12\x18\n" +
+	"\aremoved\x18\x03 \x03(\tR\aremoved\x1aM\n" +
+	"\fChangedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12'\n" +
+	"\x05value\x18\x02 \x01(\v2\x11.crdtmesh.v1.DataR\x05value:\x028\x01\"\xa2\x04\n" +
 	"\n" +
 	"StreamItem\x12\x15\n" +
 	"\x06is_end\x18\x01 \x01(\bR\x05isEnd\x12*\n" +
@@ -4568,7 +4715,7 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
 	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
@@ -4588,203 +4735,210 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*FieldPaths)(nil),                 // 15: crdtmesh.v1.FieldPaths
 	(*StateUpdate)(nil),                // 16: crdtmesh.v1.StateUpdate
 	(*SetChange)(nil),                  // 17: crdtmesh.v1.SetChange
-	(*StreamItem)(nil),                 // 18: crdtmesh.v1.StreamItem
-	(*CallStatus)(nil),                 // 19: crdtmesh.v1.CallStatus
-	(*RefusalInfo)(nil),                // 20: crdtmesh.v1.RefusalInfo
-	(*DeleteActorsRequest)(nil),        // 21: crdtmesh.v1.DeleteActorsRequest
-	(*DeleteActorsResponse)(nil),       // 22: crdtmesh.v1.DeleteActorsResponse
-	(*StopActorsRequest)(nil),          // 23: crdtmesh.v1.StopActorsRequest
-	(*StopActorsResponse)(nil),         // 24: crdtmesh.v1.StopActorsResponse
-	(*SubscribeRequest)(nil),           // 25: crdtmesh.v1.SubscribeRequest
-	(*ChannelMessage)(nil),             // 26: crdtmesh.v1.ChannelMessage
-	(*ListActorsRequest)(nil),          // 27: crdtmesh.v1.ListActorsRequest
-	(*ListActorsResponse)(nil),         // 28: crdtmesh.v1.ListActorsResponse
-	(*ActorInfo)(nil),                  // 29: crdtmesh.v1.ActorInfo
-	(*ActionTimes)(nil),                // 30: crdtmesh.v1.ActionTimes
-	(*JobStep)(nil),                    // 31: crdtmesh.v1.JobStep
-	(*JobRequest)(nil),                 // 32: crdtmesh.v1.JobRequest
-	(*JobState)(nil),                   // 33: crdtmesh.v1.JobState
-	(*RebuildRequest)(nil),             // 34: crdtmesh.v1.RebuildRequest
-	(*RebuildProgress)(nil),            // 35: crdtmesh.v1.RebuildProgress
-	(*HistoryRequest)(nil),             // 36: crdtmesh.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 37: crdtmesh.v1.HistoryResponse
-	(*HistoryEvent)(nil),               // 38: crdtmesh.v1.HistoryEvent
-	(*PublishRequest)(nil),             // 39: crdtmesh.v1.PublishRequest
-	(*PublishResponse)(nil),            // 40: crdtmesh.v1.PublishResponse
-	(*ConsumeBatch)(nil),               // 41: crdtmesh.v1.ConsumeBatch
-	(*Taken)(nil),                      // 42: crdtmesh.v1.Taken
-	(*KeptMessage)(nil),                // 43: crdtmesh.v1.KeptMessage
-	(*CreateSubscriptionRequest)(nil),  // 44: crdtmesh.v1.CreateSubscriptionRequest
-	(*CreateSubscriptionResponse)(nil), // 45: crdtmesh.v1.CreateSubscriptionResponse
-	(*UnsubscribeRequest)(nil),         // 46: crdtmesh.v1.UnsubscribeRequest
-	(*UnsubscribeResponse)(nil),        // 47: crdtmesh.v1.UnsubscribeResponse
-	(*ReleasePage)(nil),                // 48: crdtmesh.v1.ReleasePage
-	(*StoredItem)(nil),                 // 49: crdtmesh.v1.StoredItem
-	(*ListCallsRequest)(nil),           // 50: crdtmesh.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),          // 51: crdtmesh.v1.ListCallsResponse
-	(*OpenCall)(nil),                   // 52: crdtmesh.v1.OpenCall
-	nil,                                // 53: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                                // 54: crdtmesh.v1.HostBatch.StateFormatsEntry
-	nil,                                // 55: crdtmesh.v1.TurnBatch.AliasesEntry
-	nil,                                // 56: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                                // 57: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                                // 58: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                                // 59: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),                    // 60: spawn.actors.ActorId
-	(ErrorCode)(0),                     // 61: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                       // 62: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),        // 63: spawn.RegistrationRequest
-	(*ActorState)(nil),                 // 64: spawn.actors.ActorState
-	(*Workflow)(nil),                   // 65: spawn.Workflow
-	(*anypb.Any)(nil),                  // 66: google.protobuf.Any
-	(*RegistrationResponse)(nil),       // 67: spawn.RegistrationResponse
-	(*Value)(nil),                      // 68: crdtmesh.v1.Value
-	(*Data)(nil),                       // 69: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),               // 70: spawn.SpawnRequest
-	(*InvocationRequest)(nil),          // 71: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),       // 72: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),                // 73: crdtmesh.v1.KeptCallIds
-	(*ForgetSiteRequest)(nil),          // 74: crdtmesh.v1.ForgetSiteRequest
-	(*CancelCallRequest)(nil),          // 75: crdtmesh.v1.CancelCallRequest
-	(*ScheduleRequest)(nil),            // 76: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 77: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 78: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 79: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 80: crdtmesh.v1.KeptCallsChanged
-	(*ForgetSiteResponse)(nil),         // 81: crdtmesh.v1.ForgetSiteResponse
-	(*CancelCallResponse)(nil),         // 82: crdtmesh.v1.CancelCallResponse
-	(*ScheduleResponse)(nil),           // 83: crdtmesh.v1.ScheduleResponse
+	(*ChangedParts)(nil),               // 18: crdtmesh.v1.ChangedParts
+	(*ChangedKeys)(nil),                // 19: crdtmesh.v1.ChangedKeys
+	(*StreamItem)(nil),                 // 20: crdtmesh.v1.StreamItem
+	(*CallStatus)(nil),                 // 21: crdtmesh.v1.CallStatus
+	(*RefusalInfo)(nil),                // 22: crdtmesh.v1.RefusalInfo
+	(*DeleteActorsRequest)(nil),        // 23: crdtmesh.v1.DeleteActorsRequest
+	(*DeleteActorsResponse)(nil),       // 24: crdtmesh.v1.DeleteActorsResponse
+	(*StopActorsRequest)(nil),          // 25: crdtmesh.v1.StopActorsRequest
+	(*StopActorsResponse)(nil),         // 26: crdtmesh.v1.StopActorsResponse
+	(*SubscribeRequest)(nil),           // 27: crdtmesh.v1.SubscribeRequest
+	(*ChannelMessage)(nil),             // 28: crdtmesh.v1.ChannelMessage
+	(*ListActorsRequest)(nil),          // 29: crdtmesh.v1.ListActorsRequest
+	(*ListActorsResponse)(nil),         // 30: crdtmesh.v1.ListActorsResponse
+	(*ActorInfo)(nil),                  // 31: crdtmesh.v1.ActorInfo
+	(*ActionTimes)(nil),                // 32: crdtmesh.v1.ActionTimes
+	(*JobStep)(nil),                    // 33: crdtmesh.v1.JobStep
+	(*JobRequest)(nil),                 // 34: crdtmesh.v1.JobRequest
+	(*JobState)(nil),                   // 35: crdtmesh.v1.JobState
+	(*RebuildRequest)(nil),             // 36: crdtmesh.v1.RebuildRequest
+	(*RebuildProgress)(nil),            // 37: crdtmesh.v1.RebuildProgress
+	(*HistoryRequest)(nil),             // 38: crdtmesh.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 39: crdtmesh.v1.HistoryResponse
+	(*HistoryEvent)(nil),               // 40: crdtmesh.v1.HistoryEvent
+	(*PublishRequest)(nil),             // 41: crdtmesh.v1.PublishRequest
+	(*PublishResponse)(nil),            // 42: crdtmesh.v1.PublishResponse
+	(*ConsumeBatch)(nil),               // 43: crdtmesh.v1.ConsumeBatch
+	(*Taken)(nil),                      // 44: crdtmesh.v1.Taken
+	(*KeptMessage)(nil),                // 45: crdtmesh.v1.KeptMessage
+	(*CreateSubscriptionRequest)(nil),  // 46: crdtmesh.v1.CreateSubscriptionRequest
+	(*CreateSubscriptionResponse)(nil), // 47: crdtmesh.v1.CreateSubscriptionResponse
+	(*UnsubscribeRequest)(nil),         // 48: crdtmesh.v1.UnsubscribeRequest
+	(*UnsubscribeResponse)(nil),        // 49: crdtmesh.v1.UnsubscribeResponse
+	(*ReleasePage)(nil),                // 50: crdtmesh.v1.ReleasePage
+	(*StoredItem)(nil),                 // 51: crdtmesh.v1.StoredItem
+	(*ListCallsRequest)(nil),           // 52: crdtmesh.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),          // 53: crdtmesh.v1.ListCallsResponse
+	(*OpenCall)(nil),                   // 54: crdtmesh.v1.OpenCall
+	nil,                                // 55: crdtmesh.v1.CallExtra.MetadataEntry
+	nil,                                // 56: crdtmesh.v1.HostBatch.StateFormatsEntry
+	nil,                                // 57: crdtmesh.v1.TurnBatch.AliasesEntry
+	nil,                                // 58: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 59: crdtmesh.v1.ChangedKeys.ChangedEntry
+	nil,                                // 60: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 61: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 62: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 63: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 64: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 65: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 66: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 67: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 68: spawn.Workflow
+	(*anypb.Any)(nil),                  // 69: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 70: spawn.RegistrationResponse
+	(*Value)(nil),                      // 71: crdtmesh.v1.Value
+	(*Data)(nil),                       // 72: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 73: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 74: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 75: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 76: crdtmesh.v1.KeptCallIds
+	(*ForgetSiteRequest)(nil),          // 77: crdtmesh.v1.ForgetSiteRequest
+	(*CancelCallRequest)(nil),          // 78: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 79: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 80: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 81: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 82: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 83: crdtmesh.v1.KeptCallsChanged
+	(*ForgetSiteResponse)(nil),         // 84: crdtmesh.v1.ForgetSiteResponse
+	(*CancelCallResponse)(nil),         // 85: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 86: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	60, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
-	0,  // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
-	4,  // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
-	53, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	60, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
-	0,  // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
-	6,  // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	61, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	62, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	63, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
-	0,  // 10: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
-	12, // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
-	9,  // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
-	8,  // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
-	31, // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	54, // 15: crdtmesh.v1.HostBatch.state_formats:type_name -> crdtmesh.v1.HostBatch.StateFormatsEntry
-	64, // 16: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	65, // 17: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
-	10, // 18: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
-	11, // 19: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	66, // 20: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	66, // 21: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	67, // 22: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
-	0,  // 23: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
-	16, // 24: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
-	14, // 25: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	55, // 26: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
-	56, // 27: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	60, // 28: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
-	15, // 29: crdtmesh.v1.TurnExtra.other_fields:type_name -> crdtmesh.v1.FieldPaths
-	68, // 30: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
-	17, // 31: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	64, // 32: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
-	69, // 33: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	69, // 34: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	66, // 35: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	66, // 36: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	57, // 37: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	58, // 38: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
-	19, // 39: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	62, // 40: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	66, // 41: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	59, // 42: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	60, // 43: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	60, // 44: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	66, // 45: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	60, // 46: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
-	29, // 47: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	60, // 48: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
-	30, // 49: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
-	8,  // 50: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	60, // 51: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	66, // 52: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
-	6,  // 53: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	60, // 54: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
-	60, // 55: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
-	38, // 56: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
-	11, // 57: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	66, // 58: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	66, // 59: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
-	42, // 60: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	66, // 61: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	66, // 62: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	60, // 63: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
-	43, // 64: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
-	49, // 65: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
-	60, // 66: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
-	66, // 67: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
-	68, // 68: crdtmesh.v1.StoredItem.crdt_value:type_name -> crdtmesh.v1.Value
-	15, // 69: crdtmesh.v1.StoredItem.declared_fields:type_name -> crdtmesh.v1.FieldPaths
-	52, // 70: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	60, // 71: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	63, // 72: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	70, // 73: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	71, // 74: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	21, // 75: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	23, // 76: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	25, // 77: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	39, // 78: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	41, // 79: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	44, // 80: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	46, // 81: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	71, // 82: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
-	1,  // 83: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	2,  // 84: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
-	27, // 85: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	36, // 86: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	34, // 87: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
-	32, // 88: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	50, // 89: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	72, // 90: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	73, // 91: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	73, // 92: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	74, // 93: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
-	75, // 94: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	76, // 95: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	63, // 96: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
-	7,  // 97: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	67, // 98: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	77, // 99: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	78, // 100: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	22, // 101: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	24, // 102: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	26, // 103: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	40, // 104: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	43, // 105: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	45, // 106: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	47, // 107: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	78, // 108: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	5,  // 109: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	3,  // 110: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
-	28, // 111: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	37, // 112: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	35, // 113: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	33, // 114: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	51, // 115: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	79, // 116: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	80, // 117: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	80, // 118: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	81, // 119: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
-	82, // 120: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	83, // 121: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	48, // 122: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
-	13, // 123: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	98, // [98:124] is the sub-list for method output_type
-	72, // [72:98] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	63,  // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	0,   // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
+	4,   // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
+	55,  // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
+	63,  // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	0,   // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
+	6,   // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
+	64,  // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	65,  // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	66,  // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	0,   // 10: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
+	12,  // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
+	9,   // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
+	8,   // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
+	33,  // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
+	56,  // 15: crdtmesh.v1.HostBatch.state_formats:type_name -> crdtmesh.v1.HostBatch.StateFormatsEntry
+	67,  // 16: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	68,  // 17: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	10,  // 18: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
+	11,  // 19: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	69,  // 20: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	69,  // 21: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	70,  // 22: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	0,   // 23: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
+	16,  // 24: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
+	14,  // 25: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
+	57,  // 26: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
+	58,  // 27: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	63,  // 28: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	15,  // 29: crdtmesh.v1.TurnExtra.other_fields:type_name -> crdtmesh.v1.FieldPaths
+	71,  // 30: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	17,  // 31: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
+	67,  // 32: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	18,  // 33: crdtmesh.v1.StateUpdate.parts:type_name -> crdtmesh.v1.ChangedParts
+	72,  // 34: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	72,  // 35: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	19,  // 36: crdtmesh.v1.ChangedParts.objects:type_name -> crdtmesh.v1.ChangedKeys
+	59,  // 37: crdtmesh.v1.ChangedKeys.changed:type_name -> crdtmesh.v1.ChangedKeys.ChangedEntry
+	69,  // 38: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	69,  // 39: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	60,  // 40: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	61,  // 41: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	21,  // 42: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
+	65,  // 43: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	69,  // 44: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	62,  // 45: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	63,  // 46: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	63,  // 47: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	69,  // 48: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	63,  // 49: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	31,  // 50: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
+	63,  // 51: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	32,  // 52: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
+	8,   // 53: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
+	63,  // 54: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	69,  // 55: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	6,   // 56: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
+	63,  // 57: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
+	63,  // 58: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	40,  // 59: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
+	11,  // 60: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	69,  // 61: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	69,  // 62: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	44,  // 63: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
+	69,  // 64: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	69,  // 65: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	63,  // 66: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	45,  // 67: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
+	51,  // 68: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
+	63,  // 69: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
+	69,  // 70: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
+	71,  // 71: crdtmesh.v1.StoredItem.crdt_value:type_name -> crdtmesh.v1.Value
+	15,  // 72: crdtmesh.v1.StoredItem.declared_fields:type_name -> crdtmesh.v1.FieldPaths
+	54,  // 73: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	63,  // 74: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	72,  // 75: crdtmesh.v1.ChangedKeys.ChangedEntry.value:type_name -> crdtmesh.v1.Data
+	66,  // 76: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	73,  // 77: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	74,  // 78: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	23,  // 79: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	25,  // 80: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	27,  // 81: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	41,  // 82: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	43,  // 83: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	46,  // 84: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	48,  // 85: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	74,  // 86: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	1,   // 87: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
+	2,   // 88: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
+	29,  // 89: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	38,  // 90: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	36,  // 91: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	34,  // 92: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	52,  // 93: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	75,  // 94: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	76,  // 95: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	76,  // 96: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	77,  // 97: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
+	78,  // 98: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	79,  // 99: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	66,  // 100: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	7,   // 101: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	70,  // 102: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	80,  // 103: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	81,  // 104: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	24,  // 105: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	26,  // 106: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	28,  // 107: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	42,  // 108: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	45,  // 109: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	47,  // 110: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	49,  // 111: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	81,  // 112: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	5,   // 113: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	3,   // 114: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
+	30,  // 115: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	39,  // 116: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	37,  // 117: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	35,  // 118: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	53,  // 119: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	82,  // 120: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	83,  // 121: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	83,  // 122: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	84,  // 123: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
+	85,  // 124: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	86,  // 125: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	50,  // 126: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	13,  // 127: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	102, // [102:128] is the sub-list for method output_type
+	76,  // [76:102] is the sub-list for method input_type
+	76,  // [76:76] is the sub-list for extension type_name
+	76,  // [76:76] is the sub-list for extension extendee
+	0,   // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_actors_proto_init() }
@@ -4805,15 +4959,16 @@ func file_crdtmesh_v1_actors_proto_init() {
 		(*StateUpdate_Value)(nil),
 		(*StateUpdate_Set)(nil),
 		(*StateUpdate_Opaque)(nil),
+		(*StateUpdate_Parts)(nil),
 	}
-	file_crdtmesh_v1_actors_proto_msgTypes[42].OneofWrappers = []any{}
+	file_crdtmesh_v1_actors_proto_msgTypes[44].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   60,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

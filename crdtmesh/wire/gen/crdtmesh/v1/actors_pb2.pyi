@@ -109,7 +109,7 @@ class CallFailure(_message.Message):
     def __init__(self, id: _Optional[int] = ..., code: _Optional[_Union[_values_pb2.ErrorCode, str]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., message: _Optional[str] = ..., refusal: _Optional[str] = ...) -> None: ...
 
 class HostBatch(_message.Message):
-    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "returns_turns", "state_formats", "reports_starts", "started", "busy_us")
+    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "returns_turns", "state_formats", "reports_starts", "started", "busy_us", "applies_parts")
     class StateFormatsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -135,6 +135,7 @@ class HostBatch(_message.Message):
     REPORTS_STARTS_FIELD_NUMBER: _ClassVar[int]
     STARTED_FIELD_NUMBER: _ClassVar[int]
     BUSY_US_FIELD_NUMBER: _ClassVar[int]
+    APPLIES_PARTS_FIELD_NUMBER: _ClassVar[int]
     register: _protocol_pb2.RegistrationRequest
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
     turn: _containers.RepeatedScalarFieldContainer[int]
@@ -153,7 +154,8 @@ class HostBatch(_message.Message):
     reports_starts: bool
     started: int
     busy_us: int
-    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., returns_turns: _Optional[bool] = ..., state_formats: _Optional[_Mapping[str, str]] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ...) -> None: ...
+    applies_parts: bool
+    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., returns_turns: _Optional[bool] = ..., state_formats: _Optional[_Mapping[str, str]] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ..., applies_parts: _Optional[bool] = ...) -> None: ...
 
 class ActionSchema(_message.Message):
     __slots__ = ("actor", "action", "argument", "answer", "summary", "reads_requests")
@@ -308,16 +310,18 @@ class FieldPaths(_message.Message):
     def __init__(self, paths: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StateUpdate(_message.Message):
-    __slots__ = ("actor", "value", "set", "opaque")
+    __slots__ = ("actor", "value", "set", "opaque", "parts")
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     SET_FIELD_NUMBER: _ClassVar[int]
     OPAQUE_FIELD_NUMBER: _ClassVar[int]
+    PARTS_FIELD_NUMBER: _ClassVar[int]
     actor: int
     value: _values_pb2.Value
     set: SetChange
     opaque: _actor_pb2.ActorState
-    def __init__(self, actor: _Optional[int] = ..., value: _Optional[_Union[_values_pb2.Value, _Mapping]] = ..., set: _Optional[_Union[SetChange, _Mapping]] = ..., opaque: _Optional[_Union[_actor_pb2.ActorState, _Mapping]] = ...) -> None: ...
+    parts: ChangedParts
+    def __init__(self, actor: _Optional[int] = ..., value: _Optional[_Union[_values_pb2.Value, _Mapping]] = ..., set: _Optional[_Union[SetChange, _Mapping]] = ..., opaque: _Optional[_Union[_actor_pb2.ActorState, _Mapping]] = ..., parts: _Optional[_Union[ChangedParts, _Mapping]] = ...) -> None: ...
 
 class SetChange(_message.Message):
     __slots__ = ("added", "removed")
@@ -326,6 +330,29 @@ class SetChange(_message.Message):
     added: _containers.RepeatedCompositeFieldContainer[_values_pb2.Data]
     removed: _containers.RepeatedCompositeFieldContainer[_values_pb2.Data]
     def __init__(self, added: _Optional[_Iterable[_Union[_values_pb2.Data, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[_values_pb2.Data, _Mapping]]] = ...) -> None: ...
+
+class ChangedParts(_message.Message):
+    __slots__ = ("objects",)
+    OBJECTS_FIELD_NUMBER: _ClassVar[int]
+    objects: _containers.RepeatedCompositeFieldContainer[ChangedKeys]
+    def __init__(self, objects: _Optional[_Iterable[_Union[ChangedKeys, _Mapping]]] = ...) -> None: ...
+
+class ChangedKeys(_message.Message):
+    __slots__ = ("path", "changed", "removed")
+    class ChangedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: _values_pb2.Data
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[_values_pb2.Data, _Mapping]] = ...) -> None: ...
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_FIELD_NUMBER: _ClassVar[int]
+    path: _containers.RepeatedScalarFieldContainer[str]
+    changed: _containers.MessageMap[str, _values_pb2.Data]
+    removed: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, path: _Optional[_Iterable[str]] = ..., changed: _Optional[_Mapping[str, _values_pb2.Data]] = ..., removed: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StreamItem(_message.Message):
     __slots__ = ("is_end", "value", "more", "headers", "trailers", "status", "outcome", "reads_requests", "wants_request")

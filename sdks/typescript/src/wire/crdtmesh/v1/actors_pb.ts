@@ -26,7 +26,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/actors.proto.
  */
 export const file_crdtmesh_v1_actors: GenFile = /*@__PURE__*/
-  fileDesc("ChhjcmR0bWVzaC92MS9hY3RvcnMucHJvdG8SC2NyZHRtZXNoLnYxInEKB0JpbmRpbmcSDgoGaGFuZGxlGAEgASgNEiYKBWFjdG9yGAIgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWRIABIQCgZhY3Rpb24YAyABKAlIABISCgh0eXBlX3VybBgEIAEoCUgAQggKBnRhcmdldCL2AQoJQ2FsbEJhdGNoEiYKCGJpbmRpbmdzGAEgAygLMhQuY3JkdG1lc2gudjEuQmluZGluZxIKCgJpZBgCIAMoBBINCgVhY3RvchgDIAMoDRIOCgZhY3Rpb24YBCADKA0SEAoIdHlwZV91cmwYBSADKA0SDwoHcGF5bG9hZBgGIAMoDBISCgp0aW1lb3V0X21zGAcgAygNEiYKBmV4dHJhcxgIIAMoCzIWLmNyZHRtZXNoLnYxLkNhbGxFeHRyYRIRCgljYW5jZWxsZWQYCSADKAQSDAoEcGFydBgKIAEoDBIWCg5oYXNfbW9yZV9wYXJ0cxgLIAEoCCIOCgxQcm9iZVJlcXVlc3QiIAoNUHJvYmVSZXNwb25zZRIPCgdwcm9ibGVtGAEgASgJIqcBCglDYWxsRXh0cmESCgoCaWQYASABKAQSNgoIbWV0YWRhdGEYAiADKAsyJC5jcmR0bWVzaC52MS5DYWxsRXh0cmEuTWV0YWRhdGFFbnRyeRIlCgZjYWxsZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEitQEKClJlcGx5QmF0Y2gSJgoIYmluZGluZ3MYASADKAsyFC5jcmR0bWVzaC52MS5CaW5kaW5nEgoKAmlkGAIgAygEEhAKCHR5cGVfdXJsGAMgAygNEg8KB3BheWxvYWQYBCADKAwSKgoIZmFpbHVyZXMYBSADKAsyGC5jcmR0bWVzaC52MS5DYWxsRmFpbHVyZRIMCgRwYXJ0GAYgASgMEhYKDmhhc19tb3JlX3BhcnRzGAcgASgIIogBCgtDYWxsRmFpbHVyZRIKCgJpZBgBIAEoBBIkCgRjb2RlGAIgASgOMhYuY3JkdG1lc2gudjEuRXJyb3JDb2RlEiUKB291dGNvbWUYAyABKA4yFC5jcmR0bWVzaC52MS5PdXRjb21lEg8KB21lc3NhZ2UYBCABKAkSDwoHcmVmdXNhbBgFIAEoCSLKBAoJSG9zdEJhdGNoEiwKCHJlZ2lzdGVyGAEgASgLMhouc3Bhd24uUmVnaXN0cmF0aW9uUmVxdWVzdBImCghiaW5kaW5ncxgCIAMoCzIULmNyZHRtZXNoLnYxLkJpbmRpbmcSDAoEdHVybhgDIAMoBBIQCgh0eXBlX3VybBgEIAMoDRIPCgdwYXlsb2FkGAUgAygMEhEKCW11dGF0aW9ucxgGIAMoDBIqCghmYWlsdXJlcxgHIAMoCzIYLmNyZHRtZXNoLnYxLlR1cm5GYWlsdXJlEikKB2VmZmVjdHMYCCADKAsyGC5jcmR0bWVzaC52MS5UdXJuRWZmZWN0cxIPCgdsZWF2aW5nGAkgASgIEioKB3NjaGVtYXMYCiADKAsyGS5jcmR0bWVzaC52MS5BY3Rpb25TY2hlbWESIwoFc3RlcHMYCyADKAsyFC5jcmR0bWVzaC52MS5Kb2JTdGVwEhEKCWZpbmlzaGluZxgMIAEoCBIQCghub2RlX3BpZBgUIAEoDRIVCg1yZXR1cm5zX3R1cm5zGA0gASgIEj8KDXN0YXRlX2Zvcm1hdHMYKCADKAsyKC5jcmR0bWVzaC52MS5Ib3N0QmF0Y2guU3RhdGVGb3JtYXRzRW50cnkSFgoOcmVwb3J0c19zdGFydHMYHiABKAgSDwoHc3RhcnRlZBgfIAEoDRIPCgdidXN5X3VzGCAgASgEGjMKEVN0YXRlRm9ybWF0c0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEieAoMQWN0aW9uU2NoZW1hEg0KBWFjdG9yGAEgASgJEg4KBmFjdGlvbhgCIAEoCRIQCghhcmd1bWVudBgDIAEoCRIOCgZhbnN3ZXIYBCABKAkSDwoHc3VtbWFyeRgFIAEoCRIWCg5yZWFkc19yZXF1ZXN0cxgGIAEoCCKCAgoLVHVybkVmZmVjdHMSDAoEdHVybhgBIAEoBBInCgVzdGF0ZRgCIAEoCzIYLnNwYXduLmFjdG9ycy5BY3RvclN0YXRlEiEKCHdvcmtmbG93GAMgASgLMg8uc3Bhd24uV29ya2Zsb3cSKQoGZXZlbnRzGAQgAygLMhkuY3JkdG1lc2gudjEuRW1pdHRlZEV2ZW50EjAKCWJlZ2lubmluZxgFIAEoCzIdLmNyZHRtZXNoLnYxLkhpc3RvcnlCZWdpbm5pbmcSFwoPa2VlcHNfYnJvYWRjYXN0GAYgASgIEg8KB2Fuc3dlcnMYByABKAkSEgoKaXNfcmV3cml0ZRgIIAEoCCJBCgxFbWl0dGVkRXZlbnQSDAoEbmFtZRgBIAEoCRIjCgV2YWx1ZRgCIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkiRgoQSGlzdG9yeUJlZ2lubmluZxINCgVwbGFjZRgBIAEoBBIjCgVzdGF0ZRgCIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkipgEKC1R1cm5GYWlsdXJlEgwKBHR1cm4YASABKAQSDwoHbWVzc2FnZRgCIAEoCRIWCg51bmtub3duX2FjdGlvbhgDIAEoCBIPCgdyZWZ1c2FsGAQgASgJEhEKCXRyYWNlYmFjaxgFIAEoCRIQCghpc19maW5hbBgGIAEoCBITCgtpc19yZXR1cm5lZBgMIAEoCBIVCg1pc191bnJlYWRhYmxlGAcgASgIIr0ECglUdXJuQmF0Y2gSLwoKcmVnaXN0ZXJlZBgBIAEoCzIbLnNwYXduLlJlZ2lzdHJhdGlvblJlc3BvbnNlEiYKCGJpbmRpbmdzGAIgAygLMhQuY3JkdG1lc2gudjEuQmluZGluZxIoCgZzdGF0ZXMYAyADKAsyGC5jcmR0bWVzaC52MS5TdGF0ZVVwZGF0ZRIMCgR0dXJuGAQgAygEEg0KBWFjdG9yGAUgAygNEg4KBmFjdGlvbhgGIAMoDRIQCgh0eXBlX3VybBgHIAMoDRIPCgdwYXlsb2FkGAggAygMEhIKCnRpbWVvdXRfbXMYCSADKA0SJgoGZXh0cmFzGAogAygLMhYuY3JkdG1lc2gudjEuVHVybkV4dHJhEhEKCWNhbmNlbGxlZBgLIAMoBBIQCghyZWxlYXNlZBgMIAMoDRITCgtpc19jb25mbGljdBgNIAEoCBIPCgdub3RpY2VzGA4gAygJEgwKBGxlZnQYDyABKAgSDAoEbm9kZRgQIAEoCRIVCg1zaHV0dGluZ19kb3duGBEgASgIEhAKCHJlY2FsbGVkGBIgAygEEhUKDWtub3dzX3JlbmFtZXMYFCABKAgSNAoHYWxpYXNlcxgVIAMoCzIjLmNyZHRtZXNoLnYxLlR1cm5CYXRjaC5BbGlhc2VzRW50cnkSFAoMd2FudHNfcmVwb3J0GB4gASgIGi4KDEFsaWFzZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIusBCglUdXJuRXh0cmESDAoEdHVybhgBIAEoBBI2CghtZXRhZGF0YRgCIAMoCzIkLmNyZHRtZXNoLnYxLlR1cm5FeHRyYS5NZXRhZGF0YUVudHJ5EiUKBmNhbGxlchgDIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEhEKCWlzX3F1ZXVlZBgEIAEoCBItCgxvdGhlcl9maWVsZHMYBSABKAsyFy5jcmR0bWVzaC52MS5GaWVsZFBhdGhzGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASIbCgpGaWVsZFBhdGhzEg0KBXBhdGhzGAEgAygJIp4BCgtTdGF0ZVVwZGF0ZRINCgVhY3RvchgBIAEoDRIjCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlSAASJQoDc2V0GAMgASgLMhYuY3JkdG1lc2gudjEuU2V0Q2hhbmdlSAASKgoGb3BhcXVlGAQgASgLMhguc3Bhd24uYWN0b3JzLkFjdG9yU3RhdGVIAEIICgZ1cGRhdGUiUQoJU2V0Q2hhbmdlEiAKBWFkZGVkGAEgAygLMhEuY3JkdG1lc2gudjEuRGF0YRIiCgdyZW1vdmVkGAIgAygLMhEuY3JkdG1lc2gudjEuRGF0YSK1AwoKU3RyZWFtSXRlbRIOCgZpc19lbmQYASABKAgSIwoFdmFsdWUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EiIKBG1vcmUYAyADKAsyFC5nb29nbGUucHJvdG9idWYuQW55EjUKB2hlYWRlcnMYBCADKAsyJC5jcmR0bWVzaC52MS5TdHJlYW1JdGVtLkhlYWRlcnNFbnRyeRI3Cgh0cmFpbGVycxgFIAMoCzIlLmNyZHRtZXNoLnYxLlN0cmVhbUl0ZW0uVHJhaWxlcnNFbnRyeRInCgZzdGF0dXMYBiABKAsyFy5jcmR0bWVzaC52MS5DYWxsU3RhdHVzEiUKB291dGNvbWUYByABKA4yFC5jcmR0bWVzaC52MS5PdXRjb21lEhYKDnJlYWRzX3JlcXVlc3RzGAggASgIEhUKDXdhbnRzX3JlcXVlc3QYCSABKAgaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaLwoNVHJhaWxlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlIKCkNhbGxTdGF0dXMSDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEiUKB2RldGFpbHMYAyADKAsyFC5nb29nbGUucHJvdG9idWYuQW55IpgBCgtSZWZ1c2FsSW5mbxIOCgZyZWFzb24YASABKAkSDgoGZG9tYWluGAIgASgJEjgKCG1ldGFkYXRhGAMgAygLMiYuY3JkdG1lc2gudjEuUmVmdXNhbEluZm8uTWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiPAoTRGVsZXRlQWN0b3JzUmVxdWVzdBIlCgZhY3RvcnMYASADKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZCIlChREZWxldGVBY3RvcnNSZXNwb25zZRINCgVmb3VuZBgBIAMoCCI6ChFTdG9wQWN0b3JzUmVxdWVzdBIlCgZhY3RvcnMYASADKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZCIlChJTdG9wQWN0b3JzUmVzcG9uc2USDwoHc3RvcHBlZBgBIAMoCCIxChBTdWJzY3JpYmVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgV0b3BpYxgCIAEoCSJvCg5DaGFubmVsTWVzc2FnZRIOCgZsYWdnZWQYASABKAQSIwoFdmFsdWUYAiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EigKCXB1Ymxpc2hlchgDIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkIiMKEUxpc3RBY3RvcnNSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCSI8ChJMaXN0QWN0b3JzUmVzcG9uc2USJgoGYWN0b3JzGAEgAygLMhYuY3JkdG1lc2gudjEuQWN0b3JJbmZvIrECCglBY3RvckluZm8SIQoCaWQYASABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBISCgpzdGF0ZV90eXBlGAIgASgJEg8KB2FjdGlvbnMYAyADKAkSDQoFbm9kZXMYBCADKAkSJwoFdGltZXMYBSADKAsyGC5jcmR0bWVzaC52MS5BY3Rpb25UaW1lcxIqCgdzY2hlbWFzGAYgAygLMhkuY3JkdG1lc2gudjEuQWN0aW9uU2NoZW1hEgwKBGxvc3QYByADKAkSFAoMc3RhdGVfZmllbGRzGAwgAygJEhMKC290aGVyX25hbWVzGBQgAygJEhMKC3N0b3JlZF9uYW1lGBUgASgJEhMKC2lzX3RlbXBsYXRlGBYgASgIEhUKDXN0YXRlX2Zvcm1hdHMYFyADKAkiTQoLQWN0aW9uVGltZXMSDgoGYWN0aW9uGAEgASgJEg0KBWNhbGxzGAIgASgEEg4KBmZhaWxlZBgDIAEoBBIPCgdzZWNvbmRzGAQgASgBIjcKB0pvYlN0ZXASDAoEdHVybhgBIAEoBBIQCghmcmFjdGlvbhgCIAEoARIMCgR0ZXh0GAMgASgJImsKCkpvYlJlcXVlc3QSCgoCaWQYASABKAkSDAoEc2VlbhgCIAEoCRIPCgd3YWl0X21zGAMgASgNEg4KBmNhbmNlbBgEIAEoCBIRCgl1bnRpbF9lbmQYBSABKAgSDwoHYXRfb25jZRgGIAEoCCKPAgoISm9iU3RhdGUSCgoCaWQYASABKAkSJAoFYWN0b3IYAiABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBIOCgZhY3Rpb24YAyABKAkSDQoFcGhhc2UYBCABKAkSDAoEbm9kZRgFIAEoCRIQCghmcmFjdGlvbhgGIAEoARIMCgR0ZXh0GAcgASgJEg8KB3ZlcnNpb24YCCABKAkSJAoGYW5zd2VyGAkgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIpCgdmYWlsdXJlGAogASgLMhguY3JkdG1lc2gudjEuQ2FsbEZhaWx1cmUSDwoHYXR0ZW1wdBgLIAEoDRIRCgl0cmFjZWJhY2sYDCABKAkiVwoOUmVidWlsZFJlcXVlc3QSJAoFYWN0b3IYASABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBINCgVmb3JjZRgCIAEoCBIQCgh1bnRpbF9tcxgDIAEoAyJLCg9SZWJ1aWxkUHJvZ3Jlc3MSFQoNaXNfcHJvamVjdGlvbhgBIAEoCBIQCgh1bnRpbF9tcxgCIAEoAxIPCgdwZW5kaW5nGAMgASgEInUKDkhpc3RvcnlSZXF1ZXN0EiQKBWFjdG9yGAEgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDQoFYWZ0ZXIYAiABKAQSDQoFbGltaXQYAyABKA0SDwoHd2FpdF9tcxgEIAEoDRIOCgZpc19vd24YBSABKAgiigEKD0hpc3RvcnlSZXNwb25zZRIpCgZldmVudHMYASADKAsyGS5jcmR0bWVzaC52MS5IaXN0b3J5RXZlbnQSDAoEbGlmZRgCIAEoBBIMCgRsYXN0GAMgASgEEjAKCWJlZ2lubmluZxgEIAEoCzIdLmNyZHRtZXNoLnYxLkhpc3RvcnlCZWdpbm5pbmcifwoMSGlzdG9yeUV2ZW50Eg0KBXBsYWNlGAEgASgEEg0KBWF0X21zGAIgASgDEg4KBmNhbGxlchgDIAEoCRIOCgZhY3Rpb24YBCABKAkSDAoEbmFtZRgFIAEoCRIjCgV2YWx1ZRgGIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkihwEKDlB1Ymxpc2hSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgV0b3BpYxgCIAEoCRIjCgV2YWx1ZRgDIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSDAoEa2VlcBgEIAEoCBIUCgxvcGVyYXRpb25faWQYBSABKAkSDQoFd3JpdGUYBiABKAkiIAoPUHVibGlzaFJlc3BvbnNlEg0KBXdyaXRlGAEgASgJIt8BCgxDb25zdW1lQmF0Y2gSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJEgwKBG5hbWUYAyABKAkSIQoFdGFrZW4YBCADKAsyEi5jcmR0bWVzaC52MS5UYWtlbhIVCg10YWtlc19iYXRjaGVzGAUgASgIEhAKCGluX29yZGVyGAYgASgIEhgKEGhhc19hbnN3ZXJlZF9hbGwYByABKAgSEAoIcHJlZmV0Y2gYCCABKA0SGAoQcmV0dXJuc19tZXNzYWdlcxgJIAEoCBIQCghyZXR1cm5lZBgKIAMoBCJdCgVUYWtlbhIKCgJpZBgBIAEoBBIVCghyZWplY3RlZBgCIAEoCUgAiAEBEiQKBmFuc3dlchgDIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnlCCwoJX3JlamVjdGVkIrgBCgtLZXB0TWVzc2FnZRIKCgJpZBgBIAEoBBIjCgV2YWx1ZRgCIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSKAoJcHVibGlzaGVyGAMgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSFAoMb3BlcmF0aW9uX2lkGAQgASgJEiYKBG1vcmUYBSADKAsyGC5jcmR0bWVzaC52MS5LZXB0TWVzc2FnZRIQCghyZWNhbGxlZBgGIAMoBCJIChlDcmVhdGVTdWJzY3JpcHRpb25SZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgV0b3BpYxgCIAEoCRIMCgRuYW1lGAMgASgJIi0KGkNyZWF0ZVN1YnNjcmlwdGlvblJlc3BvbnNlEg8KB2NyZWF0ZWQYASABKAgiQQoSVW5zdWJzY3JpYmVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgV0b3BpYxgCIAEoCRIMCgRuYW1lGAMgASgJIiQKE1Vuc3Vic2NyaWJlUmVzcG9uc2USDQoFZm91bmQYASABKAgiRwoLUmVsZWFzZVBhZ2USEAoIcmVmdXNhbHMYASADKAkSJgoFaXRlbXMYAiADKAsyFy5jcmR0bWVzaC52MS5TdG9yZWRJdGVtIvYBCgpTdG9yZWRJdGVtEgwKBGtpbmQYASABKAkSJAoFYWN0b3IYAiABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBIOCgZhY3Rpb24YAyABKAkSIwoFdmFsdWUYBCABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EhEKCWRhdGFfdHlwZRgFIAEoCRImCgpjcmR0X3ZhbHVlGAYgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKaXNfb3V0Y29tZRgHIAEoCBIwCg9kZWNsYXJlZF9maWVsZHMYCCABKAsyFy5jcmR0bWVzaC52MS5GaWVsZFBhdGhzIiEKEExpc3RDYWxsc1JlcXVlc3QSDQoFbGltaXQYASABKA0iSAoRTGlzdENhbGxzUmVzcG9uc2USJAoFY2FsbHMYASADKAsyFS5jcmR0bWVzaC52MS5PcGVuQ2FsbBINCgVjb3VudBgCIAEoBCJ+CghPcGVuQ2FsbBIkCgVhY3RvchgBIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgCIAEoCRINCgVwaGFzZRgDIAEoCRIMCgRub2RlGAQgASgJEg4KBmNhbGxlchgFIAEoCRIPCgdsZWZ0X21zGAYgASgDMpkOCgZBY3RvcnMSQwoIUmVnaXN0ZXISGi5zcGF3bi5SZWdpc3RyYXRpb25SZXF1ZXN0Ghsuc3Bhd24uUmVnaXN0cmF0aW9uUmVzcG9uc2USMgoFU3Bhd24SEy5zcGF3bi5TcGF3blJlcXVlc3QaFC5zcGF3bi5TcGF3blJlc3BvbnNlEj4KBVdhdGNoEhguc3Bhd24uSW52b2NhdGlvblJlcXVlc3QaGS5zcGF3bi5JbnZvY2F0aW9uUmVzcG9uc2UwARJNCgZEZWxldGUSIC5jcmR0bWVzaC52MS5EZWxldGVBY3RvcnNSZXF1ZXN0GiEuY3JkdG1lc2gudjEuRGVsZXRlQWN0b3JzUmVzcG9uc2USRwoEU3RvcBIeLmNyZHRtZXNoLnYxLlN0b3BBY3RvcnNSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuU3RvcEFjdG9yc1Jlc3BvbnNlEkkKCVN1YnNjcmliZRIdLmNyZHRtZXNoLnYxLlN1YnNjcmliZVJlcXVlc3QaGy5jcmR0bWVzaC52MS5DaGFubmVsTWVzc2FnZTABEkQKB1B1Ymxpc2gSGy5jcmR0bWVzaC52MS5QdWJsaXNoUmVxdWVzdBocLmNyZHRtZXNoLnYxLlB1Ymxpc2hSZXNwb25zZRJCCgdDb25zdW1lEhkuY3JkdG1lc2gudjEuQ29uc3VtZUJhdGNoGhguY3JkdG1lc2gudjEuS2VwdE1lc3NhZ2UoATABEmUKEkNyZWF0ZVN1YnNjcmlwdGlvbhImLmNyZHRtZXNoLnYxLkNyZWF0ZVN1YnNjcmlwdGlvblJlcXVlc3QaJy5jcmR0bWVzaC52MS5DcmVhdGVTdWJzY3JpcHRpb25SZXNwb25zZRJQCgtVbnN1YnNjcmliZRIfLmNyZHRtZXNoLnYxLlVuc3Vic2NyaWJlUmVxdWVzdBogLmNyZHRtZXNoLnYxLlVuc3Vic2NyaWJlUmVzcG9uc2USPQoGSW52b2tlEhguc3Bhd24uSW52b2NhdGlvblJlcXVlc3QaGS5zcGF3bi5JbnZvY2F0aW9uUmVzcG9uc2USQwoMSW52b2tlU3RyZWFtEhYuY3JkdG1lc2gudjEuQ2FsbEJhdGNoGhcuY3JkdG1lc2gudjEuUmVwbHlCYXRjaCgBMAESPgoFUHJvYmUSGS5jcmR0bWVzaC52MS5Qcm9iZVJlcXVlc3QaGi5jcmR0bWVzaC52MS5Qcm9iZVJlc3BvbnNlEkcKBExpc3QSHi5jcmR0bWVzaC52MS5MaXN0QWN0b3JzUmVxdWVzdBofLmNyZHRtZXNoLnYxLkxpc3RBY3RvcnNSZXNwb25zZRJECgdIaXN0b3J5EhsuY3JkdG1lc2gudjEuSGlzdG9yeVJlcXVlc3QaHC5jcmR0bWVzaC52MS5IaXN0b3J5UmVzcG9uc2USTgoRUmVidWlsZFByb2plY3Rpb24SGy5jcmR0bWVzaC52MS5SZWJ1aWxkUmVxdWVzdBocLmNyZHRtZXNoLnYxLlJlYnVpbGRQcm9ncmVzcxI1CgNKb2ISFy5jcmR0bWVzaC52MS5Kb2JSZXF1ZXN0GhUuY3JkdG1lc2gudjEuSm9iU3RhdGUSRgoFQ2FsbHMSHS5jcmR0bWVzaC52MS5MaXN0Q2FsbHNSZXF1ZXN0Gh4uY3JkdG1lc2gudjEuTGlzdENhbGxzUmVzcG9uc2USUgoJS2VwdENhbGxzEiEuY3JkdG1lc2gudjEuTGlzdEtlcHRDYWxsc1JlcXVlc3QaIi5jcmR0bWVzaC52MS5MaXN0S2VwdENhbGxzUmVzcG9uc2USRQoKUmV0cnlDYWxscxIYLmNyZHRtZXNoLnYxLktlcHRDYWxsSWRzGh0uY3JkdG1lc2gudjEuS2VwdENhbGxzQ2hhbmdlZBJECglEcm9wQ2FsbHMSGC5jcmR0bWVzaC52MS5LZXB0Q2FsbElkcxodLmNyZHRtZXNoLnYxLktlcHRDYWxsc0NoYW5nZWQSTQoKRm9yZ2V0U2l0ZRIeLmNyZHRtZXNoLnYxLkZvcmdldFNpdGVSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuRm9yZ2V0U2l0ZVJlc3BvbnNlEk0KCkNhbmNlbENhbGwSHi5jcmR0bWVzaC52MS5DYW5jZWxDYWxsUmVxdWVzdBofLmNyZHRtZXNoLnYxLkNhbmNlbENhbGxSZXNwb25zZRJHCghTY2hlZHVsZRIcLmNyZHRtZXNoLnYxLlNjaGVkdWxlUmVxdWVzdBodLmNyZHRtZXNoLnYxLlNjaGVkdWxlUmVzcG9uc2USRgoMQ2hlY2tSZWxlYXNlEhouc3Bhd24uUmVnaXN0cmF0aW9uUmVxdWVzdBoYLmNyZHRtZXNoLnYxLlJlbGVhc2VQYWdlMAEySgoJQWN0b3JIb3N0Ej0KB0Nvbm5lY3QSFi5jcmR0bWVzaC52MS5Ib3N0QmF0Y2gaFi5jcmR0bWVzaC52MS5UdXJuQmF0Y2goATABYgZwcm90bzM", [file_crdtmesh_v1_kept_calls, file_crdtmesh_v1_values, file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
+  fileDesc("ChhjcmR0bWVzaC92MS9hY3RvcnMucHJvdG8SC2NyZHRtZXNoLnYxInEKB0JpbmRpbmcSDgoGaGFuZGxlGAEgASgNEiYKBWFjdG9yGAIgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWRIABIQCgZhY3Rpb24YAyABKAlIABISCgh0eXBlX3VybBgEIAEoCUgAQggKBnRhcmdldCL2AQoJQ2FsbEJhdGNoEiYKCGJpbmRpbmdzGAEgAygLMhQuY3JkdG1lc2gudjEuQmluZGluZxIKCgJpZBgCIAMoBBINCgVhY3RvchgDIAMoDRIOCgZhY3Rpb24YBCADKA0SEAoIdHlwZV91cmwYBSADKA0SDwoHcGF5bG9hZBgGIAMoDBISCgp0aW1lb3V0X21zGAcgAygNEiYKBmV4dHJhcxgIIAMoCzIWLmNyZHRtZXNoLnYxLkNhbGxFeHRyYRIRCgljYW5jZWxsZWQYCSADKAQSDAoEcGFydBgKIAEoDBIWCg5oYXNfbW9yZV9wYXJ0cxgLIAEoCCIOCgxQcm9iZVJlcXVlc3QiIAoNUHJvYmVSZXNwb25zZRIPCgdwcm9ibGVtGAEgASgJIqcBCglDYWxsRXh0cmESCgoCaWQYASABKAQSNgoIbWV0YWRhdGEYAiADKAsyJC5jcmR0bWVzaC52MS5DYWxsRXh0cmEuTWV0YWRhdGFFbnRyeRIlCgZjYWxsZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEitQEKClJlcGx5QmF0Y2gSJgoIYmluZGluZ3MYASADKAsyFC5jcmR0bWVzaC52MS5CaW5kaW5nEgoKAmlkGAIgAygEEhAKCHR5cGVfdXJsGAMgAygNEg8KB3BheWxvYWQYBCADKAwSKgoIZmFpbHVyZXMYBSADKAsyGC5jcmR0bWVzaC52MS5DYWxsRmFpbHVyZRIMCgRwYXJ0GAYgASgMEhYKDmhhc19tb3JlX3BhcnRzGAcgASgIIogBCgtDYWxsRmFpbHVyZRIKCgJpZBgBIAEoBBIkCgRjb2RlGAIgASgOMhYuY3JkdG1lc2gudjEuRXJyb3JDb2RlEiUKB291dGNvbWUYAyABKA4yFC5jcmR0bWVzaC52MS5PdXRjb21lEg8KB21lc3NhZ2UYBCABKAkSDwoHcmVmdXNhbBgFIAEoCSLhBAoJSG9zdEJhdGNoEiwKCHJlZ2lzdGVyGAEgASgLMhouc3Bhd24uUmVnaXN0cmF0aW9uUmVxdWVzdBImCghiaW5kaW5ncxgCIAMoCzIULmNyZHRtZXNoLnYxLkJpbmRpbmcSDAoEdHVybhgDIAMoBBIQCgh0eXBlX3VybBgEIAMoDRIPCgdwYXlsb2FkGAUgAygMEhEKCW11dGF0aW9ucxgGIAMoDBIqCghmYWlsdXJlcxgHIAMoCzIYLmNyZHRtZXNoLnYxLlR1cm5GYWlsdXJlEikKB2VmZmVjdHMYCCADKAsyGC5jcmR0bWVzaC52MS5UdXJuRWZmZWN0cxIPCgdsZWF2aW5nGAkgASgIEioKB3NjaGVtYXMYCiADKAsyGS5jcmR0bWVzaC52MS5BY3Rpb25TY2hlbWESIwoFc3RlcHMYCyADKAsyFC5jcmR0bWVzaC52MS5Kb2JTdGVwEhEKCWZpbmlzaGluZxgMIAEoCBIQCghub2RlX3BpZBgUIAEoDRIVCg1yZXR1cm5zX3R1cm5zGA0gASgIEj8KDXN0YXRlX2Zvcm1hdHMYKCADKAsyKC5jcmR0bWVzaC52MS5Ib3N0QmF0Y2guU3RhdGVGb3JtYXRzRW50cnkSFgoOcmVwb3J0c19zdGFydHMYHiABKAgSDwoHc3RhcnRlZBgfIAEoDRIPCgdidXN5X3VzGCAgASgEEhUKDWFwcGxpZXNfcGFydHMYMiABKAgaMwoRU3RhdGVGb3JtYXRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJ4CgxBY3Rpb25TY2hlbWESDQoFYWN0b3IYASABKAkSDgoGYWN0aW9uGAIgASgJEhAKCGFyZ3VtZW50GAMgASgJEg4KBmFuc3dlchgEIAEoCRIPCgdzdW1tYXJ5GAUgASgJEhYKDnJlYWRzX3JlcXVlc3RzGAYgASgIIoICCgtUdXJuRWZmZWN0cxIMCgR0dXJuGAEgASgEEicKBXN0YXRlGAIgASgLMhguc3Bhd24uYWN0b3JzLkFjdG9yU3RhdGUSIQoId29ya2Zsb3cYAyABKAsyDy5zcGF3bi5Xb3JrZmxvdxIpCgZldmVudHMYBCADKAsyGS5jcmR0bWVzaC52MS5FbWl0dGVkRXZlbnQSMAoJYmVnaW5uaW5nGAUgASgLMh0uY3JkdG1lc2gudjEuSGlzdG9yeUJlZ2lubmluZxIXCg9rZWVwc19icm9hZGNhc3QYBiABKAgSDwoHYW5zd2VycxgHIAEoCRISCgppc19yZXdyaXRlGAggASgIIkEKDEVtaXR0ZWRFdmVudBIMCgRuYW1lGAEgASgJEiMKBXZhbHVlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueSJGChBIaXN0b3J5QmVnaW5uaW5nEg0KBXBsYWNlGAEgASgEEiMKBXN0YXRlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueSKmAQoLVHVybkZhaWx1cmUSDAoEdHVybhgBIAEoBBIPCgdtZXNzYWdlGAIgASgJEhYKDnVua25vd25fYWN0aW9uGAMgASgIEg8KB3JlZnVzYWwYBCABKAkSEQoJdHJhY2ViYWNrGAUgASgJEhAKCGlzX2ZpbmFsGAYgASgIEhMKC2lzX3JldHVybmVkGAwgASgIEhUKDWlzX3VucmVhZGFibGUYByABKAgivQQKCVR1cm5CYXRjaBIvCgpyZWdpc3RlcmVkGAEgASgLMhsuc3Bhd24uUmVnaXN0cmF0aW9uUmVzcG9uc2USJgoIYmluZGluZ3MYAiADKAsyFC5jcmR0bWVzaC52MS5CaW5kaW5nEigKBnN0YXRlcxgDIAMoCzIYLmNyZHRtZXNoLnYxLlN0YXRlVXBkYXRlEgwKBHR1cm4YBCADKAQSDQoFYWN0b3IYBSADKA0SDgoGYWN0aW9uGAYgAygNEhAKCHR5cGVfdXJsGAcgAygNEg8KB3BheWxvYWQYCCADKAwSEgoKdGltZW91dF9tcxgJIAMoDRImCgZleHRyYXMYCiADKAsyFi5jcmR0bWVzaC52MS5UdXJuRXh0cmESEQoJY2FuY2VsbGVkGAsgAygEEhAKCHJlbGVhc2VkGAwgAygNEhMKC2lzX2NvbmZsaWN0GA0gASgIEg8KB25vdGljZXMYDiADKAkSDAoEbGVmdBgPIAEoCBIMCgRub2RlGBAgASgJEhUKDXNodXR0aW5nX2Rvd24YESABKAgSEAoIcmVjYWxsZWQYEiADKAQSFQoNa25vd3NfcmVuYW1lcxgUIAEoCBI0CgdhbGlhc2VzGBUgAygLMiMuY3JkdG1lc2gudjEuVHVybkJhdGNoLkFsaWFzZXNFbnRyeRIUCgx3YW50c19yZXBvcnQYHiABKAgaLgoMQWxpYXNlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEi6wEKCVR1cm5FeHRyYRIMCgR0dXJuGAEgASgEEjYKCG1ldGFkYXRhGAIgAygLMiQuY3JkdG1lc2gudjEuVHVybkV4dHJhLk1ldGFkYXRhRW50cnkSJQoGY2FsbGVyGAMgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSEQoJaXNfcXVldWVkGAQgASgIEi0KDG90aGVyX2ZpZWxkcxgFIAEoCzIXLmNyZHRtZXNoLnYxLkZpZWxkUGF0aHMaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIhsKCkZpZWxkUGF0aHMSDQoFcGF0aHMYASADKAkiygEKC1N0YXRlVXBkYXRlEg0KBWFjdG9yGAEgASgNEiMKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWVIABIlCgNzZXQYAyABKAsyFi5jcmR0bWVzaC52MS5TZXRDaGFuZ2VIABIqCgZvcGFxdWUYBCABKAsyGC5zcGF3bi5hY3RvcnMuQWN0b3JTdGF0ZUgAEioKBXBhcnRzGAUgASgLMhkuY3JkdG1lc2gudjEuQ2hhbmdlZFBhcnRzSABCCAoGdXBkYXRlIlEKCVNldENoYW5nZRIgCgVhZGRlZBgBIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGESIgoHcmVtb3ZlZBgCIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGEiOQoMQ2hhbmdlZFBhcnRzEikKB29iamVjdHMYASADKAsyGC5jcmR0bWVzaC52MS5DaGFuZ2VkS2V5cyKnAQoLQ2hhbmdlZEtleXMSDAoEcGF0aBgBIAMoCRI2CgdjaGFuZ2VkGAIgAygLMiUuY3JkdG1lc2gudjEuQ2hhbmdlZEtleXMuQ2hhbmdlZEVudHJ5Eg8KB3JlbW92ZWQYAyADKAkaQQoMQ2hhbmdlZEVudHJ5EgsKA2tleRgBIAEoCRIgCgV2YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGE6AjgBIrUDCgpTdHJlYW1JdGVtEg4KBmlzX2VuZBgBIAEoCBIjCgV2YWx1ZRgCIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSIgoEbW9yZRgDIAMoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSNQoHaGVhZGVycxgEIAMoCzIkLmNyZHRtZXNoLnYxLlN0cmVhbUl0ZW0uSGVhZGVyc0VudHJ5EjcKCHRyYWlsZXJzGAUgAygLMiUuY3JkdG1lc2gudjEuU3RyZWFtSXRlbS5UcmFpbGVyc0VudHJ5EicKBnN0YXR1cxgGIAEoCzIXLmNyZHRtZXNoLnYxLkNhbGxTdGF0dXMSJQoHb3V0Y29tZRgHIAEoDjIULmNyZHRtZXNoLnYxLk91dGNvbWUSFgoOcmVhZHNfcmVxdWVzdHMYCCABKAgSFQoNd2FudHNfcmVxdWVzdBgJIAEoCBouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ARovCg1UcmFpbGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiUgoKQ2FsbFN0YXR1cxIMCgRjb2RlGAEgASgFEg8KB21lc3NhZ2UYAiABKAkSJQoHZGV0YWlscxgDIAMoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkimAEKC1JlZnVzYWxJbmZvEg4KBnJlYXNvbhgBIAEoCRIOCgZkb21haW4YAiABKAkSOAoIbWV0YWRhdGEYAyADKAsyJi5jcmR0bWVzaC52MS5SZWZ1c2FsSW5mby5NZXRhZGF0YUVudHJ5Gi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI8ChNEZWxldGVBY3RvcnNSZXF1ZXN0EiUKBmFjdG9ycxgBIAMoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkIiUKFERlbGV0ZUFjdG9yc1Jlc3BvbnNlEg0KBWZvdW5kGAEgAygIIjoKEVN0b3BBY3RvcnNSZXF1ZXN0EiUKBmFjdG9ycxgBIAMoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkIiUKElN0b3BBY3RvcnNSZXNwb25zZRIPCgdzdG9wcGVkGAEgAygIIjEKEFN1YnNjcmliZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJIm8KDkNoYW5uZWxNZXNzYWdlEg4KBmxhZ2dlZBgBIAEoBBIjCgV2YWx1ZRgCIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSKAoJcHVibGlzaGVyGAMgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQiIwoRTGlzdEFjdG9yc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJIjwKEkxpc3RBY3RvcnNSZXNwb25zZRImCgZhY3RvcnMYASADKAsyFi5jcmR0bWVzaC52MS5BY3RvckluZm8isQIKCUFjdG9ySW5mbxIhCgJpZBgBIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEhIKCnN0YXRlX3R5cGUYAiABKAkSDwoHYWN0aW9ucxgDIAMoCRINCgVub2RlcxgEIAMoCRInCgV0aW1lcxgFIAMoCzIYLmNyZHRtZXNoLnYxLkFjdGlvblRpbWVzEioKB3NjaGVtYXMYBiADKAsyGS5jcmR0bWVzaC52MS5BY3Rpb25TY2hlbWESDAoEbG9zdBgHIAMoCRIUCgxzdGF0ZV9maWVsZHMYDCADKAkSEwoLb3RoZXJfbmFtZXMYFCADKAkSEwoLc3RvcmVkX25hbWUYFSABKAkSEwoLaXNfdGVtcGxhdGUYFiABKAgSFQoNc3RhdGVfZm9ybWF0cxgXIAMoCSJNCgtBY3Rpb25UaW1lcxIOCgZhY3Rpb24YASABKAkSDQoFY2FsbHMYAiABKAQSDgoGZmFpbGVkGAMgASgEEg8KB3NlY29uZHMYBCABKAEiNwoHSm9iU3RlcBIMCgR0dXJuGAEgASgEEhAKCGZyYWN0aW9uGAIgASgBEgwKBHRleHQYAyABKAkiawoKSm9iUmVxdWVzdBIKCgJpZBgBIAEoCRIMCgRzZWVuGAIgASgJEg8KB3dhaXRfbXMYAyABKA0SDgoGY2FuY2VsGAQgASgIEhEKCXVudGlsX2VuZBgFIAEoCBIPCgdhdF9vbmNlGAYgASgIIo8CCghKb2JTdGF0ZRIKCgJpZBgBIAEoCRIkCgVhY3RvchgCIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgDIAEoCRINCgVwaGFzZRgEIAEoCRIMCgRub2RlGAUgASgJEhAKCGZyYWN0aW9uGAYgASgBEgwKBHRleHQYByABKAkSDwoHdmVyc2lvbhgIIAEoCRIkCgZhbnN3ZXIYCSABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EikKB2ZhaWx1cmUYCiABKAsyGC5jcmR0bWVzaC52MS5DYWxsRmFpbHVyZRIPCgdhdHRlbXB0GAsgASgNEhEKCXRyYWNlYmFjaxgMIAEoCSJXCg5SZWJ1aWxkUmVxdWVzdBIkCgVhY3RvchgBIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg0KBWZvcmNlGAIgASgIEhAKCHVudGlsX21zGAMgASgDIksKD1JlYnVpbGRQcm9ncmVzcxIVCg1pc19wcm9qZWN0aW9uGAEgASgIEhAKCHVudGlsX21zGAIgASgDEg8KB3BlbmRpbmcYAyABKAQidQoOSGlzdG9yeVJlcXVlc3QSJAoFYWN0b3IYASABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBINCgVhZnRlchgCIAEoBBINCgVsaW1pdBgDIAEoDRIPCgd3YWl0X21zGAQgASgNEg4KBmlzX293bhgFIAEoCCKKAQoPSGlzdG9yeVJlc3BvbnNlEikKBmV2ZW50cxgBIAMoCzIZLmNyZHRtZXNoLnYxLkhpc3RvcnlFdmVudBIMCgRsaWZlGAIgASgEEgwKBGxhc3QYAyABKAQSMAoJYmVnaW5uaW5nGAQgASgLMh0uY3JkdG1lc2gudjEuSGlzdG9yeUJlZ2lubmluZyJ/CgxIaXN0b3J5RXZlbnQSDQoFcGxhY2UYASABKAQSDQoFYXRfbXMYAiABKAMSDgoGY2FsbGVyGAMgASgJEg4KBmFjdGlvbhgEIAEoCRIMCgRuYW1lGAUgASgJEiMKBXZhbHVlGAYgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueSKHAQoOUHVibGlzaFJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJEiMKBXZhbHVlGAMgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIMCgRrZWVwGAQgASgIEhQKDG9wZXJhdGlvbl9pZBgFIAEoCRINCgV3cml0ZRgGIAEoCSIgCg9QdWJsaXNoUmVzcG9uc2USDQoFd3JpdGUYASABKAki3wEKDENvbnN1bWVCYXRjaBIOCgZzeXN0ZW0YASABKAkSDQoFdG9waWMYAiABKAkSDAoEbmFtZRgDIAEoCRIhCgV0YWtlbhgEIAMoCzISLmNyZHRtZXNoLnYxLlRha2VuEhUKDXRha2VzX2JhdGNoZXMYBSABKAgSEAoIaW5fb3JkZXIYBiABKAgSGAoQaGFzX2Fuc3dlcmVkX2FsbBgHIAEoCBIQCghwcmVmZXRjaBgIIAEoDRIYChByZXR1cm5zX21lc3NhZ2VzGAkgASgIEhAKCHJldHVybmVkGAogAygEIl0KBVRha2VuEgoKAmlkGAEgASgEEhUKCHJlamVjdGVkGAIgASgJSACIAQESJAoGYW5zd2VyGAMgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueUILCglfcmVqZWN0ZWQiuAEKC0tlcHRNZXNzYWdlEgoKAmlkGAEgASgEEiMKBXZhbHVlGAIgASgLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIoCglwdWJsaXNoZXIYAyABKAsyFS5zcGF3bi5hY3RvcnMuQWN0b3JJZBIUCgxvcGVyYXRpb25faWQYBCABKAkSJgoEbW9yZRgFIAMoCzIYLmNyZHRtZXNoLnYxLktlcHRNZXNzYWdlEhAKCHJlY2FsbGVkGAYgAygEIkgKGUNyZWF0ZVN1YnNjcmlwdGlvblJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJEgwKBG5hbWUYAyABKAkiLQoaQ3JlYXRlU3Vic2NyaXB0aW9uUmVzcG9uc2USDwoHY3JlYXRlZBgBIAEoCCJBChJVbnN1YnNjcmliZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXRvcGljGAIgASgJEgwKBG5hbWUYAyABKAkiJAoTVW5zdWJzY3JpYmVSZXNwb25zZRINCgVmb3VuZBgBIAEoCCJHCgtSZWxlYXNlUGFnZRIQCghyZWZ1c2FscxgBIAMoCRImCgVpdGVtcxgCIAMoCzIXLmNyZHRtZXNoLnYxLlN0b3JlZEl0ZW0i9gEKClN0b3JlZEl0ZW0SDAoEa2luZBgBIAEoCRIkCgVhY3RvchgCIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgDIAEoCRIjCgV2YWx1ZRgEIAEoCzIULmdvb2dsZS5wcm90b2J1Zi5BbnkSEQoJZGF0YV90eXBlGAUgASgJEiYKCmNyZHRfdmFsdWUYBiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgppc19vdXRjb21lGAcgASgIEjAKD2RlY2xhcmVkX2ZpZWxkcxgIIAEoCzIXLmNyZHRtZXNoLnYxLkZpZWxkUGF0aHMiIQoQTGlzdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDSJIChFMaXN0Q2FsbHNSZXNwb25zZRIkCgVjYWxscxgBIAMoCzIVLmNyZHRtZXNoLnYxLk9wZW5DYWxsEg0KBWNvdW50GAIgASgEIn4KCE9wZW5DYWxsEiQKBWFjdG9yGAEgASgLMhUuc3Bhd24uYWN0b3JzLkFjdG9ySWQSDgoGYWN0aW9uGAIgASgJEg0KBXBoYXNlGAMgASgJEgwKBG5vZGUYBCABKAkSDgoGY2FsbGVyGAUgASgJEg8KB2xlZnRfbXMYBiABKAMymQ4KBkFjdG9ycxJDCghSZWdpc3RlchIaLnNwYXduLlJlZ2lzdHJhdGlvblJlcXVlc3QaGy5zcGF3bi5SZWdpc3RyYXRpb25SZXNwb25zZRIyCgVTcGF3bhITLnNwYXduLlNwYXduUmVxdWVzdBoULnNwYXduLlNwYXduUmVzcG9uc2USPgoFV2F0Y2gSGC5zcGF3bi5JbnZvY2F0aW9uUmVxdWVzdBoZLnNwYXduLkludm9jYXRpb25SZXNwb25zZTABEk0KBkRlbGV0ZRIgLmNyZHRtZXNoLnYxLkRlbGV0ZUFjdG9yc1JlcXVlc3QaIS5jcmR0bWVzaC52MS5EZWxldGVBY3RvcnNSZXNwb25zZRJHCgRTdG9wEh4uY3JkdG1lc2gudjEuU3RvcEFjdG9yc1JlcXVlc3QaHy5jcmR0bWVzaC52MS5TdG9wQWN0b3JzUmVzcG9uc2USSQoJU3Vic2NyaWJlEh0uY3JkdG1lc2gudjEuU3Vic2NyaWJlUmVxdWVzdBobLmNyZHRtZXNoLnYxLkNoYW5uZWxNZXNzYWdlMAESRAoHUHVibGlzaBIbLmNyZHRtZXNoLnYxLlB1Ymxpc2hSZXF1ZXN0GhwuY3JkdG1lc2gudjEuUHVibGlzaFJlc3BvbnNlEkIKB0NvbnN1bWUSGS5jcmR0bWVzaC52MS5Db25zdW1lQmF0Y2gaGC5jcmR0bWVzaC52MS5LZXB0TWVzc2FnZSgBMAESZQoSQ3JlYXRlU3Vic2NyaXB0aW9uEiYuY3JkdG1lc2gudjEuQ3JlYXRlU3Vic2NyaXB0aW9uUmVxdWVzdBonLmNyZHRtZXNoLnYxLkNyZWF0ZVN1YnNjcmlwdGlvblJlc3BvbnNlElAKC1Vuc3Vic2NyaWJlEh8uY3JkdG1lc2gudjEuVW5zdWJzY3JpYmVSZXF1ZXN0GiAuY3JkdG1lc2gudjEuVW5zdWJzY3JpYmVSZXNwb25zZRI9CgZJbnZva2USGC5zcGF3bi5JbnZvY2F0aW9uUmVxdWVzdBoZLnNwYXduLkludm9jYXRpb25SZXNwb25zZRJDCgxJbnZva2VTdHJlYW0SFi5jcmR0bWVzaC52MS5DYWxsQmF0Y2gaFy5jcmR0bWVzaC52MS5SZXBseUJhdGNoKAEwARI+CgVQcm9iZRIZLmNyZHRtZXNoLnYxLlByb2JlUmVxdWVzdBoaLmNyZHRtZXNoLnYxLlByb2JlUmVzcG9uc2USRwoETGlzdBIeLmNyZHRtZXNoLnYxLkxpc3RBY3RvcnNSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuTGlzdEFjdG9yc1Jlc3BvbnNlEkQKB0hpc3RvcnkSGy5jcmR0bWVzaC52MS5IaXN0b3J5UmVxdWVzdBocLmNyZHRtZXNoLnYxLkhpc3RvcnlSZXNwb25zZRJOChFSZWJ1aWxkUHJvamVjdGlvbhIbLmNyZHRtZXNoLnYxLlJlYnVpbGRSZXF1ZXN0GhwuY3JkdG1lc2gudjEuUmVidWlsZFByb2dyZXNzEjUKA0pvYhIXLmNyZHRtZXNoLnYxLkpvYlJlcXVlc3QaFS5jcmR0bWVzaC52MS5Kb2JTdGF0ZRJGCgVDYWxscxIdLmNyZHRtZXNoLnYxLkxpc3RDYWxsc1JlcXVlc3QaHi5jcmR0bWVzaC52MS5MaXN0Q2FsbHNSZXNwb25zZRJSCglLZXB0Q2FsbHMSIS5jcmR0bWVzaC52MS5MaXN0S2VwdENhbGxzUmVxdWVzdBoiLmNyZHRtZXNoLnYxLkxpc3RLZXB0Q2FsbHNSZXNwb25zZRJFCgpSZXRyeUNhbGxzEhguY3JkdG1lc2gudjEuS2VwdENhbGxJZHMaHS5jcmR0bWVzaC52MS5LZXB0Q2FsbHNDaGFuZ2VkEkQKCURyb3BDYWxscxIYLmNyZHRtZXNoLnYxLktlcHRDYWxsSWRzGh0uY3JkdG1lc2gudjEuS2VwdENhbGxzQ2hhbmdlZBJNCgpGb3JnZXRTaXRlEh4uY3JkdG1lc2gudjEuRm9yZ2V0U2l0ZVJlcXVlc3QaHy5jcmR0bWVzaC52MS5Gb3JnZXRTaXRlUmVzcG9uc2USTQoKQ2FuY2VsQ2FsbBIeLmNyZHRtZXNoLnYxLkNhbmNlbENhbGxSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuQ2FuY2VsQ2FsbFJlc3BvbnNlEkcKCFNjaGVkdWxlEhwuY3JkdG1lc2gudjEuU2NoZWR1bGVSZXF1ZXN0Gh0uY3JkdG1lc2gudjEuU2NoZWR1bGVSZXNwb25zZRJGCgxDaGVja1JlbGVhc2USGi5zcGF3bi5SZWdpc3RyYXRpb25SZXF1ZXN0GhguY3JkdG1lc2gudjEuUmVsZWFzZVBhZ2UwATJKCglBY3Rvckhvc3QSPQoHQ29ubmVjdBIWLmNyZHRtZXNoLnYxLkhvc3RCYXRjaBoWLmNyZHRtZXNoLnYxLlR1cm5CYXRjaCgBMAFiBnByb3RvMw", [file_crdtmesh_v1_kept_calls, file_crdtmesh_v1_values, file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
 
 /**
  * Binds a name to a numeric handle on this stream, in this direction. Binding a handle again replaces its name.
@@ -437,6 +437,14 @@ export type HostBatch = Message<"crdtmesh.v1.HostBatch"> & {
    * @generated from field: uint64 busy_us = 32;
    */
   busyUs: bigint;
+
+  /**
+   * With `register`: the host applies `StateUpdate.parts` to maps and documents, and `StateUpdate.set` to every type of
+   * set. Other hosts get changes only for an ORSet, and otherwise the full state.
+   *
+   * @generated from field: bool applies_parts = 50;
+   */
+  appliesParts: boolean;
 };
 
 /**
@@ -919,7 +927,7 @@ export type StateUpdate = Message<"crdtmesh.v1.StateUpdate"> & {
     case: "value";
   } | {
     /**
-     * The changes that other writers have made since the last update.
+     * The elements of a set that may differ from the copy.
      *
      * @generated from field: crdtmesh.v1.SetChange set = 3;
      */
@@ -933,6 +941,14 @@ export type StateUpdate = Message<"crdtmesh.v1.StateUpdate"> & {
      */
     value: ActorState;
     case: "opaque";
+  } | {
+    /**
+     * The keys of a map or document that may differ from the copy.
+     *
+     * @generated from field: crdtmesh.v1.ChangedParts parts = 5;
+     */
+    value: ChangedParts;
+    case: "parts";
   } | { case: undefined; value?: undefined };
 };
 
@@ -964,6 +980,59 @@ export type SetChange = Message<"crdtmesh.v1.SetChange"> & {
  */
 export const SetChangeSchema: GenMessage<SetChange> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_actors, 17);
+
+/**
+ * @generated from message crdtmesh.v1.ChangedParts
+ */
+export type ChangedParts = Message<"crdtmesh.v1.ChangedParts"> & {
+  /**
+   * One for a map. For a document, one for each object that has changed keys.
+   *
+   * @generated from field: repeated crdtmesh.v1.ChangedKeys objects = 1;
+   */
+  objects: ChangedKeys[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.ChangedParts.
+ * Use `create(ChangedPartsSchema)` to create a new message.
+ */
+export const ChangedPartsSchema: GenMessage<ChangedParts> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_actors, 18);
+
+/**
+ * @generated from message crdtmesh.v1.ChangedKeys
+ */
+export type ChangedKeys = Message<"crdtmesh.v1.ChangedKeys"> & {
+  /**
+   * The keys that lead to the object; empty for a map and for the root of a document. Where the copy has no object on
+   * this path, the host first puts an empty one.
+   *
+   * @generated from field: repeated string path = 1;
+   */
+  path: string[];
+
+  /**
+   * Each key with all that the full state has under it.
+   *
+   * @generated from field: map<string, crdtmesh.v1.Data> changed = 2;
+   */
+  changed: { [key: string]: Data };
+
+  /**
+   * Keys that are absent now. The copy may lack them already.
+   *
+   * @generated from field: repeated string removed = 3;
+   */
+  removed: string[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.ChangedKeys.
+ * Use `create(ChangedKeysSchema)` to create a new message.
+ */
+export const ChangedKeysSchema: GenMessage<ChangedKeys> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_actors, 19);
 
 /**
  * The result of one turn of a streaming action. The action is called once per item, with the metadata
@@ -1042,7 +1111,7 @@ export type StreamItem = Message<"crdtmesh.v1.StreamItem"> & {
  * Use `create(StreamItemSchema)` to create a new message.
  */
 export const StreamItemSchema: GenMessage<StreamItem> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 18);
+  messageDesc(file_crdtmesh_v1_actors, 20);
 
 /**
  * The status with which an action failed a call. Wire-compatible with google.rpc.Status.
@@ -1073,7 +1142,7 @@ export type CallStatus = Message<"crdtmesh.v1.CallStatus"> & {
  * Use `create(CallStatusSchema)` to create a new message.
  */
 export const CallStatusSchema: GenMessage<CallStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 19);
+  messageDesc(file_crdtmesh_v1_actors, 21);
 
 /**
  * Why an action refused a call, as one of the details of its status. Wire-compatible with google.rpc.ErrorInfo.
@@ -1106,7 +1175,7 @@ export type RefusalInfo = Message<"crdtmesh.v1.RefusalInfo"> & {
  * Use `create(RefusalInfoSchema)` to create a new message.
  */
 export const RefusalInfoSchema: GenMessage<RefusalInfo> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 20);
+  messageDesc(file_crdtmesh_v1_actors, 22);
 
 /**
  * @generated from message crdtmesh.v1.DeleteActorsRequest
@@ -1125,7 +1194,7 @@ export type DeleteActorsRequest = Message<"crdtmesh.v1.DeleteActorsRequest"> & {
  * Use `create(DeleteActorsRequestSchema)` to create a new message.
  */
 export const DeleteActorsRequestSchema: GenMessage<DeleteActorsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 21);
+  messageDesc(file_crdtmesh_v1_actors, 23);
 
 /**
  * @generated from message crdtmesh.v1.DeleteActorsResponse
@@ -1144,7 +1213,7 @@ export type DeleteActorsResponse = Message<"crdtmesh.v1.DeleteActorsResponse"> &
  * Use `create(DeleteActorsResponseSchema)` to create a new message.
  */
 export const DeleteActorsResponseSchema: GenMessage<DeleteActorsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 22);
+  messageDesc(file_crdtmesh_v1_actors, 24);
 
 /**
  * @generated from message crdtmesh.v1.StopActorsRequest
@@ -1163,7 +1232,7 @@ export type StopActorsRequest = Message<"crdtmesh.v1.StopActorsRequest"> & {
  * Use `create(StopActorsRequestSchema)` to create a new message.
  */
 export const StopActorsRequestSchema: GenMessage<StopActorsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 23);
+  messageDesc(file_crdtmesh_v1_actors, 25);
 
 /**
  * @generated from message crdtmesh.v1.StopActorsResponse
@@ -1182,7 +1251,7 @@ export type StopActorsResponse = Message<"crdtmesh.v1.StopActorsResponse"> & {
  * Use `create(StopActorsResponseSchema)` to create a new message.
  */
 export const StopActorsResponseSchema: GenMessage<StopActorsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 24);
+  messageDesc(file_crdtmesh_v1_actors, 26);
 
 /**
  * @generated from message crdtmesh.v1.SubscribeRequest
@@ -1206,7 +1275,7 @@ export type SubscribeRequest = Message<"crdtmesh.v1.SubscribeRequest"> & {
  * Use `create(SubscribeRequestSchema)` to create a new message.
  */
 export const SubscribeRequestSchema: GenMessage<SubscribeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 25);
+  messageDesc(file_crdtmesh_v1_actors, 27);
 
 /**
  * @generated from message crdtmesh.v1.ChannelMessage
@@ -1239,7 +1308,7 @@ export type ChannelMessage = Message<"crdtmesh.v1.ChannelMessage"> & {
  * Use `create(ChannelMessageSchema)` to create a new message.
  */
 export const ChannelMessageSchema: GenMessage<ChannelMessage> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 26);
+  messageDesc(file_crdtmesh_v1_actors, 28);
 
 /**
  * @generated from message crdtmesh.v1.ListActorsRequest
@@ -1258,7 +1327,7 @@ export type ListActorsRequest = Message<"crdtmesh.v1.ListActorsRequest"> & {
  * Use `create(ListActorsRequestSchema)` to create a new message.
  */
 export const ListActorsRequestSchema: GenMessage<ListActorsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 27);
+  messageDesc(file_crdtmesh_v1_actors, 29);
 
 /**
  * @generated from message crdtmesh.v1.ListActorsResponse
@@ -1275,7 +1344,7 @@ export type ListActorsResponse = Message<"crdtmesh.v1.ListActorsResponse"> & {
  * Use `create(ListActorsResponseSchema)` to create a new message.
  */
 export const ListActorsResponseSchema: GenMessage<ListActorsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 28);
+  messageDesc(file_crdtmesh_v1_actors, 30);
 
 /**
  * @generated from message crdtmesh.v1.ActorInfo
@@ -1364,7 +1433,7 @@ export type ActorInfo = Message<"crdtmesh.v1.ActorInfo"> & {
  * Use `create(ActorInfoSchema)` to create a new message.
  */
 export const ActorInfoSchema: GenMessage<ActorInfo> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 29);
+  messageDesc(file_crdtmesh_v1_actors, 31);
 
 /**
  * Statistics of one action. The numbers are cumulative, so two responses give a rate.
@@ -1400,7 +1469,7 @@ export type ActionTimes = Message<"crdtmesh.v1.ActionTimes"> & {
  * Use `create(ActionTimesSchema)` to create a new message.
  */
 export const ActionTimesSchema: GenMessage<ActionTimes> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 30);
+  messageDesc(file_crdtmesh_v1_actors, 32);
 
 /**
  * @generated from message crdtmesh.v1.JobStep
@@ -1431,7 +1500,7 @@ export type JobStep = Message<"crdtmesh.v1.JobStep"> & {
  * Use `create(JobStepSchema)` to create a new message.
  */
 export const JobStepSchema: GenMessage<JobStep> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 31);
+  messageDesc(file_crdtmesh_v1_actors, 33);
 
 /**
  * @generated from message crdtmesh.v1.JobRequest
@@ -1481,7 +1550,7 @@ export type JobRequest = Message<"crdtmesh.v1.JobRequest"> & {
  * Use `create(JobRequestSchema)` to create a new message.
  */
 export const JobRequestSchema: GenMessage<JobRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 32);
+  messageDesc(file_crdtmesh_v1_actors, 34);
 
 /**
  * @generated from message crdtmesh.v1.JobState
@@ -1567,7 +1636,7 @@ export type JobState = Message<"crdtmesh.v1.JobState"> & {
  * Use `create(JobStateSchema)` to create a new message.
  */
 export const JobStateSchema: GenMessage<JobState> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 33);
+  messageDesc(file_crdtmesh_v1_actors, 35);
 
 /**
  * @generated from message crdtmesh.v1.RebuildRequest
@@ -1598,7 +1667,7 @@ export type RebuildRequest = Message<"crdtmesh.v1.RebuildRequest"> & {
  * Use `create(RebuildRequestSchema)` to create a new message.
  */
 export const RebuildRequestSchema: GenMessage<RebuildRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 34);
+  messageDesc(file_crdtmesh_v1_actors, 36);
 
 /**
  * @generated from message crdtmesh.v1.RebuildProgress
@@ -1631,7 +1700,7 @@ export type RebuildProgress = Message<"crdtmesh.v1.RebuildProgress"> & {
  * Use `create(RebuildProgressSchema)` to create a new message.
  */
 export const RebuildProgressSchema: GenMessage<RebuildProgress> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 35);
+  messageDesc(file_crdtmesh_v1_actors, 37);
 
 /**
  * @generated from message crdtmesh.v1.HistoryRequest
@@ -1677,7 +1746,7 @@ export type HistoryRequest = Message<"crdtmesh.v1.HistoryRequest"> & {
  * Use `create(HistoryRequestSchema)` to create a new message.
  */
 export const HistoryRequestSchema: GenMessage<HistoryRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 36);
+  messageDesc(file_crdtmesh_v1_actors, 38);
 
 /**
  * @generated from message crdtmesh.v1.HistoryResponse
@@ -1716,7 +1785,7 @@ export type HistoryResponse = Message<"crdtmesh.v1.HistoryResponse"> & {
  * Use `create(HistoryResponseSchema)` to create a new message.
  */
 export const HistoryResponseSchema: GenMessage<HistoryResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 37);
+  messageDesc(file_crdtmesh_v1_actors, 39);
 
 /**
  * @generated from message crdtmesh.v1.HistoryEvent
@@ -1768,7 +1837,7 @@ export type HistoryEvent = Message<"crdtmesh.v1.HistoryEvent"> & {
  * Use `create(HistoryEventSchema)` to create a new message.
  */
 export const HistoryEventSchema: GenMessage<HistoryEvent> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 38);
+  messageDesc(file_crdtmesh_v1_actors, 40);
 
 /**
  * @generated from message crdtmesh.v1.PublishRequest
@@ -1816,7 +1885,7 @@ export type PublishRequest = Message<"crdtmesh.v1.PublishRequest"> & {
  * Use `create(PublishRequestSchema)` to create a new message.
  */
 export const PublishRequestSchema: GenMessage<PublishRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 39);
+  messageDesc(file_crdtmesh_v1_actors, 41);
 
 /**
  * @generated from message crdtmesh.v1.PublishResponse
@@ -1835,7 +1904,7 @@ export type PublishResponse = Message<"crdtmesh.v1.PublishResponse"> & {
  * Use `create(PublishResponseSchema)` to create a new message.
  */
 export const PublishResponseSchema: GenMessage<PublishResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 40);
+  messageDesc(file_crdtmesh_v1_actors, 42);
 
 /**
  * @generated from message crdtmesh.v1.ConsumeBatch
@@ -1914,7 +1983,7 @@ export type ConsumeBatch = Message<"crdtmesh.v1.ConsumeBatch"> & {
  * Use `create(ConsumeBatchSchema)` to create a new message.
  */
 export const ConsumeBatchSchema: GenMessage<ConsumeBatch> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 41);
+  messageDesc(file_crdtmesh_v1_actors, 43);
 
 /**
  * @generated from message crdtmesh.v1.Taken
@@ -1945,7 +2014,7 @@ export type Taken = Message<"crdtmesh.v1.Taken"> & {
  * Use `create(TakenSchema)` to create a new message.
  */
 export const TakenSchema: GenMessage<Taken> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 42);
+  messageDesc(file_crdtmesh_v1_actors, 44);
 
 /**
  * @generated from message crdtmesh.v1.KeptMessage
@@ -1997,7 +2066,7 @@ export type KeptMessage = Message<"crdtmesh.v1.KeptMessage"> & {
  * Use `create(KeptMessageSchema)` to create a new message.
  */
 export const KeptMessageSchema: GenMessage<KeptMessage> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 43);
+  messageDesc(file_crdtmesh_v1_actors, 45);
 
 /**
  * @generated from message crdtmesh.v1.CreateSubscriptionRequest
@@ -2026,7 +2095,7 @@ export type CreateSubscriptionRequest = Message<"crdtmesh.v1.CreateSubscriptionR
  * Use `create(CreateSubscriptionRequestSchema)` to create a new message.
  */
 export const CreateSubscriptionRequestSchema: GenMessage<CreateSubscriptionRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 44);
+  messageDesc(file_crdtmesh_v1_actors, 46);
 
 /**
  * @generated from message crdtmesh.v1.CreateSubscriptionResponse
@@ -2045,7 +2114,7 @@ export type CreateSubscriptionResponse = Message<"crdtmesh.v1.CreateSubscription
  * Use `create(CreateSubscriptionResponseSchema)` to create a new message.
  */
 export const CreateSubscriptionResponseSchema: GenMessage<CreateSubscriptionResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 45);
+  messageDesc(file_crdtmesh_v1_actors, 47);
 
 /**
  * @generated from message crdtmesh.v1.UnsubscribeRequest
@@ -2072,7 +2141,7 @@ export type UnsubscribeRequest = Message<"crdtmesh.v1.UnsubscribeRequest"> & {
  * Use `create(UnsubscribeRequestSchema)` to create a new message.
  */
 export const UnsubscribeRequestSchema: GenMessage<UnsubscribeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 46);
+  messageDesc(file_crdtmesh_v1_actors, 48);
 
 /**
  * @generated from message crdtmesh.v1.UnsubscribeResponse
@@ -2091,7 +2160,7 @@ export type UnsubscribeResponse = Message<"crdtmesh.v1.UnsubscribeResponse"> & {
  * Use `create(UnsubscribeResponseSchema)` to create a new message.
  */
 export const UnsubscribeResponseSchema: GenMessage<UnsubscribeResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 47);
+  messageDesc(file_crdtmesh_v1_actors, 49);
 
 /**
  * @generated from message crdtmesh.v1.ReleasePage
@@ -2115,7 +2184,7 @@ export type ReleasePage = Message<"crdtmesh.v1.ReleasePage"> & {
  * Use `create(ReleasePageSchema)` to create a new message.
  */
 export const ReleasePageSchema: GenMessage<ReleasePage> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 48);
+  messageDesc(file_crdtmesh_v1_actors, 50);
 
 /**
  * A state or an item of queued work. Its actor and action have the names that the release uses.
@@ -2181,7 +2250,7 @@ export type StoredItem = Message<"crdtmesh.v1.StoredItem"> & {
  * Use `create(StoredItemSchema)` to create a new message.
  */
 export const StoredItemSchema: GenMessage<StoredItem> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 49);
+  messageDesc(file_crdtmesh_v1_actors, 51);
 
 /**
  * @generated from message crdtmesh.v1.ListCallsRequest
@@ -2200,7 +2269,7 @@ export type ListCallsRequest = Message<"crdtmesh.v1.ListCallsRequest"> & {
  * Use `create(ListCallsRequestSchema)` to create a new message.
  */
 export const ListCallsRequestSchema: GenMessage<ListCallsRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 50);
+  messageDesc(file_crdtmesh_v1_actors, 52);
 
 /**
  * @generated from message crdtmesh.v1.ListCallsResponse
@@ -2224,7 +2293,7 @@ export type ListCallsResponse = Message<"crdtmesh.v1.ListCallsResponse"> & {
  * Use `create(ListCallsResponseSchema)` to create a new message.
  */
 export const ListCallsResponseSchema: GenMessage<ListCallsResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 51);
+  messageDesc(file_crdtmesh_v1_actors, 53);
 
 /**
  * @generated from message crdtmesh.v1.OpenCall
@@ -2275,7 +2344,7 @@ export type OpenCall = Message<"crdtmesh.v1.OpenCall"> & {
  * Use `create(OpenCallSchema)` to create a new message.
  */
 export const OpenCallSchema: GenMessage<OpenCall> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_actors, 52);
+  messageDesc(file_crdtmesh_v1_actors, 54);
 
 /**
  * @generated from service crdtmesh.v1.Actors
