@@ -7,7 +7,6 @@ is encoded and decoded before it is applied, so the method sees exactly what a l
 from __future__ import annotations
 
 import inspect
-import typing
 from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypeVar
@@ -15,6 +14,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from crdtmesh.sdk.actors.checks import Mismatch, is_record
 from crdtmesh.sdk.actors.evolution import EventReader
 from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
+from crdtmesh.sdk.actors.type_aliases import resolved_hints
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
 from crdtmesh.wire import payloads
@@ -124,7 +124,7 @@ def _event_of(method: Any) -> type:
         parameters = list(inspect.signature(method).parameters) if inspect.isfunction(method) else []
         if len(parameters) != 3 or inspect.iscoroutinefunction(method) or inspect.isgeneratorfunction(method):
             raise DefinitionError("expected a plain method with (self, state, event)")
-        event = typing.get_type_hints(method).get(parameters[2])
+        event = resolved_hints(method).get(parameters[2])
     except NameError as error:
         raise DefinitionError(f"an annotation names something unknown: {error}") from None
     if isinstance(event, type) and is_record(event):

@@ -19,6 +19,7 @@ from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, conversion_for
 from crdtmesh.sdk.actors.mismatch import Check, Invalid, Mismatch
 from crdtmesh.sdk.actors.mismatch import mismatch as _mismatch
 from crdtmesh.sdk.actors.models import constrained, constructor_by_name, model_check
+from crdtmesh.sdk.actors.type_aliases import resolved_hints, without_aliases
 from crdtmesh.sdk.actors.type_hints import bare, init_aliases, is_typed_dict, is_union, members_of, split
 from crdtmesh.sdk.actors.unions import Member, union_check
 from crdtmesh.sdk.errors import DefinitionError
@@ -81,7 +82,7 @@ def check_for(annotation: Any, purpose: Purpose = Purpose.ARGUMENT) -> Check:
     Raises:
         DefinitionError: no check exists for the annotation.
     """
-    return _check_for(annotation, _Scope(purpose, is_exact=purpose in (Purpose.QUEUED, Purpose.EVENT)))
+    return _check_for(without_aliases(annotation), _Scope(purpose, is_exact=purpose in (Purpose.QUEUED, Purpose.EVENT)))
 
 
 def _check_for(annotation: Any, scope: _Scope) -> Check:
@@ -168,7 +169,7 @@ def required_keys(kind: Any) -> list[str]:
 
     `__required_keys__` alone is wrong in a module with `from __future__ import annotations`.
     """
-    hints = typing.get_type_hints(kind, include_extras=True)
+    hints = resolved_hints(kind, include_extras=True)
     marks = {name: typing.get_origin(hint) for name, hint in hints.items()}
     return [
         name
@@ -238,7 +239,7 @@ def _hints_of(kind: type, what: str, scope: _Scope) -> dict[str, Any]:
     if kind in scope.within:
         raise DefinitionError(f"{what} {kind.__name__} contains itself; annotate that field as dict, list or Any")
     try:
-        return typing.get_type_hints(kind, include_extras=True)
+        return resolved_hints(kind, include_extras=True)
     except NameError as error:
         raise DefinitionError(f"{what} {kind.__name__}: an annotation names something unknown: {error}") from None
 

@@ -21,6 +21,7 @@ from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, json_value
 from crdtmesh.sdk.actors.method_hints import hints_of
 from crdtmesh.sdk.actors.method_signature import signature_of
 from crdtmesh.sdk.actors.system import ActionSpec, System
+from crdtmesh.sdk.actors.type_aliases import resolved_hints
 from crdtmesh.sdk.actors.type_hints import is_typed_dict
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.model_notes import is_model
@@ -180,7 +181,7 @@ class Definitions:
 
     def _add_fields(self, kind: type) -> None:
         name = self._names[kind] = self._reserve(kind.__name__)
-        hints = typing.get_type_hints(kind)
+        hints = resolved_hints(kind)
         if is_typed_dict(kind):
             required = required_keys(kind)
         else:

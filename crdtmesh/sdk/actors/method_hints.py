@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import inspect
 import sys
-import typing
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
 from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.type_aliases import resolved_hints
 
 
 def hints_of(method: Callable[..., Any], *, include_extras: bool = False) -> dict[str, Any]:
@@ -31,5 +31,5 @@ def hints_of(method: Callable[..., Any], *, include_extras: bool = False) -> dic
             __annotations__=get_annotations(method, format=Format.FORWARDREF),
             __type_params__=getattr(inner, "__type_params__", ()),
         )
-        return typing.get_type_hints(deferred, getattr(inner, "__globals__", {}), supplied, include_extras)
-    return typing.get_type_hints(method, localns=supplied, include_extras=include_extras)
+        return resolved_hints(deferred, getattr(inner, "__globals__", {}), supplied, include_extras=include_extras)
+    return resolved_hints(method, None, supplied, include_extras=include_extras)

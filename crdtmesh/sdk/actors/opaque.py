@@ -18,6 +18,7 @@ from crdtmesh.sdk.actors.round_trip import check_round_trip
 from crdtmesh.sdk.actors.state_reader import StateReader
 from crdtmesh.sdk.actors.state_schema import generated_keys
 from crdtmesh.sdk.actors.stored_fields import Selector, filter_message, filter_records
+from crdtmesh.sdk.actors.type_aliases import resolved_hints
 from crdtmesh.sdk.actors.type_hints import is_typed_dict
 from crdtmesh.sdk.actors.unknown_fields import (
     UnknownFields,
@@ -61,7 +62,7 @@ def unstored_fields(annotation: Any) -> list[str]:
     """
     found, parts = [], list(typing.get_args(annotation))
     if isinstance(annotation, type) and dataclasses.is_dataclass(annotation):
-        hints = typing.get_type_hints(annotation)
+        hints = resolved_hints(annotation)
         for field in dataclasses.fields(annotation):
             if field.init:
                 parts.append(hints[field.name])

@@ -12,11 +12,13 @@ import warnings
 from typing import Any, Final
 
 from crdtmesh.common.state_formats import FORMAT_BYTES_MAX, StateFormat
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for, is_record
 from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.actors.evolution import UpcastFailed
 from crdtmesh.sdk.actors.migrations import Migrations
 from crdtmesh.sdk.actors.state_schema import state_schema
+from crdtmesh.sdk.actors.type_aliases import without_aliases
 from crdtmesh.sdk.actors.type_hints import classes_named, classes_within
 from crdtmesh.wire import payloads
 
@@ -48,6 +50,7 @@ class StateReader:
         purpose: Purpose = Purpose.STATE,
         has_versions: bool = True,
     ) -> None:
+        annotation = without_aliases(annotation)
         self._annotation = annotation
         self.has_classes = any(map(is_record, [*classes_named(annotation), *classes_within(annotation)]))
         self._check = check_for(annotation, purpose)
@@ -137,6 +140,12 @@ class StateReader:
             if not is_given:
                 self._warnings[message] = True
                 warnings.warn(f"{subject}: {message}", RuntimeWarning, stacklevel=4)
+
+    def log_warnings(self, subject: str) -> None:
+        """Logs the warnings that are not given yet. Unlike a warning, a log line cannot be turned into an error."""
+        for message, is_given in list(self._warnings.items()):
+            if not is_given:
+                warn_once(f"{subject}: {message}")
 
     def fields(self, type_url: str, stored: Any) -> Any:
         """Returns what `read` returns, as plain data that also has the unknown fields. Raises as `read` does."""

@@ -39,6 +39,7 @@ from crdtmesh.sdk.actors.follows import checking_methods, taking_events
 from crdtmesh.sdk.actors.object_states import holds_objects, object_state
 from crdtmesh.sdk.actors.opaque import OpaqueType, unstored_fields
 from crdtmesh.sdk.actors.retry import Retry
+from crdtmesh.sdk.actors.type_aliases import without_aliases
 from crdtmesh.sdk.actors.type_hints import excluded_fields
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.live.base import LiveState
@@ -215,6 +216,7 @@ class System:
             DefinitionError: a name is taken or malformed, the state is no known type, an option doesn't fit it, or the
                 class has no valid action.
         """
+        state = without_aliases(state)
         settings = _settings(write, placement, revisions, history)
         options = _Options.checked(state, initial, tags, settings, channels, idle_timeout)
         for name in unstored_fields(state):

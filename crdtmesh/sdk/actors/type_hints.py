@@ -8,6 +8,7 @@ import typing
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
+from crdtmesh.sdk.actors.type_aliases import is_alias, resolved_hints, with_arguments
 from crdtmesh.wire.model_notes import is_model, sent_fields
 
 # By name, because `typing_extensions` has its own objects for some of them.
@@ -52,7 +53,7 @@ def members_of(annotations: Iterable[Any]) -> list[Any]:
     for kind in map(bare, annotations):
         if is_union(kind):
             members += members_of(typing.get_args(kind))
-        elif type(kind).__name__ == "TypeAliasType":
+        elif is_alias(kind):
             members += members_of([kind.__value__])
         else:
             members.append(kind)
@@ -66,7 +67,7 @@ def field_types(kind: Any) -> Mapping[str, Any]:
         hints = {name: field.annotation for name, field in kind.model_fields.items()}
     else:
         try:
-            hints = typing.get_type_hints(kind)
+            hints = resolved_hints(kind)
         except NameError:  # only within a Pydantic model, which also resolves the local names of its definition
             hints = {}
     names = kind.__annotations__ if is_typed_dict(kind) else sent_fields(kind) or ()
@@ -84,14 +85,7 @@ def bound_field_types(annotation: Any) -> Mapping[str, Any]:
     if kind is annotation:
         return field_types(kind)
     arguments = dict(zip(getattr(kind, "__parameters__", ()), typing.get_args(annotation), strict=False))
-
-    def bound(hint: Any) -> Any:
-        if isinstance(hint, typing.TypeVar):
-            return arguments.get(hint, hint)
-        variables = getattr(hint, "__parameters__", ()) if typing.get_args(hint) else ()
-        return hint[tuple(map(bound, variables))] if variables else hint
-
-    return {name: bound(hint) for name, hint in field_types(kind).items()}
+    return {name: with_arguments(hint, arguments) for name, hint in field_types(kind).items()}
 
 
 def pydantic_fields(kind: Any) -> Mapping[str, Any]:
@@ -141,7 +135,7 @@ def position_types(annotation: Any) -> tuple[Any, ...]:
 @functools.lru_cache(1_024)
 def _hints_of(kind: Any) -> tuple[Any, ...]:
     try:
-        return tuple(typing.get_type_hints(kind).values())
+        return tuple(resolved_hints(kind).values())
     except NameError:  # see `field_types`
         return tuple(kind.__annotations__.values())
 
