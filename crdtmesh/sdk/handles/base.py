@@ -91,7 +91,8 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
     async def get(self) -> Value:
         """Returns the value, or the type's empty value if the entry does not exist."""
         entry = await self._requests.get(self._read_level)
-        return self._value(None if entry is None else entry.value)
+        value = self._value(None if entry is None else entry.value)
+        return cast("Value", self._records.read(value))
 
     @method
     async def delete(self) -> bool:
@@ -113,12 +114,12 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
         if self._is_silent:
             return cast("Value", None)
         _, value = values.plain_from_value(response.value)
-        return self._value(value)
+        return cast("Value", self._records.read(self._value(value), is_applied=True))
 
     def _value(self, value: PlainValue) -> Value:
         live = self._kind()
         live.load_value(value)
-        return cast("Value", self._records.read(live.value))
+        return cast("Value", live.value)
 
     def __repr__(self) -> str:
         system, key, type_name = self._names

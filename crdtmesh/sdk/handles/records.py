@@ -6,13 +6,15 @@ An object is stored as a map with the fields of its JSON form, so that programs 
 from __future__ import annotations
 
 import dataclasses
-from functools import partial
+from collections.abc import Callable
 from typing import Any, Final, get_args, get_origin
 
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose
 from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.actors.object_states import is_plain_dicts, warn_of_unfit_dict
 from crdtmesh.sdk.actors.state_reader import StateReader
+from crdtmesh.sdk.actors.type_aliases import without_aliases
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import is_model
 
@@ -31,6 +33,7 @@ class Records:
     """
 
     def __init__(self, of: Any, names: tuple[str, str, str]) -> None:
+        of = without_aliases(of)
         self._of = of
         self._has_records = _names_record(of)
         self._reader = StateReader(of if self._has_records else Any, "", purpose=Purpose.RESULT, has_versions=False)
@@ -84,28 +87,52 @@ class Records:
     def _expected(self) -> str:
         return self._of.__name__ if isinstance(self._of, type) else str(self._of)
 
-    def read(self, value: Any) -> Any:
+    def read(self, value: Any, *, is_applied: bool = False) -> Any:
         """Returns the value of the whole entry with its maps replaced by objects.
 
+        Args:
+            is_applied: the value is the result of a write. An error would suggest that the write failed, so a stored
+                value that does not fit stays plain data, and warnings go to the log.
+
         Raises:
-            UnreadableAnswer: a stored value does not fit the class, or lacks a generated default.
+            UnreadableAnswer: a stored value does not fit the class.
         """
         if not self._has_records or value is None:
             return value
-        _, _, type_name = self._names
+        is_lenient = is_applied and not self._writes_dicts
         try:
-            found, read = json_value(value), partial(self._reader.read, "")
-            if type_name in _SINGLE_VALUED:
-                return read(found)
-            if type_name == "LWWMap":
-                return {name: read(item) for name, item in found.items()}
-            if type_name == "ORMultiMap":
-                return {name: tuple(map(read, items)) for name, items in found.items()}
-            return tuple(map(read, found))
+            objects = self._each(self._object_or_plain if is_lenient else self._object, json_value(value))
         except (Mismatch, payloads.PayloadError) as problem:
-            if self._writes_dicts:
+            if self._writes_dicts or is_applied:
                 return value
             raise payloads.UnreadableAnswer(self._mismatch("a stored value", problem)) from None
+        if is_applied:
+            self._reader.log_warnings(self._expected())
+        else:
+            self._reader.give_warnings(self._expected())
+        return objects
+
+    def _each(self, read: Callable[[Any], Any], found: Any) -> Any:
+        _, _, type_name = self._names
+        if type_name in _SINGLE_VALUED:
+            return read(found)
+        if type_name == "LWWMap":
+            return {name: read(item) for name, item in found.items()}
+        if type_name == "ORMultiMap":
+            return {name: tuple(map(read, items)) for name, items in found.items()}
+        return tuple(map(read, found))
+
+    def _object(self, stored: Any) -> Any:
+        return self._reader.read("", stored)
+
+    def _object_or_plain(self, stored: Any) -> Any:
+        try:
+            return self._object(stored)
+        except (Mismatch, payloads.PayloadError):
+            warn_once(
+                f"a write was applied, but its result has plain data for a value that does not fit {self._expected()}"
+            )
+            return stored
 
 
 def _names_record(of: Any) -> bool:

@@ -141,7 +141,8 @@ class RegisterHandle(Clearable[Mode, T | None]):
             swapped = await self._compare(options.pop("expected"), records.stored(value), options)
         else:
             swapped = await self._state.swap(system, key, records.stored(value), **options)
-        return replace(swapped, value=records.read(swapped.value), previous=records.read(swapped.previous))
+        current = records.read(swapped.value, is_applied=swapped.applied)
+        return replace(swapped, value=current, previous=records.read(swapped.previous, is_applied=swapped.applied))
 
     async def _compare(self, expected: Any, value: Any, options: dict[str, Any]) -> Swapped[Any]:
         system, key, _ = self._names
