@@ -56,11 +56,10 @@ class Commands:
 
     def take(self, turn: Turn, now_ns: int) -> None:
         """Executes one of the `COMMANDS`, which arrives as a call from this node or a peer."""
-        _, actor, action, *_ = turn.call
-        if action == STOP:
-            self.stop_here(turn, actor, now_ns)
+        if turn.action == STOP:
+            self.stop_here(turn, turn.actor, now_ns)
         else:
-            self._confirm_here(turn, actor, now_ns)
+            self._confirm_here(turn, turn.actor, now_ns)
 
     # --- stopping
 

@@ -487,8 +487,7 @@ class Runtime:
 
     def running_turns(self) -> list[tuple[ActorAddress, str]]:
         """Returns the actor and action of each turn that a host or a peer has not answered. Complexity: O(calls)."""
-        calls = [turn.call for turn in self._kernel.live.values() if turn.phase is TurnPhase.DISPATCHED]
-        return [(actor, action) for _, actor, action, _, _, _, _ in calls]
+        return [(turn.actor, turn.action) for turn in self._kernel.live.values() if turn.phase is TurnPhase.DISPATCHED]
 
     def topics(self) -> Sequence[Topic]:
         """Returns the topics that this node's clients subscribe to, sorted. `OffersChanged` reports changes."""

@@ -39,7 +39,7 @@ def broadcast_before_the_effects(patch: Patch) -> None:
     def run(self: WorkflowRunner, turn: Turn, now_ns: int) -> None:
         assert turn.workflow is not None
         if turn.workflow.broadcast is not None:
-            self.publish(turn.workflow.broadcast, turn.call[1], now_ns=now_ns)
+            self.publish(turn.workflow.broadcast, turn.actor, now_ns=now_ns)
             turn.workflow = turn.workflow._replace(broadcast=None)
         original(self, turn, now_ns)
 
@@ -85,8 +85,8 @@ def forget_how_far_a_route_has_come(patch: Patch) -> None:
     """Violates: a cycle of forwarded calls ends at the hop limit."""
 
     def route(self: WorkflowRunner, turn: Turn, route: Route, metadata: Mapping[str, str], now_ns: int) -> None:
-        extra = turn.call[6]
-        turn.call = (*turn.call[:6], None if extra is None else extra._replace(hops=0))
+        extra = turn.extra
+        turn.extra = None if extra is None else extra._replace(hops=0)
         original(self, turn, route, metadata, now_ns)
 
     original = WorkflowRunner._route

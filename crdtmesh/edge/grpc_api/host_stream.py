@@ -31,8 +31,8 @@ from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
 from crdtmesh.runtime.messages import CallExtra, HostId, Operations, StateUpdate, TurnColumns, TurnEffects, TurnFailure
+from crdtmesh.runtime.origins import QUEUED, origin_of
 from crdtmesh.runtime.refusals import as_final, as_unreadable, with_refusal
-from crdtmesh.runtime.registry.unreadable_work import is_queued
 from crdtmesh.runtime.state.history.recording import BaseSnapshot, Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire import values
@@ -473,7 +473,7 @@ def _metadata_size(extra: CallExtra | None) -> int:
 
 
 def _extra(turn: int, extra: Any) -> actors_pb2.TurnExtra:
-    message = actors_pb2.TurnExtra(turn=turn, is_queued=is_queued(extra))
+    message = actors_pb2.TurnExtra(turn=turn, is_queued=origin_of(extra) in QUEUED)
     metadata = message.metadata
     for name, text in extra.metadata.items():  # takes a third of the time of passing them to the constructor
         metadata[name] = text

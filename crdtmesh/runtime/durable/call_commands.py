@@ -211,7 +211,7 @@ class CallCommands:
 
     def delay(self, turn: Turn, now_ns: int) -> None:
         """Stores a delayed call. If it has a caller-assigned id, this node first learns which calls it replaces."""
-        extra = turn.call[6]
+        extra = turn.extra
         if extra is not None and CALL_ID_METADATA in extra.metadata:
             self._publishing.when_ready(turn, lambda: self._scheduler.schedule(turn, self._kernel.now_ns))
         else:

@@ -54,7 +54,7 @@ class ViewCalls:
         """Forwards a call of an SQL view to the query service, which later calls `answer` or `fail`."""
         del now_ns
         turn.kind, turn.phase = TurnKind.READ, TurnPhase.HELD
-        self.on_query(turn.number, turn.call)
+        self.on_query(turn.number, turn.as_call())
 
     def answer(self, number: int, type_url: str, payload: bytes) -> None:
         """Replies to a call of an SQL view with the query's result.

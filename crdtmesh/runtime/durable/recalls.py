@@ -13,6 +13,7 @@ from typing import Final
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.messaging.consumers import Consumer
 from crdtmesh.runtime.messaging.message_blocks import Group
+from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Host, Turn
@@ -36,7 +37,7 @@ class Recalls:
 
     def in_flight(self, host: Host | None = None) -> list[Turn]:
         """Returns the unanswered tasks of this node, or of one host. Complexity: O(calls in flight)."""
-        tasks = [turn for turn in self._kernel.live.values() if turn.is_task and turn.caller is not None]
+        tasks = [turn for turn in self._kernel.live.values() if turn.origin is Origin.TASK and turn.caller is not None]
         if host is None:
             return tasks
         return [turn for turn in tasks if turn.activation is not None and turn.activation.host is host]
@@ -76,7 +77,7 @@ class Recalls:
 
 
 def _is_delivery(turn: Turn, group: Group, consumer: Consumer) -> bool:
-    _, actor, action, _, _, _, extra = turn.call
-    if extra is None or Group(actor, action) != group:
+    extra = turn.extra
+    if extra is None or Group(turn.actor, turn.action) != group:
         return False
     return all(extra.metadata.get(key) == text for key, text in consumer.metadata.items())

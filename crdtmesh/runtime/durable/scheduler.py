@@ -326,7 +326,8 @@ class Scheduler:
 
     def schedule(self, turn: Turn, now_ns: int) -> None:
         """Stores a delayed call and acknowledges it. It replaces stored calls with the same caller-assigned id."""
-        _, actor, action, type_url, payload, _, extra = turn.call
+        actor = turn.actor
+        extra = turn.extra
         assert extra is not None
         metadata = dict(extra.metadata)
         metadata.pop(STORE_METADATA, None)
@@ -339,7 +340,7 @@ class Scheduler:
             return
         try:
             about = CallDetails(by=extra.by)
-            call = stored_call(actor, action, type_url, payload, metadata, extra.caller, about)
+            call = stored_call(actor, turn.action, turn.argument_type, turn.argument, metadata, extra.caller, about)
             wall_ms, now_ms = self._kernel.wall_ms, self._kernel.agreed_ms
             key, turn.run = self.schedules.add(extra.scheduled_ms, call, wall_ms=wall_ms, now_ms=now_ms)
             self.index.changed(key, is_stored=True)  # the next call in the same batch may replace this call

@@ -136,8 +136,8 @@ class Liveness:
 
     def _has_moved(self, node: str, turn: Turn) -> bool:
         """Whether a caller waits for a single-writer actor that has left a node. Its state deduplicates a retry."""
-        _, actor, *_, extra = turn.call
+        extra = turn.extra
         if turn.is_one_way or (extra is not None and extra.is_kept):
             return False
-        offer = self._offers.displaced(actor).get(node)
+        offer = self._offers.displaced(turn.actor).get(node)
         return offer is not None and offer.state is StateKind.OPAQUE and not offer.is_available

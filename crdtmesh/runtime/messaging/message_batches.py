@@ -53,7 +53,7 @@ class MessageBatches:
             self.flush()
         # From here on a timeout reports an unknown outcome, and a cancellation does not withdraw the message.
         turn.phase, turn.has_written = TurnPhase.HELD, True
-        self._by_topic.setdefault((turn.call[1].system, broadcast.channel), []).append(turn)
+        self._by_topic.setdefault((turn.actor.system, broadcast.channel), []).append(turn)
         self._copies += copies
         self._size_bytes += size_bytes
         if self._copies >= COPIES_MAX or self._size_bytes >= BYTES_MAX:

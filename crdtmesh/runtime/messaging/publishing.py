@@ -246,7 +246,7 @@ class Publishing:
 
     def confirm(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
         """Handles a peer's request to confirm new subscriptions: replies once the subscriptions are on this disk."""
-        topic, missing = turn.call[3], _subscriptions_in(turn.call[4])
+        topic, missing = turn.argument_type, _subscriptions_in(turn.argument)
 
         def step() -> bool:
             while missing and missing[-1][1] in self._channels.instance_topics(missing[-1][0]):

@@ -117,7 +117,7 @@ class RightsExchange:
 
     def serve(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
         """Executes a peer's `RIGHTS` request. The response waits until the transfer is on disk."""
-        payload = turn.call[4]
+        payload = turn.argument
         try:
             if payload:
                 self._grant(parse_request(payload))

@@ -164,7 +164,7 @@ class WorkflowRunner:
     def _run(self, turn: Turn, now_ns: int) -> None:
         workflow, turn.workflow = turn.workflow, None
         assert workflow is not None
-        extra = turn.call[6]
+        extra = turn.extra
         metadata: Mapping[str, str] = {} if extra is None else extra.metadata
         if not NOT_INHERITED.isdisjoint(metadata):
             metadata = {name: text for name, text in metadata.items() if name not in NOT_INHERITED}
@@ -180,7 +180,7 @@ class WorkflowRunner:
                 timeout_ms=ONE_WAY_TIMEOUT_MS,
             )
         if workflow.broadcast is not None:
-            self.publish(workflow.broadcast, turn.call[1], now_ns=now_ns)
+            self.publish(workflow.broadcast, turn.actor, now_ns=now_ns)
         if workflow.route is None:
             self._replies.reply(turn, turn.type_url, turn.payload)
         else:
@@ -218,7 +218,8 @@ class WorkflowRunner:
         return Response()
 
     def _route(self, turn: Turn, route: Route, metadata: Mapping[str, str], now_ns: int) -> None:
-        _, source, _, type_url, payload, _, extra = turn.call
+        source, extra = turn.actor, turn.extra
+        type_url, payload = turn.argument_type, turn.argument
         hops = 1 if extra is None else extra.hops + 1
         if hops > HOPS_MAX:
             message = f"at most {HOPS_MAX} pipes and forwards in a row expected; actor {source} asks for one more"
@@ -256,7 +257,7 @@ class WorkflowRunner:
                 message = failure.message
                 if _ROUTE_FAILED not in message:
                     # In a chain of pipes and forwards, only the last actor that ran is named.
-                    message = f"actor {routed.call[1]}{_ROUTE_FAILED}{message}"
+                    message = f"actor {routed.actor}{_ROUTE_FAILED}{message}"
                 self._replies.fail(routed, failure.code, Outcome.UNKNOWN, message)
             elif one_way := self._one_way.get(failure.id):
                 self._kernel.emit(OneWayCallFailed(*one_way, failure))

@@ -9,8 +9,8 @@ of tasks run one after the other.
 from collections.abc import Sequence
 from typing import Final
 
-from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.runtime.messages import HostId
+from crdtmesh.runtime.origins import ATTEMPTS
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Host, Turn
 
@@ -60,7 +60,7 @@ class CrashBlame:
     def host_lost(self, host: Host) -> None:
         """Decides the blame for a crash. Call it before the host's turns are failed."""
         activations = [*host.activations.values(), *[each for group in host.concurrent.values() for each in group]]
-        tasks = [turn for activation in activations for turn in activation.in_flight if _is_task(turn)]
+        tasks = [turn for activation in activations for turn in activation.in_flight if turn.origin in ATTEMPTS]
         culprit = culprit_among([turn in self._suspects for turn in tasks])
         if len(self._forwarded_losses) > _FORWARDED_MAX:
             self._forwarded_losses.clear()
@@ -69,8 +69,3 @@ class CrashBlame:
                 self.cleared.add(turn)
             if turn.operation_id and turn.caller is not None and turn.caller.peer is not None:
                 self._forwarded_losses[turn.operation_id] = self._forwarded_losses.get(turn.operation_id, 0) + 1
-
-
-def _is_task(turn: Turn) -> bool:
-    extra = turn.call[6]
-    return turn.is_task or (extra is not None and JOB_METADATA in extra.metadata)

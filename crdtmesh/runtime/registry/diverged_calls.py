@@ -33,12 +33,14 @@ class DivergedCalls:
 
     def add(self, turn: Turn, now_ns: int) -> None:
         """Records the turn of a nested call."""
-        _, actor, action, _, _, _, extra = turn.call
+        extra = turn.extra
         if extra is None or extra.caller is None:
             return
-        kind = declared_as(extra.caller), declared_as(actor), action
+        kind = declared_as(extra.caller), declared_as(turn.actor), turn.action
         earlier = self._latest.pop(kind, None)
-        self._latest[kind] = Diverged(extra.caller, actor, action, 1 if earlier is None else earlier.cases + 1, now_ns)
+        self._latest[kind] = Diverged(
+            extra.caller, turn.actor, turn.action, 1 if earlier is None else earlier.cases + 1, now_ns
+        )
         if len(self._latest) > KINDS_MAX:
             del self._latest[next(iter(self._latest))]
 

@@ -147,5 +147,5 @@ class Kernel:
 
 def _name_of(turn: Turn) -> str:
     """Returns the address of the calling actor, or "". The runtime itself does not know the names of clients."""
-    extra = turn.call[6]
+    extra = turn.extra
     return "" if extra is None or extra.caller is None else str(extra.caller)

@@ -11,7 +11,7 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from crdtmesh.common.call_metadata import CONSUMER_METADATA, STORE_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import STORE_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA, level_in
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.crdts.core.base import WHOLE, Touched
@@ -24,9 +24,10 @@ from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
 from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, HostId, Operations, ReplyColumns, TurnColumns
+from crdtmesh.runtime.origins import Origin, origin_of
 from crdtmesh.runtime.registry.claims import Claim
 from crdtmesh.runtime.registry.phases import TRANSITIONS, LifecycleEvent, Phase, TurnKind, TurnPhase
-from crdtmesh.runtime.registry.start_window import ActionPaces, StartWindow
+from crdtmesh.runtime.registry.start_window import ActionPaces, Handler, StartWindow
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress, UnconfirmedEvents
 from crdtmesh.runtime.state.history.offsets import OffsetProgress, UnconfirmedOffsets
@@ -74,7 +75,10 @@ class Turn:
         number: unique on this node. It identifies the turn on a host's stream, and the call on a link.
         caller: the caller that waits for the reply; None if nobody waits.
         id: the caller's id for the call.
-        call: the fields of `messages.Call`.
+        actor, action: the target. Placement replaces an alias with the stored name.
+        argument_type, argument: the type URL and the bytes of the call's argument.
+        timeout_ms, extra: as in `messages.Call`.
+        origin: what the call is. It is decided once, from `extra`.
         activation: the local activation at which it runs or waits, if any.
         queued_ns: when it reached that activation.
         sent_ns: when it was sent to its host, if other calls were waiting for that host; otherwise 0.
@@ -108,6 +112,7 @@ class Turn:
 
     # The defaults are class attributes, not slots that `__init__` fills. Most calls never set them, so this saves a
     # tenth of a call's CPU time.
+    origin = Origin.PLAIN
     kind = TurnKind.HANDLER
     phase = TurnPhase.QUEUED
     activation: "Activation | None" = None
@@ -142,9 +147,25 @@ class Turn:
     def __init__(self, number: int, caller: Caller | None, call: CallTuple, deadline_ns: int) -> None:
         self.number = number
         self.caller = caller
-        self.id = call[0]
-        self.call = call
+        self.id, self.actor, self.action, self.argument_type, self.argument, self.timeout_ms, extra = call
+        self.extra = extra
         self.deadline_ns = deadline_ns
+        if extra is not None:
+            self.origin = origin_of(extra)
+
+    def as_call(self) -> CallTuple:
+        """Returns the call in the format in which it leaves the runtime."""
+        return self.id, self.actor, self.action, self.argument_type, self.argument, self.timeout_ms, self.extra
+
+    @property
+    def handler(self) -> Handler:
+        """The actor and the action."""
+        return self.actor, self.action
+
+    @property
+    def metadata(self) -> Mapping[str, str]:
+        """The call's metadata, with the control keys."""
+        return {} if self.extra is None else self.extra.metadata
 
     @property
     def others(self) -> Sequence[Part]:
@@ -162,20 +183,14 @@ class Turn:
     @property
     def is_clients_own(self) -> bool:
         """Whether the call comes directly from a client of this node, not from an actor or another node."""
-        caller, extra = self.caller, self.call[6]
+        caller, extra = self.caller, self.extra
         is_client = caller is not None and caller.id is not None
         return is_client and (extra is None or WAITING_METADATA not in extra.metadata)
 
     @property
-    def is_task(self) -> bool:
-        """Whether the call is an attempt of a durable call or message, which its sender retries."""
-        extra = self.call[6]
-        return extra is not None and (extra.is_kept or CONSUMER_METADATA in extra.metadata)
-
-    @property
     def nested(self) -> NestedCall | None:
         """The calling host's description, if this is a nested call with an operation id."""
-        extra = self.call[6]
+        extra = self.extra
         if extra is None or NESTED_METADATA not in extra.metadata:
             return None
         # `operation_id` differs from the given id if the call comes from another mesh.
@@ -184,7 +199,7 @@ class Turn:
     @property
     def id_source(self) -> IdSource:
         """Who chose the call's operation id."""
-        extra = self.call[6]
+        extra = self.extra
         if extra is None:
             return IdSource.CLIENT
         # A durable message from a peer arrives as a one-way call.
@@ -198,7 +213,7 @@ class Turn:
     @property
     def store_level(self) -> "Level | None":
         """The level at which a client wants its durable call, job or message stored; None for the local disk."""
-        extra = self.call[6]
+        extra = self.extra
         return None if extra is None or extra.is_kept else level_in(extra.metadata, STORE_METADATA)
 
     @property

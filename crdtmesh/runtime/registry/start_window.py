@@ -10,11 +10,10 @@ from collections import deque
 from typing import Final, TypeAlias
 
 from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.registry.queue_times import Pace
 
-CallTuple: TypeAlias = tuple[int, ActorAddress, str, str, bytes, int, CallExtra | None]
-"""As `records.CallTuple`, which cannot be imported here, because a host's record holds its window."""
+Handler: TypeAlias = tuple[ActorAddress, str]
+"""The actor and action of a call, which are all that its cost is estimated from."""
 
 AHEAD_NS: Final = 50_000_000
 """The unstarted work that a host may have. It hides the round trip to the node, and is what any other call waits."""
@@ -40,28 +39,28 @@ class ActionPaces:
         self.since_ns = 0
         self._paces: dict[tuple[ActorAddress | None, str], Pace] = {}
 
-    def record(self, call: CallTuple, count: int, elapsed_ns: int) -> None:
+    def record(self, call: Handler, count: int, elapsed_ns: int) -> None:
         """Records how long `count` calls like this one took."""
-        _, actor, action, _, _, _, _ = call
+        actor, action = call
         for key in ((declared_as(actor), action), (None, action)):
             if key not in self._paces:
                 self._paces[key] = Pace()
             self._paces[key].record(count, elapsed_ns)
 
-    def cost_ns(self, call: CallTuple) -> int:
+    def cost_ns(self, call: Handler) -> int:
         """Returns how long a call is expected to occupy the queue's server; 0 if that is unknown."""
-        _, actor, action, _, _, _, _ = call
+        actor, action = call
         own, named = self._paces.get((declared_as(actor), action)), self._paces.get((None, action))
         named_ns = 0 if named is None else named.item_ns
         return named_ns if own is None else own.at_most(named_ns)
 
-    def longest_ns(self, call: CallTuple) -> int:
+    def longest_ns(self, call: Handler) -> int:
         """Returns the highest recent sample of the actions with this call's name; 0 if there is none."""
-        _, _, action, _, _, _, _ = call
+        _, action = call
         pace = self._paces.get((None, action))
         return 0 if pace is None else pace.longest_ns
 
-    def remaining_ns(self, calls: list[CallTuple], now_ns: int) -> int:
+    def remaining_ns(self, calls: list[Handler], now_ns: int) -> int:
         """Returns how long the server still needs for the calls that it has. It is working on the first of them."""
         costs = [self.cost_ns(call) for call in calls]
         return sum(costs) - min(costs[0], now_ns - self.since_ns) if costs else 0
@@ -80,7 +79,7 @@ class StartWindow:
     """
 
     def __init__(self) -> None:
-        self.unstarted: deque[CallTuple] = deque()
+        self.unstarted: deque[Handler] = deque()
         self.size = SIZE_INITIAL
         self.share = 0
         self.is_asked = False

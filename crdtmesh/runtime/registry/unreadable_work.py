@@ -6,29 +6,11 @@ the warnings of `status` and for the choice of another host.
 
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA
-from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.messages import CallExtra, HostId
-from crdtmesh.runtime.state.history.offsets import delivery_in
+from crdtmesh.runtime.messages import HostId
 
 REMEMBERED_NS: Final = 20_000_000_000
 """How long a report counts. Work that still waits is retried every five seconds, a job on one node after another."""
-
-
-def is_task(extra: CallExtra | None) -> bool:
-    """Whether a call is an attempt of a durable call, a durable message or a job."""
-    if extra is None:
-        return False
-    if extra.is_kept or CONSUMER_METADATA in extra.metadata:  # a peer's message arrives without `is_kept`
-        return True
-    # A pipe or forward inherits a job's id, but the job has already run by then.
-    return JOB_METADATA in extra.metadata and not extra.hops
-
-
-def is_queued(extra: CallExtra) -> bool:
-    """Whether a call is stored, so that it can wait for another release: a task, or an event for a projection."""
-    return is_task(extra) or delivery_in(extra.metadata.get(OPERATION_METADATA, "")) is not None
 
 
 class Unreadable(NamedTuple):

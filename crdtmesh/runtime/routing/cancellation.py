@@ -78,7 +78,7 @@ class CallCancellation:
             if _only_reads(turn):
                 return "the deadline passed before the state could be read"
             return "the deadline passed; the call may have had its effect, or still get it"
-        if turn.place_until_ns and self._kernel.awaits_rights(turn.call[1]):
+        if turn.place_until_ns and self._kernel.awaits_rights(turn.actor):
             return RIGHTS_AWAITED
         message = "the deadline passed before the call reached a host"
         if turn.place_until_ns and turn.activation is None:

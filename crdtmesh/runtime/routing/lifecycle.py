@@ -382,7 +382,7 @@ class Lifecycle:
                 activation, "did not end this call or an earlier one, so the turn was abandoned"
             )
             message = (
-                f"actor {activation.definition.address}: action {first.call[2][:256]!r} did not end long after its "
+                f"actor {activation.definition.address}: action {first.action[:256]!r} did not end long after its "
                 "deadline and was abandoned; let handlers end when they are cancelled, and block in threads only"
             )
             self._kernel.emit(TurnAbandoned(activation.definition.address, (host.id,), message))

@@ -120,7 +120,7 @@ class PeerCalls:
             message = f"{self._calls_max} calls wait for {peer.name} (peer_calls_max); call later"
             self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
             return
-        if not fits(turn.call):
+        if not fits(turn.as_call()):
             message = (
                 f"a call to another node is limited to {TEXT_CHARS_MAX} characters per text and {MESSAGE_BYTES_MAX} "
                 "bytes in all; send less at a time, or ask the actor's own node"
@@ -137,7 +137,7 @@ class PeerCalls:
 
         Any name that the client put there itself is removed, so that a client cannot pose as another.
         """
-        extra = turn.call[6]
+        extra = turn.extra
         if turn.caller is None or turn.caller.id is None:
             return
         name = self._kernel.name_of(turn)
@@ -147,7 +147,7 @@ class PeerCalls:
             metadata = {key: text for key, text in extra.metadata.items() if key != CALLER_METADATA}
             if is_named:
                 metadata[CALLER_METADATA] = name
-            turn.call = (*turn.call[:6], extra._replace(metadata=metadata))
+            turn.extra = extra._replace(metadata=metadata)
 
     def cancel(self, turn: Turn) -> None:
         """Queues a cancellation for a call that was sent to a peer, and ignores any later reply."""
@@ -179,7 +179,7 @@ class PeerCalls:
             if turn is None:
                 continue
             # The error of a remote system would be the same through any other gateway.
-            is_remote = code is not ErrorCode.DRAINING and turn.call[1].system in self._kernel.remote_systems.names
+            is_remote = code is not ErrorCode.DRAINING and turn.actor.system in self._kernel.remote_systems.names
             if code in MOVED and not is_remote and outcome is Outcome.NOT_APPLIED and turn.is_wanted:
                 turn.phase = TurnPhase.QUEUED
                 turn.tried = (*turn.tried, peer.name)
@@ -225,7 +225,7 @@ class PeerCalls:
         A durable call gets its whole timeout, which the peer starts with the turn. This node cannot know when that is,
         so it extends its own deadline by `timeout_max_ms`. That deadline ends the attempt if the reply is lost.
         """
-        _, address, action, type_url, payload, timeout_ms, extra = turn.call
+        timeout_ms, extra = turn.timeout_ms, turn.extra
         if turn.is_one_way:
             timeout_ms = ONE_WAY_TIMEOUT_MS
         elif extra is not None and extra.is_kept:
@@ -234,7 +234,7 @@ class PeerCalls:
             timeout_ms |= DURABLE_TIMEOUT_BIT
         else:
             timeout_ms = max(1, (turn.deadline_ns - now_ns) // MS_NS)
-        return turn.number, address, action, type_url, payload, timeout_ms, extra
+        return turn.number, turn.actor, turn.action, turn.argument_type, turn.argument, timeout_ms, extra
 
 
 def call_messages(peer: str, calls: Iterable[CallTuple]) -> list[ToPeer]:

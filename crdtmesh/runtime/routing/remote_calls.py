@@ -15,6 +15,7 @@ from crdtmesh.runtime.definition import check_name
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.events import RemoteCallsQueued
 from crdtmesh.runtime.messages import CallExtra, CallFailure
+from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, with_refusal
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
@@ -76,8 +77,7 @@ class RemoteCalls:
 
     def refuses(self, turn: Turn) -> bool:
         """Fails a call that may not leave the mesh, and returns True if it did."""
-        _, actor, _, _, _, _, extra = turn.call
-        metadata = {} if extra is None else extra.metadata
+        actor, metadata = turn.actor, turn.metadata
         path = metadata.get(VIA_METADATA, "").split()
         if len(path) >= FORWARDS_MAX:
             message = (
@@ -86,8 +86,8 @@ class RemoteCalls:
             )
             self._replies.fail(turn, ErrorCode.UNKNOWN_ACTOR, Outcome.NOT_APPLIED, message)
             return True
-        problem = _size_problem(turn.call)
-        if problem is None and not turn.is_task:
+        problem = _size_problem(turn.as_call())
+        if problem is None and turn.origin is not Origin.TASK:
             problem = self._systems.refusal(actor.system, metadata)
         if problem is not None:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, problem)
@@ -95,7 +95,7 @@ class RemoteCalls:
 
     def place(self, turn: Turn, now_ns: int) -> None:
         """Queues a call for this node's connection or for another gateway. Without either, it waits or fails."""
-        system = turn.call[1].system
+        system = turn.actor.system
         problem = self._systems.problem(system)
         if system in self._queues and not problem:
             self._enqueue(system, turn)
@@ -130,7 +130,7 @@ class RemoteCalls:
 
     def cancel(self, turn: Turn) -> None:
         """Forgets a call that has timed out or was cancelled. If it was sent, the next batch cancels it."""
-        system = turn.call[1].system
+        system = turn.actor.system
         queue = self._queues.get(system)
         if queue is None:
             return
@@ -169,16 +169,16 @@ class RemoteCalls:
                 continue
             turn.phase = TurnPhase.DISPATCHED
             queue.sent[number] = turn
-            _, actor, action, type_url, payload, whole_ms, extra = turn.call
+            extra = turn.extra
             if extra is not None and extra.is_kept:  # the time in a backlog must not use up an attempt
-                turn.deadline_ns = now_ns + whole_ms * MS_NS
+                turn.deadline_ns = now_ns + turn.timeout_ms * MS_NS
                 self._deadlines.add(turn.deadline_ns, number)
             if extra is not None and own_id and OPERATION_METADATA in extra.metadata:
                 extra = _with_site(extra, own_id)
             left_ms = (turn.deadline_ns - now_ns) // MS_NS
             timeout_ms = max(1, left_ms - min(left_ms // 10, REPLY_MARGIN_MS))
-            batch.calls.append((number, actor, action, type_url, payload, timeout_ms, extra))
-            size += ITEM_BYTES + len(payload)
+            batch.calls.append((number, turn.actor, turn.action, turn.argument_type, turn.argument, timeout_ms, extra))
+            size += ITEM_BYTES + len(turn.argument)
             if extra is not None:
                 size += sum([len(key) + len(text) for key, text in extra.metadata.items()])
         return batch

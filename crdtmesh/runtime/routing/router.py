@@ -33,6 +33,7 @@ from crdtmesh.runtime.definition import (
 )
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import COMMANDS, CONFIRM, DURABLE_TIMEOUT_BIT, ONE_WAY_TIMEOUT_MS, CallExtra
+from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
@@ -110,9 +111,10 @@ class Router:
             turn = self.admit(caller, call, now_ns=now_ns)
             if turn is None:
                 continue
-            activation = activations.get(call[1])
-            is_known = activation is not None and call[2] in activation.definition.actions
-            if activation is not None and is_known and (call[6] is None or not (call[6].scheduled_ms or turn.node)):
+            activation = activations.get(turn.actor)
+            is_known = activation is not None and turn.action in activation.definition.actions
+            extra = turn.extra
+            if activation is not None and is_known and (extra is None or not (extra.scheduled_ms or turn.node)):
                 self.enqueue(activation, turn, now_ns=now_ns)
             else:
                 self._place(turn, now_ns)
@@ -125,7 +127,7 @@ class Router:
         if self._turnless.waiting:  # they count toward the limits
             self._turnless.promote()
         options = self._options
-        call_id = call[0]
+        call_id, actor, action, type_url, payload, timeout_ms, extra = call
         is_refused = self.is_draining and not caller.is_node
         if call_id in caller.calls or is_refused or len(self._live) >= options.calls_max + reserve:
             self.refuse(caller, call_id)
@@ -133,15 +135,16 @@ class Router:
         if self.store_refusal and not caller.is_node and not self._serves_without_store(call):
             self._replies.refuse(caller, call_id, store_refusal_code(caller), self.store_refusal)
             return None
-        terms = None if (extra := call[6]) is None or TERMS.isdisjoint(extra.metadata) else extra
+        terms = None if extra is None or TERMS.isdisjoint(extra.metadata) else extra
         if terms is not None and (problem := terms_problem(terms)) is not None:
             self._replies.refuse(caller, call_id, ErrorCode.INVALID_REQUEST, problem)
             return None
-        if extra is not None and caller.peer is not None and DURABLE_TIMEOUT_BIT < call[5] < ONE_WAY_TIMEOUT_MS:
-            call = (*call[:5], call[5] - DURABLE_TIMEOUT_BIT, extra._replace(is_kept=True))
+        if extra is not None and caller.peer is not None and DURABLE_TIMEOUT_BIT < timeout_ms < ONE_WAY_TIMEOUT_MS:
+            timeout_ms -= DURABLE_TIMEOUT_BIT
+            call = (call_id, actor, action, type_url, payload, timeout_ms, extra._replace(is_kept=True))
         number = next(self._numbers)
-        turn = Turn(number, caller, call, self._deadline_ns(call[5], now_ns))
-        if call[5] == ONE_WAY_TIMEOUT_MS:
+        turn = Turn(number, caller, call, self._deadline_ns(timeout_ms, now_ns))
+        if timeout_ms == ONE_WAY_TIMEOUT_MS:
             turn.is_one_way = True
         if terms is not None:
             turn.write_level = level_in(terms.metadata, WRITE_LEVEL_METADATA)
@@ -190,7 +193,7 @@ class Router:
             message = f"{count} calls wait for actor {activation.definition.address} (mailbox_max); call later"
             self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
             return
-        extra = turn.call[6]
+        extra = turn.extra
         if extra is not None and WAITING_METADATA in extra.metadata and self._waits_for(activation, extra):
             message = f"actor {activation.definition.address} waits for this call, which would wait for it in turn"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, f"{message}; use an effect")
@@ -282,7 +285,7 @@ class Router:
         activation and fail its call. A request from a peer is never forwarded again: if this node lacks the state, it
         fails the request and returns True.
         """
-        caller, address = turn.caller, turn.call[1]
+        caller, address = turn.caller, turn.actor
         if caller is not None and caller.peer is not None:
             if not needs_ballot:
                 message = f"node {self._placement.node} does not have the state of actor {address} yet"
@@ -300,7 +303,7 @@ class Router:
         )
         if place.site is not Site.PEER:
             return False
-        turn.call = (*turn.call[:2], CONFIRM, *turn.call[3:])
+        turn.action = CONFIRM
         self._routes.route(turn, self._routes.peer(place.peer))
         return True
 
@@ -321,21 +324,19 @@ class Router:
 
         Node commands, delayed calls, jobs and queries of SQL views are passed to their own components instead.
         """
-        if turn.call[2] in COMMANDS and turn.caller is not None and turn.caller.id is None:
+        if turn.action in COMMANDS and turn.caller is not None and turn.caller.id is None:
             self._kernel.delegate(Need.COMMAND, turn, now_ns)
             return
         if turn.node and turn.caller is not None and turn.caller.id is None and self._place_consumer(turn, now_ns):
             return
-        if turn.call[1].system in self._kernel.remote_systems.names:
+        if turn.actor.system in self._kernel.remote_systems.names:
             self._place_remote(turn, now_ns)
             return
-        address = self._instances.resolve(turn.call[1])
-        action = self._instances.aliases.action(address, turn.call[2])
-        if address is not turn.call[1] or action != turn.call[2]:
-            turn.call = (turn.call[0], address, action, *turn.call[3:])
+        address = turn.actor = self._instances.resolve(turn.actor)
+        turn.action = self._instances.aliases.action(address, turn.action)
         if self._holds_or_refuses(turn, address, now_ns):
             return
-        if turn.call[6] is not None and turn.call[6].scheduled_ms:
+        if turn.extra is not None and turn.extra.scheduled_ms:
             self._schedule(turn, now_ns, checks_action=turn.is_clients_own)
             return
         activation = self._lifecycle.activations.get(address)
@@ -355,7 +356,7 @@ class Router:
         """Forwards a call to another mesh. A durable call is first stored in this mesh."""
         if self.remote_calls.refuses(turn):
             return
-        extra = turn.call[6]
+        extra = turn.extra
         if extra is not None and extra.scheduled_ms:
             self._schedule(turn, now_ns, checks_action=False)
         else:
@@ -363,7 +364,7 @@ class Router:
 
     def _place_here(self, turn: Turn, host: Host, activation: Activation | None, now_ns: int) -> None:
         """Queues a turn at its actor's activation, which is created on `host` if there is none."""
-        definition = host.definition(turn.call[1]) if activation is None else activation.definition
+        definition = host.definition(turn.actor) if activation is None else activation.definition
         # A draining activation starts no turn. Its calls are placed again, and then checked against the new definition.
         is_draining = activation is not None and activation.phase is Phase.DRAINING
         if not is_draining and not self.validator.decide_kind(turn, definition):
@@ -379,7 +380,7 @@ class Router:
 
     def _place_consumer(self, turn: Turn, now_ns: int) -> bool:
         """Routes a topic's message to the host that load balancing chose for it. Returns False for other calls."""
-        address, extra = turn.call[1], turn.call[6]
+        address, extra = turn.actor, turn.extra
         number = None if extra is None else extra.metadata.get(CONSUMER_METADATA)
         if number is None or self._instances.has_state(address):
             return False
@@ -420,11 +421,11 @@ class Router:
 
     def _is_view(self, turn: Turn, address: ActorAddress) -> bool:
         """Whether a turn calls a projection's SQL view. As in Spawn, an action of the same name takes precedence."""
-        table, extra = self._kernel.view_tables.get(address), turn.call[6]
-        if table is None or turn.call[2] not in table.views or (extra is not None and extra.scheduled_ms):
+        table, extra = self._kernel.view_tables.get(address), turn.extra
+        if table is None or turn.action not in table.views or (extra is not None and extra.scheduled_ms):
             return False
         offer = self._instances.described(address)
-        return offer is None or turn.call[2] not in offer.actions
+        return offer is None or turn.action not in offer.actions
 
     def _refuse_activation(self, turn: Turn) -> None:
         count = self._options.activations_max
@@ -436,7 +437,7 @@ class Router:
 
         The call fails if its due time or id is invalid, or with `checks_action` if the actor lacks the action.
         """
-        extra = turn.call[6]
+        extra = turn.extra
         assert extra is not None
         if problem := problem_of(extra.scheduled_ms, extra.metadata, wall_ms=self._kernel.wall_ms):
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, problem)
@@ -451,7 +452,7 @@ class Router:
 
     def _place_nowhere(self, turn: Turn, owner: str, now_ns: int) -> None:
         """Fails a turn that has no reachable host. A built-in read of a CRDT state is answered by this node instead."""
-        address, action = turn.call[1], turn.call[2]
+        address, action = turn.actor, turn.action
         type_name: str | None = None
         has_own_reads = False
         offer = self._instances.described(address)
@@ -489,7 +490,7 @@ class Router:
         if not turn.is_wanted:
             turn.phase = TurnPhase.DONE
             self._live.pop(turn.number, None)
-        elif turn.is_task and not self._kernel.takes_tasks:
+        elif turn.origin is Origin.TASK and not self._kernel.takes_tasks:
             self._turns.recall(turn)
         elif turn.update is not None:
             self.place_update(turn, turn.update, now_ns=now_ns)

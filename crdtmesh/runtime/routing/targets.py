@@ -26,7 +26,7 @@ class TargetSelector:
         A call from a peer is never forwarded again. If the two nodes disagree about where the actor runs, either may be
         wrong, and the call could circle between them.
         """
-        address = turn.call[1]
+        address = turn.actor
         offering = self._remote_offers.nodes(address)
         offer = self._instances.described(address)
         state = StateKind.NONE if offer is None else offer.state
@@ -50,7 +50,7 @@ class TargetSelector:
         # A durable call or message for an opaque state has a `guard`, which checks for duplicates. Such a call is never
         # forwarded, because the guard reads this node's store. If the actor has moved, its new node dispatches the call
         # itself.
-        is_guarded = turn.call[6] is not None and turn.call[6].guard is not None
+        is_guarded = turn.extra is not None and turn.extra.guard is not None
         return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
 
     def _named(self, turn: Turn, *, has_local_host: bool) -> Place:
@@ -68,7 +68,7 @@ def may_wait(turn: Turn, place: Place) -> bool:
     because nobody else would retry it. Any other caller or peer gets an error and decides for itself. A durable call or
     message for an opaque state never waits, because it is stored and will be retried.
     """
-    caller, extra = turn.caller, turn.call[6]
+    caller, extra = turn.caller, turn.extra
     if extra is not None and extra.guard is not None:
         return False
     if caller is None:

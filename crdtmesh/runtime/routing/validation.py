@@ -113,16 +113,16 @@ class Validator:
 
         `reads` names the built-in actions that are accepted even if the actor does not declare them.
         """
-        offer = self._instances.described(turn.call[1])
+        offer = self._instances.described(turn.actor)
         assert offer is not None
-        if turn.call[2] in offer.actions or turn.call[2] in reads:
+        if turn.action in offer.actions or turn.action in reads:
             return False
         self._refuse_action(turn, offer.actions)
         return True
 
     def decide_kind(self, turn: Turn, definition: ActorDefinition) -> bool:
         """Sets `turn.kind` from its action. If the action is unknown, fails the turn and returns False."""
-        action = turn.call[2]
+        action = turn.action
         if action in definition.actions:
             turn.kind = TurnKind.HANDLER
         elif action in READ_ACTIONS and not definition.answers_reads:
@@ -142,9 +142,9 @@ class Validator:
 
     def _refuse_action(self, turn: Turn, actions: Iterable[str]) -> None:
         # Uses Spawn's error text, which the users of its SDKs know, and adds a hint.
-        action = turn.call[2]
+        action = turn.action
         shown = action[:256] if action.isprintable() else ascii(action[:256])[1:-1]
-        message = f"Action [{shown}] not found for Actor [{turn.call[1].name}]"
+        message = f"Action [{shown}] not found for Actor [{turn.actor.name}]"
         message += hint(action, sorted(actions))
         self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
 

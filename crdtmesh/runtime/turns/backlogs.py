@@ -14,12 +14,12 @@ from typing import Final
 
 from crdtmesh.common.call_metadata import STREAM_METADATA
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnKind
 from crdtmesh.runtime.registry.queue_times import CALM_NS, CHECK_NS, QueueStats, Shedder, refusal_message
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.registry.start_window import SIZE_INITIAL, ActionPaces, StartWindow
-from crdtmesh.runtime.registry.unreadable_work import is_queued
 from crdtmesh.runtime.turns.fair_order import FairOrder
 from crdtmesh.runtime.turns.replies import Replies
 
@@ -84,7 +84,7 @@ class Backlogs:
         for other in list(islice(reversed(mailbox), _SEARCHED_MAX)):
             if other.caller is not None and len(other.caller.calls) > busier and _is_refusable(other):
                 mailbox.remove(other)
-                message = f"{len(mailbox)} calls wait for actor {other.call[1]} (mailbox_max); call later"
+                message = f"{len(mailbox)} calls wait for actor {other.actor} (mailbox_max); call later"
                 self._refuse(backlog, other, message)
                 return True
         return False
@@ -142,20 +142,20 @@ class Backlogs:
             paces = activation.paces
             assert paces is not None
             if activation not in actors_ns:
-                actors_ns[activation] = paces.remaining_ns([each.call for each in _running(activation)], now_ns)
+                actors_ns[activation] = paces.remaining_ns([each.handler for each in _running(activation)], now_ns)
                 activation.mailbox.clear()
-            host_ends_ns = host_ns + starts.paces.cost_ns(turn.call) if activation in blocked else 0
-            actor_ends_ns = actors_ns[activation] + paces.cost_ns(turn.call)
+            host_ends_ns = host_ns + starts.paces.cost_ns(turn.handler) if activation in blocked else 0
+            actor_ends_ns = actors_ns[activation] + paces.cost_ns(turn.handler)
             wait_ns, left_ns = max(host_ends_ns, actor_ends_ns), turn.deadline_ns - now_ns
             timeout_ns = turn.deadline_ns - turn.queued_ns
             if activation in blocked and backlog.shedder.is_overloaded(now_ns):
                 # A turn may end long after its start: handlers share the processors in Go, or suspend. If the queue
                 # left no time for that, the host would spend itself on calls that all end too late.
-                latency_ns = min(starts.latencies.longest_ns(turn.call), timeout_ns // 2)
+                latency_ns = min(starts.latencies.longest_ns(turn.handler), timeout_ns // 2)
                 wait_ns = max(wait_ns, host_ns - unstarted_ns + latency_ns)
             is_late = backlog.shedder.is_too_late(wait_ns, left_ns=left_ns, timeout_ns=timeout_ns, now_ns=now_ns)
             if is_late and _is_refusable(turn):
-                what = f"actor {turn.call[1]}" if actor_ends_ns > host_ends_ns else f"the host of actor {turn.call[1]}"
+                what = f"actor {turn.actor}" if actor_ends_ns > host_ends_ns else f"the host of actor {turn.actor}"
                 self._refuse(backlog, turn, refusal_message(what, wait_ns, left_ns))
                 continue
             activation.mailbox.append(turn)
@@ -183,8 +183,8 @@ def _running(activation: Activation) -> list[Turn]:
     """Returns an actor's turns in flight, including those that run concurrently."""
     if not activation.runs_concurrently:
         return list(activation.in_flight)
-    _, actor, action, _, _, _, _ = activation.mailbox[0].call
-    return [turn for own in activation.host.concurrent.get((actor, action), ()) for turn in own.in_flight]
+    handler = activation.mailbox[0].handler
+    return [turn for own in activation.host.concurrent.get(handler, ()) for turn in own.in_flight]
 
 
 def _delay_ns(activation: Activation, now_ns: int) -> int:
@@ -196,7 +196,7 @@ def _delay_ns(activation: Activation, now_ns: int) -> int:
 def _limit_pipeline(activation: Activation, paces: ActionPaces) -> None:
     """Limits the turns in flight of a slow actor, by the pace and the timeout of its latest call."""
     latest = (activation.mailbox or activation.in_flight)[-1]
-    cost_ns = paces.cost_ns(latest.call)
+    cost_ns = paces.cost_ns(latest.handler)
     activation.window_max = activation.host.window_max
     if cost_ns and _is_refusable(latest):
         fitting = (latest.deadline_ns - latest.queued_ns) // (_PIPELINE_DIVISOR * cost_ns)
@@ -226,9 +226,8 @@ def _is_refusable(turn: Turn) -> bool:
 
     That excludes durable work, the node's own calls, a pipe or forward, and the later items of a stream.
     """
-    caller, extra = turn.caller, turn.call[6]
+    caller = turn.caller
     if caller is None or caller.is_node or turn.is_one_way or turn.kind not in _REQUESTS:
         return False
-    if extra is None:
-        return True
-    return not (extra.hops or is_queued(extra)) and extra.metadata.get(STREAM_METADATA, "open:").startswith("open:")
+    is_request = turn.origin is Origin.PLAIN or turn.origin is Origin.NESTED
+    return is_request and turn.metadata.get(STREAM_METADATA, "open:").startswith("open:")

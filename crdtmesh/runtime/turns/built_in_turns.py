@@ -23,8 +23,7 @@ from crdtmesh.runtime.turns.host_copies import opaque_state
 
 def is_built_in(turn: Turn) -> bool:
     """Whether a host's turn is a migration or a built-in read. It leaves the state's meaning unchanged."""
-    _, _, action, *_ = turn.call
-    return turn.kind is TurnKind.OWN and (action == MIGRATE_ACTION or action in READ_ACTIONS)
+    return turn.kind is TurnKind.OWN and (turn.action == MIGRATE_ACTION or turn.action in READ_ACTIONS)
 
 
 def has_stored_state(replica: Replica, activation: Activation) -> bool:

@@ -43,6 +43,7 @@ from crdtmesh.runtime.messages import (
     StateUpdate,
     TurnColumns,
 )
+from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.refusals import with_refusal
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
@@ -73,10 +74,9 @@ _NO_INSTANCE: Final = json.dumps({"reason": UNKNOWN_INSTANCE, "values": {}})
 
 def _follows_init(turn: Turn) -> bool:
     """Whether the init action must run before a turn. Replays of the history and the node's commands do not need it."""
-    _, _, action, *_ = turn.call
     if turn.kind is TurnKind.OWN:
-        return action == RESOLVE_ACTION
-    return turn.kind in (TurnKind.HANDLER, TurnKind.READ) and action != MIGRATE_ACTION
+        return turn.action == RESOLVE_ACTION
+    return turn.kind in (TurnKind.HANDLER, TurnKind.READ) and turn.action != MIGRATE_ACTION
 
 
 class Turns:
@@ -199,7 +199,7 @@ class Turns:
 
     def _hand_out(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         """Dispatches a handler's turn, or ends it without running it. Returns False if the turn must wait."""
-        is_task = turn.is_task
+        is_task = turn.origin is Origin.TASK
         if is_task and not (self._kernel.takes_tasks and activation.host.takes_tasks):
             self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, "the host is shutting down")
             return True
@@ -210,8 +210,8 @@ class Turns:
             definition, host = activation.definition, activation.host
             # Each concurrent call runs in a temporary activation. So a turn in flight on this activation is an internal
             # turn, such as the init action, and must finish first.
-            group = host.concurrent.get((definition.address, turn.call[2]), ())
-            if activation.in_flight or len(group) >= definition.concurrency_limit(turn.call[2]):
+            group = host.concurrent.get((definition.address, turn.action), ())
+            if activation.in_flight or len(group) >= definition.concurrency_limit(turn.action):
                 return False
             self.dispatch_concurrent(definition, host, turn, now_ns=now_ns)
             assert turn.activation is not None
@@ -223,7 +223,7 @@ class Turns:
             (turn.is_one_way and not is_task) or (turn.operation_id and self._may_be_done(activation, turn))
         ):
             return False
-        extra = turn.call[6]
+        extra = turn.extra
         if extra is not None and extra.guard is not None and activation.claim.has_ballot:
             admission = self.state_access.admit_task(activation, turn, extra.guard, now_ns=now_ns)
             if admission is not Admission.RUN:
@@ -244,8 +244,7 @@ class Turns:
 
     def _read(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         """Answers a read at once, or defers it until the turns that are now in flight have finished."""
-        _, _, action, *_ = turn.call
-        if action == MIGRATE_ACTION:
+        if turn.action == MIGRATE_ACTION:
             return self._migrate(activation, turn, now_ns)
         if activation.is_provisional:
             self._kernel.delegate(Need.CREATE, activation, now_ns)
@@ -402,29 +401,29 @@ class Turns:
         activation.in_flight.append(turn)
         host.turn_count += 1
         if host.starts is not None:
-            host.starts.unstarted.append(turn.call)
+            host.starts.unstarted.append((turn.actor, turn.action))
             if host.blocked:
                 turn.sent_ns = now_ns
         out = host.out
         if out is None:
             out = self.columns(host)
-        _, address, action, type_url, payload, _, extra = turn.call
+        extra = turn.extra
         out.turns.append(turn.number)
-        out.actors.append(address)
-        out.actions.append(action)
-        out.type_urls.append(type_url)
-        out.payloads.append(payload)
+        out.actors.append(turn.actor)
+        out.actions.append(turn.action)
+        out.type_urls.append(turn.argument_type)
+        out.payloads.append(turn.argument)
         if turn.is_one_way or (extra is not None and extra.is_kept):
             # No caller waits, so the timeout starts now. The host runs the earlier turns first, so allow one timeout
             # for each of them too. `Responses` shortens the deadline when they have finished.
-            timeout_ns = self._one_way_ns if turn.is_one_way else turn.call[5] * MS_NS
+            timeout_ns = self._one_way_ns if turn.is_one_way else turn.timeout_ms * MS_NS
             turn.deadline_ns = now_ns + timeout_ns * len(activation.in_flight)
             self.deadlines.add(turn.deadline_ns, turn.number)
         out.timeouts_ms.append((turn.deadline_ns - now_ns) // MS_NS or 1)
         if extra is not None:
             out.extras.append((turn.number, extra))
         if activation.key is None and not host.keeps_state:
-            out.states.append(StateUpdate(address, "", True, None, opaque=activation.memory))
+            out.states.append(StateUpdate(turn.actor, "", True, None, opaque=activation.memory))
 
     def dispatch_concurrent(self, definition: ActorDefinition, host: Host, turn: Turn, *, now_ns: int) -> None:
         """Dispatches a turn of a stateless actor that runs concurrently with the actor's other turns.
@@ -435,7 +434,7 @@ class Turns:
         own.transition(LifecycleEvent.BOUND)
         own.transition(LifecycleEvent.REDEFINED)
         turn.activation = own
-        host.concurrent.setdefault((definition.address, turn.call[2]), []).append(own)
+        host.concurrent.setdefault((definition.address, turn.action), []).append(own)
         self._dispatch(own, turn, now_ns)
         if turn.is_one_way:
             turn.deadline_ns = NEVER_NS

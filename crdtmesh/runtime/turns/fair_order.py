@@ -31,7 +31,7 @@ class FairOrder:
             if turn.phase is not TurnPhase.QUEUED:
                 for level in range(_LEVELS):
                     served_ns[path[: level + 1]] = now_ns
-        self._paths = {turn: (turn.caller, declared_as(turn.call[1]), turn.call[1]) for turn in turns}
+        self._paths = {turn: (turn.caller, declared_as(turn.actor), turn.actor) for turn in turns}
         self._served_ns = {}  # `_interleaved` keeps the groups that still wait
         return self._interleaved(turns, 0, served_ns)
 

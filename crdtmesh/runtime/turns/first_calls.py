@@ -76,5 +76,4 @@ class FirstCalls:
 
 
 def _is_init(activation: Activation, turn: Turn) -> bool:
-    _, _, action, *_ = turn.call
-    return turn.kind is TurnKind.OWN and action == activation.definition.init_action
+    return turn.kind is TurnKind.OWN and turn.action == activation.definition.init_action

@@ -115,7 +115,7 @@ def record_turn(
         lineage = _archive_large_tail(kernel, activation, lineage, before)
     caller = kernel.name_of(turn)
     metadata = _metadata_json(turn, after) if definition.records_states else ""
-    if not emitted and len(turn.call[4]) > EVENT_BYTES_MAX and kernel.gate.is_open:
+    if not emitted and len(turn.argument) > EVENT_BYTES_MAX and kernel.gate.is_open:
         metadata = json.dumps({NO_ARGUMENT_METADATA: "1"})
     if metadata:
         caller += METADATA_SEPARATOR + metadata
@@ -126,7 +126,8 @@ def record_turn(
         # is normally the ballot's counter, which is not higher here. Adding 1 is safe, because the counters of later
         # ballots follow the clock in milliseconds.
         ballot = ballot._replace(counter=archive.life + 1)
-    result = recorded(lineage, turn.call[2:5], emitted, caller=caller, ballot=ballot, wall_ms=now_ms)
+    call = (turn.action, turn.argument_type, turn.argument)
+    result = recorded(lineage, call, emitted, caller=caller, ballot=ballot, wall_ms=now_ms)
     size_bytes = len(after.data) + result.events.size_bytes + _RESERVED_BYTES
     if size_bytes > VALUE_SIZE_BYTES_MAX and lineage.events.full_parts(tail.last):
         raise TailFull(f"the earlier events of actor {definition.address} are still being stored; call again")
@@ -148,7 +149,7 @@ def state_events(activation: Activation, turn: Turn, states: tuple[OpaqueState, 
 
 
 def _metadata_json(turn: Turn, state: OpaqueState) -> str:
-    extra = turn.call[6]
+    extra = turn.extra
     given = {} if extra is None else extra.metadata
     metadata = {name: given[name] for name in sorted(given) if not name.startswith(_CONTROL_METADATA)}
     text = json.dumps(metadata, separators=(",", ":")) if metadata else ""

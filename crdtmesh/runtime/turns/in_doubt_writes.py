@@ -115,7 +115,7 @@ class InDoubtWrites:
                 continue
             assert turn.activation is not None
             if turn.is_read_only_call:
-                message = f"actor {turn.call[1]} was taken over by another node while this call read it; call again"
+                message = f"actor {turn.actor} was taken over by another node while this call read it; call again"
                 self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.NOT_APPLIED, message)
                 continue
             if not turn.stamp:
@@ -139,7 +139,7 @@ class InDoubtWrites:
         turns = [turn for turns in self._turns.values() for turn in turns]
         self._turns.clear()
         for turn in (*turns, *self._replies.take_stamped()):
-            message = f"actor {turn.call[1]} was called while its node joined a mesh, which may have another state"
+            message = f"actor {turn.actor} was called while its node joined a mesh, which may have another state"
             self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
 
     def _ask(self, key: EntryKey, now_ns: int) -> None:
@@ -263,4 +263,4 @@ class InDoubtWrites:
 
 
 def _taken_over(turn: Turn) -> str:
-    return f"actor {turn.call[1]} was taken over by another node while this call ran"
+    return f"actor {turn.actor} was taken over by another node while this call ran"

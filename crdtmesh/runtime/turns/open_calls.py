@@ -43,7 +43,7 @@ def open_calls(live: Iterable[Turn], count: int, *, now_ns: int) -> tuple[list[O
     asked = [turn for turn in live if turn.is_wanted and turn.kind is not TurnKind.OWN]
     found = [
         OpenCall(
-            turn.call[1],
+            turn.actor,
             "passed on" if turn.peer is not None else _PHASES.get(turn.phase, ""),
             turn.peer.name if turn.peer is not None else "",
             cause_of(turn),

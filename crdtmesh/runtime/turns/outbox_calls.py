@@ -105,7 +105,7 @@ class OutboxCalls:
                 for call in calls:  # the next turn in the same batch of results may replace or cancel the call
                     self._index.changed(call.part(state)[0], is_stored=True)
             if workflow.broadcast is not None and has_message:
-                calls += self._messages.calls(workflow.broadcast, turn.call[1], self.turn_name(turn), state)
+                calls += self._messages.calls(workflow.broadcast, turn.actor, self.turn_name(turn), state)
             turn.outbox_calls = tuple(calls)
         rest = workflow._replace(effects=[effect for effect in workflow.effects if not effect.scheduled_ms])
         return rest if rest.effects or rest.broadcast or rest.route else None
@@ -131,7 +131,7 @@ class OutboxCalls:
         """Returns why the durable calls, jobs or message that a turn requests cannot be stored, or None if they can."""
         for effect in workflow.effects:
             if effect.action != CANCEL_ACTION and (
-                refusal := self._kernel.remote_systems.effect_refusal(turn.call[1], effect)
+                refusal := self._kernel.remote_systems.effect_refusal(turn.actor, effect)
             ):
                 return refusal
             if effect.metadata and (unsupported := self._unsupported(turn, effect)):
@@ -144,7 +144,7 @@ class OutboxCalls:
             return ErrorCode.LIMIT_REACHED, full
         broadcast = workflow.broadcast
         if broadcast is not None and broadcast.is_kept:
-            return self._messages.refusal(turn.call[1].system, broadcast)
+            return self._messages.refusal(turn.actor.system, broadcast)
         return None
 
     def _backlog_refusal(self, workflow: Workflow) -> str | None:
@@ -159,7 +159,7 @@ class OutboxCalls:
     def _unsupported(self, turn: Turn, effect: Invocation) -> str | None:
         """Returns why an effect cannot have its reply action, or cannot ask for an existing instance; else None."""
         if action := effect.metadata.get(JOB_ANSWERS_METADATA):
-            source, activation = turn.call[1], turn.activation
+            source, activation = turn.actor, turn.activation
             stored = self._instances.aliases.action(source, action)
             if activation is not None and stored not in activation.definition.actions:
                 return f"answers: actor {source} has no action {action[:64]!r} for the outcome of its job"
@@ -188,7 +188,7 @@ class OutboxCalls:
         Matching calls of this turn are removed from `calls`. If matching calls are already stored, a `CANCEL_COMMAND`
         for them is appended.
         """
-        system, call_id = effect.actor.system or turn.call[1].system, effect.metadata[CALL_ID_METADATA]
+        system, call_id = effect.actor.system or turn.actor.system, effect.metadata[CALL_ID_METADATA]
         calls = [call for call in calls if not is_named(call, system, call_id)]
         keys = self._index.named(system, call_id)
         entry = self._kernel.replica.written(state) if state.type_name == OPAQUE_TYPE else None
@@ -196,7 +196,7 @@ class OutboxCalls:
         # runs.
         if entry is not None:
             keys += [call.part(state)[0] for call in lineage_in(entry.store).calls if is_named(call, system, call_id)]
-        extra = turn.call[6]
+        extra = turn.extra
         # A running durable call must not cancel itself. The state holds a deduplication record for it, and only the
         # call's normal completion removes that record.
         if extra is not None and extra.guard is not None:
@@ -205,7 +205,7 @@ class OutboxCalls:
             return calls
         nobody, payload = ActorAddress(system, ""), encode([list(key) for key in keys])
         name = call_name(self.turn_name(turn), number, nobody, CANCEL_COMMAND, payload)
-        return [*calls, DurableCall(0, name, stored_call(nobody, CANCEL_COMMAND, "", payload, {}, turn.call[1]))]
+        return [*calls, DurableCall(0, name, stored_call(nobody, CANCEL_COMMAND, "", payload, {}, turn.actor))]
 
     def _durable_call(self, turn: Turn, number: int, effect: Invocation) -> DurableCall:
         name = self._name(turn, number, effect)
@@ -230,7 +230,7 @@ class OutboxCalls:
             effect: the effect as requested.
             name: the name of the durable call, if it has already been computed.
         """
-        source, passed_on = turn.call[1], turn.call[6]
+        source, passed_on = turn.actor, turn.extra
         named = effect.actor if effect.actor.system else effect.actor._replace(system=source.system)
         actor = self._instances.spawned(named, effect.templates)
         actor = self._instances.called_by(source, actor, effect.action)
@@ -255,10 +255,10 @@ class OutboxCalls:
     def turn_name(self, turn: Turn) -> str:
         """Returns the common prefix of the operation ids of a turn's outbox calls."""
         operation = turn.operation_id or f"{self._kernel.replica.replica_id.hex()}/{turn.number}"
-        extra = turn.call[6]
+        extra = turn.extra
         if extra is not None and (scope := extra.metadata.get(SCOPE_METADATA)):
             operation = f"{operation}\0{scope}"
-        return turn_name(turn.call[1], operation)
+        return turn_name(turn.actor, operation)
 
 
 def _anchor(turn: Turn, workflow: Workflow | None) -> EntryKey:
@@ -267,6 +267,6 @@ def _anchor(turn: Turn, workflow: Workflow | None) -> EntryKey:
     The key is the topic if the turn publishes a message, and otherwise the actor. The messages of a topic share a
     shard, because their order is only known within a shard.
     """
-    source = turn.call[1]
+    source = turn.actor
     broadcast = None if workflow is None else workflow.broadcast
     return EntryKey(source.system, state_key(source) if broadcast is None else broadcast.channel, BLOCK_TYPE)

@@ -40,7 +40,7 @@ def may_store(replica: Replica, turn: Turn, type_url: str, payload: bytes) -> bo
 
 def known_ids(turn: Turn) -> list[str]:
     """Returns the ids under which an earlier attempt of a call may be recorded."""
-    *_, extra = turn.call
+    extra = turn.extra
     known = [turn.operation_id]
     if (nested := turn.nested) is not None and nested.earlier_id:
         known.append(nested.earlier_id)

@@ -15,11 +15,12 @@ from crdtmesh.runtime.messages import (
     Operations,
     TurnEffects,
 )
+from crdtmesh.runtime.origins import ATTEMPTS
 from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, unreadable_cause
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
-from crdtmesh.runtime.registry.unreadable_work import Unreadable, is_task
+from crdtmesh.runtime.registry.unreadable_work import Unreadable
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.turns import replays
 from crdtmesh.runtime.turns.built_in_turns import is_outdated
@@ -207,10 +208,9 @@ class Responses:
         cause = unreadable_cause(message)
         if cause is None:
             return code, message
-        _, actor, action, _, _, _, extra = turn.call
-        if not is_task(extra):
+        if turn.origin not in ATTEMPTS:
             return code, cause
-        self._kernel.unreadable.add(Unreadable(actor, action, host.id, cause, self._kernel.now_ns))
+        self._kernel.unreadable.add(Unreadable(turn.actor, turn.action, host.id, cause, self._kernel.now_ns))
         return ErrorCode.UNKNOWN_ACTION, message
 
     def _leave(self, activation: Activation, turn: Turn, *, has_run: bool = False) -> None:
@@ -222,12 +222,12 @@ class Responses:
             in_flight.remove(turn)
         activation.host.turn_count -= 1
         if turn.sent_ns and has_run and (starts := activation.host.starts) is not None:
-            starts.latencies.record(turn.call, 1, self._kernel.now_ns - turn.sent_ns)
+            starts.latencies.record(turn.handler, 1, self._kernel.now_ns - turn.sent_ns)
         paces = activation.paces
         if paces is not None and paces.since_ns:
             now_ns = self._kernel.now_ns
             if has_run and not activation.host.blocked:  # the wait for a busy host is predicted separately
-                paces.record(turn.call, 1, now_ns - max(paces.since_ns, turn.queued_ns))
+                paces.record(turn.handler, 1, now_ns - max(paces.since_ns, turn.queued_ns))
             paces.since_ns = now_ns
 
     def _end(self, turn: Turn) -> None:
@@ -256,11 +256,11 @@ class Responses:
 
     def _restart_timeout(self, turn: Turn, now_ns: int) -> None:
         """Restarts the timeout of a one-way or durable call, because its host has finished the turns before it."""
-        extra = turn.call[6]
+        extra = turn.extra
         if turn.is_one_way:
             turn.deadline_ns = now_ns + self._one_way_ns
-        elif extra is not None and extra.is_kept and now_ns + turn.call[5] * MS_NS < turn.deadline_ns:
-            turn.deadline_ns = now_ns + turn.call[5] * MS_NS
+        elif extra is not None and extra.is_kept and now_ns + turn.timeout_ms * MS_NS < turn.deadline_ns:
+            turn.deadline_ns = now_ns + turn.timeout_ms * MS_NS
         else:
             return
         self._turns.deadlines.add(turn.deadline_ns, turn.number)

@@ -75,8 +75,7 @@ class Cause:
 
 def cause_of(turn: Turn) -> Cause:
     """Returns the description of a turn's call that is recorded with the state changes that the turn makes."""
-    call = turn.call
-    return Cause(turn.caller, call[0], call[2] if turn.update is None else "", call[6])
+    return Cause(turn.caller, turn.id, turn.action if turn.update is None else "", turn.extra)
 
 
 class Results:
@@ -188,7 +187,7 @@ class Results:
         # Some turns must write an unchanged state. A turn may have to record its operation id, and a `resolve`
         # turn must discard the conflicting values.
         is_noted = replays.must_record(turn)
-        has_resolved = bool(losers) and turn.kind is TurnKind.OWN and turn.call[2] == RESOLVE_ACTION
+        has_resolved = bool(losers) and turn.kind is TurnKind.OWN and turn.action == RESOLVE_ACTION
         if after == before and not (is_noted or has_resolved or turn.outbox_calls or emitted or beginning):
             return True
         if activation.asks_majority and view.is_detached:
@@ -255,7 +254,7 @@ class Results:
         """
         if turn.outbox_calls:
             lineage = lineage._replace(calls=(*lineage.calls, *turn.outbox_calls))
-        extra, claim = turn.call[6], activation.claim
+        extra, claim = turn.extra, activation.claim
         if claim.has_ballot and (extra is not None or lineage.receipts):
             lineage = lineage._replace(receipts=receipts_after(self._replica, turn, lineage.receipts))
         if extra is None or extra.guard is None or not claim.has_ballot:

@@ -60,7 +60,7 @@ class SiteCall(NamedTuple):
 
 def site_call(replica: Replica, turn: Turn, stored: str) -> SiteCall | None:
     """Returns None unless a turn runs a site's durable call, and its state, whose receipts are `stored`, records it."""
-    *_, extra = turn.call
+    extra = turn.extra
     if extra is None or not (site := site_in(extra.metadata)):
         return None
     attempt = receipts.parse_attempt(extra.metadata.get(RECEIPT_METADATA, ""))
@@ -105,10 +105,10 @@ def _generations(replica: Replica) -> dict[str, int]:
 
 def with_policy(turn: Turn, code: ErrorCode, message: str) -> str:
     """Returns the error message of a turn, with its action's retry policy if a site is to retry it by that policy."""
-    _, _, action, *_, extra = turn.call
+    extra = turn.extra
     if extra is None or RECEIPT_METADATA not in extra.metadata or turn.activation is None:
         return message
-    policy = dict(turn.activation.definition.retries).get(action)
+    policy = dict(turn.activation.definition.retries).get(turn.action)
     is_deliberate = for_caller(CallFailure(0, code, Outcome.UNKNOWN, message)).message != message
     if policy is None or is_deliberate or code not in _RETRIED_BY_POLICY:
         return message

@@ -147,7 +147,7 @@ class StateAccess:
 
     def read(self, turn: Turn, key: EntryKey, *, now_ns: int) -> None:
         """Answers a built-in read action with a CRDT state, read locally or at the call's consistency level."""
-        level = None if (extra := turn.call[6]) is None else level_in(extra.metadata, READ_LEVEL_METADATA)
+        level = None if (extra := turn.extra) is None else level_in(extra.metadata, READ_LEVEL_METADATA)
         if level is None or level.is_local:
             self._show(turn, self._replica.read(key), self._replies.hold)
         else:
@@ -307,7 +307,7 @@ class StateAccess:
             self._results.show(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns, wall_ms=wall_ms)
             return True
         if delivery.before == offset and (is_sure or delivery.ballot == activation.claim.ballot.counter):
-            extra = turn.call[6]
+            extra = turn.extra
             if extra is None or SKIP_METADATA not in extra.metadata or turn.is_clients_own:
                 return False
             try:
@@ -327,7 +327,7 @@ class StateAccess:
 
     def refuse_id(self, turn: Turn) -> None:
         """Fails a client's call that has an operation id, because the actor has no state in which to store the id."""
-        message = f"actor {turn.call[1]} has no state, so it keeps no operation ids; call without one"
+        message = f"actor {turn.actor} has no state, so it keeps no operation ids; call without one"
         self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
 
     def restore(self, turn: Turn, activation: Activation, *, now_ns: int, wall_ms: int) -> bool:
@@ -344,7 +344,7 @@ class StateAccess:
         superseded_key = key._replace(type_name=opaque.SIBLINGS_TYPE)
         entry = self._replica.read(superseded_key)
         kept = None if entry is None else entry.value()
-        number = revisions.number_in(turn.call[4])
+        number = revisions.number_in(turn.argument)
         state = revisions.find(kept, number)
         if state is None:
             message = f"actor {definition.address}: {revisions.missing(kept, number, definition.revisions_max)}"

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from crdtmesh.edge.grpc_api.host_stream import HostStream
 from crdtmesh.runtime.messages import TurnColumns
-from crdtmesh.runtime.registry.unreadable_work import is_queued
+from crdtmesh.runtime.origins import QUEUED, origin_of
 from crdtmesh.sdk.actors.applies import Journal
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.opaque import OpaqueType
@@ -32,7 +32,7 @@ class MarkingHostStream(HostStream):
     def deliver_turns(self, columns: TurnColumns) -> None:
         """Adds the mark to the turns' metadata, and queues the turns."""
         for index, (turn, extra) in enumerate(columns.extras):
-            if is_queued(extra):
+            if origin_of(extra) in QUEUED:
                 columns.extras[index] = turn, extra._replace(metadata={**extra.metadata, _TWICE: ""})
         super().deliver_turns(columns)
 

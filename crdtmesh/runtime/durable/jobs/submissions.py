@@ -62,7 +62,8 @@ class Submissions:
 
         Submitting a known id again starts no second job. It is refused if the actor or action differs.
         """
-        _, actor, action, type_url, payload, _, extra = turn.call
+        action = turn.action
+        extra = turn.extra
         assert extra is not None
         metadata = dict(extra.metadata)
         metadata.pop(STORE_METADATA, None)
@@ -83,7 +84,7 @@ class Submissions:
         # A job without a delay is stored with due time 0, so that it is due on every node even if this clock is ahead.
         at_ms = asked_ms if asked_ms > now_ms else 0
         here, priority = self._kernel.placement.node, numbers.pop("priority", 0)
-        job = Job(name, actor, action, at_ms, here, asked_ms=asked_ms, due_ms=at_ms, priority=priority)
+        job = Job(name, turn.actor, action, at_ms, here, asked_ms=asked_ms, due_ms=at_ms, priority=priority)
         known = self._store.find(name)
         problem = self._problem(job) if known is None else _conflict(known.job, job)
         if problem is None and known is not None and reply is not None:
@@ -97,7 +98,9 @@ class Submissions:
             if self._kernel.gate.is_open:
                 notes[SCOPED_NOTE] = 1
             about = CallDetails(CallKind.JOB, extra.by, notes)
-            call = ScheduledCall(job.call_key, actor, action, type_url, payload, metadata, extra.caller, about)
+            call = ScheduledCall(
+                job.call_key, turn.actor, action, turn.argument_type, turn.argument, metadata, extra.caller, about
+            )
             try:
                 self._store.create(job, call, reply, has_record=known is not None)
                 turn.has_written = True

@@ -1,0 +1,47 @@
+"""What a call is. On the wire this is spread over marker keys and flags, which only `origin_of` interprets."""
+
+import enum
+from typing import Final
+
+from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA, WAITING_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.state.history.offsets import delivery_in
+
+
+class Origin(enum.Enum):
+    """Why a call is made, which decides who waits for it and who retries it."""
+
+    PLAIN = enum.auto()
+    """A client's call, or an effect or message that is not stored."""
+    NESTED = enum.auto()
+    """A call that a running handler makes and waits for."""
+    ROUTE = enum.auto()
+    """A pipe or forward. The first actor has already run."""
+    TASK = enum.auto()
+    """An attempt of a durable call or message, which its sender retries."""
+    JOB = enum.auto()
+    """An attempt of a job, or a client's submission of one."""
+    EVENT = enum.auto()
+    """The delivery of a history event to a projection."""
+
+
+ATTEMPTS: Final = (Origin.TASK, Origin.JOB)
+"""The origins of calls whose attempts are counted, and which end as dead letters."""
+
+QUEUED: Final = (Origin.TASK, Origin.JOB, Origin.EVENT)
+"""The origins of calls that are stored. No caller waits for them, so they can wait for another release."""
+
+
+def origin_of(extra: CallExtra) -> Origin:
+    """Returns the origin of a call with these optional fields. A call without any is `PLAIN`."""
+    metadata = extra.metadata
+    if extra.hops:  # checked first, because a route inherits the marks of a job or a nested call
+        return Origin.ROUTE
+    if extra.is_kept or CONSUMER_METADATA in metadata:  # a peer's message arrives without `is_kept`
+        return Origin.TASK
+    if JOB_METADATA in metadata:
+        return Origin.JOB
+    if OPERATION_METADATA in metadata and delivery_in(metadata[OPERATION_METADATA]) is not None:
+        return Origin.EVENT
+    return Origin.NESTED if WAITING_METADATA in metadata else Origin.PLAIN
