@@ -19,6 +19,7 @@ from crdtmesh.sdk.actors.opaque import LoadedState, OpaqueType
 from crdtmesh.sdk.actors.type_hints import class_of
 from crdtmesh.sdk.actors.unknown_fields import UnknownFields
 from crdtmesh.sdk.live.base import FixedDict, LiveState, identify
+from crdtmesh.sdk.live.keyed import require_text
 from crdtmesh.sdk.live.maps import LWWMap
 from crdtmesh.sdk.live.registers import FWWRegister, LWWRegister, MVRegister
 from crdtmesh.sdk.live.snapshot import OBJECT_STATES, Snapshot
@@ -113,8 +114,11 @@ class _LWWMap(_TrackedObjects, LWWMap[Any]):
     def put(self, key: str, value: Any) -> None:
         self._write(key, value)
 
-    def update(self, entries: Mapping[str, Any]) -> None:
-        for key, value in entries.items():
+    def _update(self, items: dict[str, Any]) -> None:
+        for key, value in items.items():
+            require_text(key)
+            identify(self._as_map(value))
+        for key, value in items.items():
             self._write(key, value)
 
     def __getitem__(self, key: str) -> Any:

@@ -8,6 +8,7 @@ recorded operations to the node, which applies them to the CRDT. If the turn fai
 from __future__ import annotations
 
 import abc
+import copy
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
@@ -178,6 +179,17 @@ def plain(value: Any, depth: int = 0) -> Any:
     if all(new is old for new, old in zip(read, items, strict=True)):
         return value
     return dict(zip(value, read, strict=True)) if type(value) is dict else read
+
+
+def detached(value: Any) -> Any:
+    """Returns a deep copy that may be changed: ordinary dicts and lists, which share nothing with a state."""
+    if type(value) in _SETTLED:
+        return value
+    if isinstance(value, Readable):
+        return detached(value.value)
+    if isinstance(value, Mapping):
+        return {key: detached(item) for key, item in value.items()}
+    return list(map(detached, value)) if type(value) in {list, tuple} else copy.deepcopy(value)
 
 
 def _reads_alike(ours: Any, theirs: Any) -> bool:

@@ -76,5 +76,8 @@ class KeyedEntries(Entries[str, V]):
         """Converts the value of one key to the internal format. Raises ValueError if it does not match the type."""
         raise NotImplementedError
 
+    def _last_key(self) -> str:
+        return self._value.last_key()
+
     def __iter__(self) -> Iterator[str]:
         return iter(tuple(self._value))  # a copy, so that a handler may remove keys while it iterates

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import ClassVar, TypeVar, cast
+from typing import Any, ClassVar, TypeVar, cast
 
 from crdtmesh.crdts.core.values import INTEGER_MAX, PlainValue
 from crdtmesh.crdts.errors import shorten
@@ -11,7 +11,7 @@ from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.live.base import FixedDict, identify, normal
 from crdtmesh.sdk.live.entries import KeyedEntries
-from crdtmesh.sdk.live.keyed import EditableKeyed, Keyed, require_text
+from crdtmesh.sdk.live.keyed import Keyed, require_text
 from crdtmesh.sdk.live.undo import UndoDict
 
 V = TypeVar("V")
@@ -37,8 +37,13 @@ class _Map(KeyedEntries[V]):
     def _parse_part(self, key: str, part: PlainValue) -> V:
         return cast("V", part)
 
+    def __delitem__(self, key: str) -> None:
+        if key not in self._value:
+            raise KeyError(key)
+        self.remove(key)
 
-class LWWMap(_Map[T], EditableKeyed[T]):
+
+class LWWMap(_Map[T], Keyed[T]):
     """A map from text to values: `ctx.state["k"] = 1`. If a key is written concurrently, the later write wins.
 
     `Context[LWWMap[int]]` names the class of the values.
@@ -47,6 +52,7 @@ class LWWMap(_Map[T], EditableKeyed[T]):
     __slots__ = ()
 
     type_name: ClassVar[str] = "LWWMap"
+    _update_keyword: ClassVar[str] = "entries"
 
     def __init__(self, entries: Mapping[str, T] | None = None) -> None:
         """Creates a map from `entries`, for tests of handlers."""
@@ -68,9 +74,8 @@ class LWWMap(_Map[T], EditableKeyed[T]):
         self._record("put", key, cast("PlainValue", written))
         self._value[key] = written
 
-    def update(self, entries: Mapping[str, T]) -> None:
-        """Writes several keys, and leaves the others; raises as `put` does."""
-        written = {key: _normal(value) for key, value in entries.items()}
+    def _update(self, items: dict[str, Any]) -> None:
+        written = {key: _normal(value) for key, value in items.items()}
         for key in written:
             require_text(key)
         for key, value in written.items():
@@ -82,11 +87,6 @@ class LWWMap(_Map[T], EditableKeyed[T]):
     def __setitem__(self, key: str, value: T) -> None:
         self.put(key, value)
 
-    def __delitem__(self, key: str) -> None:
-        if key not in self._value:
-            raise KeyError(key)
-        self.remove(key)
-
 
 def _normal(value: T) -> T:
     """Returns a value as it would be read back from a stored state. Like `normal`, but keeps the static type."""
@@ -94,7 +94,10 @@ def _normal(value: T) -> T:
 
 
 class PNCounterMap(_Map[int], Keyed[int]):
-    """A map from text to counters. `ctx.state["k"]` reads a count, which is 0 for an absent key."""
+    """A map from text to counters. `ctx.state["k"]` reads a count, which is 0 for an absent key.
+
+    A count cannot be assigned, even by `+=`. Call `increment` or `decrement`.
+    """
 
     __slots__ = ()
 
@@ -133,6 +136,17 @@ class PNCounterMap(_Map[int], Keyed[int]):
         if amount:
             self._record(name, key, amount)
             self._value[key] = self[key] + sign * amount
+
+    def _update(self, items: dict[str, Any]) -> None:
+        for key, count in items.items():
+            self[key] = count
+
+    def __setitem__(self, key: str, count: int) -> None:
+        # Recording the difference would make `+=` work, but two nodes that both assign 5 would then read 10.
+        raise invalid_operation(
+            "a count of a PNCounterMap cannot be assigned, because the changes of all nodes add up; "
+            f"call increment({shorten(key)}, amount) or decrement"
+        )
 
     def __getitem__(self, key: str) -> int:
         return self._value.get(key, 0)
@@ -188,10 +202,7 @@ class ORMultiMap(_Map[UndoDict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]
             InvalidOperation: the key is not a string, or `values` is a string or bytes; nothing was changed.
             InvalidValue: the mesh can't hold a value; nothing was changed.
         """
-        require_text(key)
-        if isinstance(values, str | bytes):
-            raise invalid_operation(f"put: expected a list of values, got {shorten(values)}; for one call add_binding")
-        wanted = dict(map(identify, values))
+        wanted = _checked_bindings(key, values)
         if wanted.keys() != set(self._value.get(key, ())):
             self._record("put", key, tuple(wanted.values()))
             self._value[key] = UndoDict(self._undo, wanted)
@@ -203,5 +214,20 @@ class ORMultiMap(_Map[UndoDict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]
             raise ValueError(f"expected a list of values under {key!r:.64}, got {shorten(part)}")  # noqa: TRY004 - the host expects it
         return UndoDict(self._undo, map(identify, part))
 
+    def _update(self, items: dict[str, Any]) -> None:
+        checked = {key: _checked_bindings(key, values) for key, values in items.items()}
+        for key, wanted in checked.items():
+            self.put(key, wanted.values())
+
+    def __setitem__(self, key: str, values: Iterable[PlainValue]) -> None:
+        self.put(key, values)
+
     def __getitem__(self, key: str) -> tuple[PlainValue, ...]:
         return tuple(self._value[key].values()) if key in self._value else ()
+
+
+def _checked_bindings(key: str, values: Iterable[PlainValue]) -> dict[bytes, PlainValue]:
+    require_text(key)
+    if isinstance(values, str | bytes):
+        raise invalid_operation(f"put: expected a list of values, got {shorten(values)}; for one call add_binding")
+    return dict(map(identify, values))

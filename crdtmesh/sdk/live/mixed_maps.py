@@ -50,6 +50,11 @@ class MixedMap(KeyedEntries[Mapping[str, LiveState]]):
         child._forward = partial(self._record_update, key)
         return cast("L", child)
 
+    def __setitem__(self, entry: tuple[str, type[L]], value: L) -> None:
+        """Accepts only the value that is already there, as assigned by `ctx.state["tags", ORSet] |= tags`."""
+        if value is not self[entry]:
+            raise invalid_operation(f"a value in a {self.type_name} merges and cannot be assigned; call its methods")
+
     def roll_back(self) -> None:
         """Undoes this turn's changes."""
         super().roll_back()

@@ -8,9 +8,11 @@ from typing import ClassVar, Generic, cast
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidValue, shorten
+from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.live.base import identify
 from crdtmesh.sdk.live.entries import Entries
+from crdtmesh.sdk.live.set_algebra import SetAlgebra
 from crdtmesh.sdk.live.undo import UndoDict
 
 
@@ -55,7 +57,7 @@ class Elements(Entries[bytes, PlainValue], Generic[T]):
         return iter(self.value)
 
 
-class _Set(Elements[T]):
+class _Set(Elements[T], SetAlgebra[T]):
     """The common base of the sets."""
 
     __slots__ = ()
@@ -64,6 +66,22 @@ class _Set(Elements[T]):
         """Applies other writers' changes. The elements then have the same order as after loading the full state."""
         self._merge(self._parse(added), map(values.encode, removed))
         self._value.sort()
+
+    def discard(self, element: T) -> None:
+        """The same as `remove`."""
+        self.remove(element)
+
+    def pop(self) -> T:
+        """Removes any element and returns it. Raises KeyError if the set is empty."""
+        if not self._value:
+            raise KeyError("pop from an empty set")
+        element = cast("T", self._value[self._value.last_key()])
+        self.remove(element)
+        return element
+
+    @property
+    def _members(self) -> UndoDict[bytes, PlainValue]:
+        return self._value
 
     def _put_in(self, element: T) -> None:
         key, plain = identify(element)
@@ -203,6 +221,12 @@ class GSet(_Set[T]):
         """
         if element not in self:
             self._put_in(element)
+
+    def remove(self, element: T) -> None:
+        """Raises `InvalidOperation`, as every method that would remove an element does."""
+        raise invalid_operation(
+            f"a GSet only grows, so {shorten(element)} cannot be removed; call reset() to empty it, or use an ORSet"
+        )
 
     def reset(self) -> None:
         """Removes all elements that this node has seen. Concurrent adds survive."""

@@ -60,6 +60,7 @@ def test_returned_values_are_immutable() -> None:
     assert {"a": {"k": (1,)}} == doc.value
 
 
+@pytest.mark.filterwarnings("ignore::crdtmesh.sdk.StateWarning")
 def test_view_shows_the_current_value_at_its_path() -> None:
     doc = JsonDocument({"a": {"k": 1}})
     view = doc["a"]
@@ -97,6 +98,7 @@ def test_document_nested_too_deep_is_refused() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
+@pytest.mark.filterwarnings("ignore::crdtmesh.sdk.StateWarning")
 def test_live_document_and_data_type_do_the_same(seed: int) -> None:
     rng = random.Random(seed)
     live = JsonDocument()
@@ -171,6 +173,7 @@ def _write_back(doc: Any) -> None:
 
 
 @pytest.mark.parametrize("edit", [_filter, _finish, _swap, _insert, _write_back])
+@pytest.mark.filterwarnings("ignore::crdtmesh.sdk.StateWarning")
 def test_view_of_a_list_element_follows_the_element_as_in_python(edit: Any) -> None:
     expected = {"l": [{"n": n, "tags": []} for n in range(4)]}
     doc, state = JsonDocument(), State(JSON_DOCUMENT, ReplicaTable(), replica_id=bytes(16))

@@ -1,0 +1,187 @@
+"""The base of views, through which a handler reads and changes the objects and lists within a JSON document."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping
+from typing import TYPE_CHECKING, Any, Self, TypeAlias
+
+from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.errors import InvalidOperation
+from crdtmesh.crdts.json.json_edits import SCALARS, require_room
+from crdtmesh.sdk.errors import as_sdk_error, invalid_operation
+from crdtmesh.sdk.live import pitfalls
+from crdtmesh.sdk.live.base import FixedDict, Readable, normal
+from crdtmesh.sdk.live.undo import UndoDict
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.live.json_document import JsonDocument
+
+Item: TypeAlias = Any
+"""An item of a document: a scalar, a `JsonObject` or a `JsonList`. Its type is not known statically."""
+
+Path: TypeAlias = tuple[str | int, ...]
+
+
+class Shift:
+    """A list edit that changed the indices of elements, as a link in the chain of a document's edits.
+
+    Each view refers to the last link that it has seen, and the document to the newest link. Older links are therefore
+    freed with their views.
+
+    Attributes:
+        path: the list's path.
+        removed: the element that was removed or replaced, if any.
+        source: the index at which an element was taken out; None for an insert.
+        target: the index at which an element was put in; None for a deletion.
+        is_move: both are the same element.
+        next: the following edit, or None.
+    """
+
+    __slots__ = ("is_move", "next", "path", "removed", "source", "target")
+
+    def __init__(
+        self, path: Path = (), removed: Any = None, source: int | None = None, target: int | None = None
+    ) -> None:
+        self.path = path
+        self.removed = removed
+        self.source = source
+        self.target = target
+        self.is_move = source != target and source is not None and target is not None
+        self.next: Shift | None = None
+
+    def index_after(self, index: int) -> int | None:
+        """Returns the new index of an element, or None if the edit removed or replaced it."""
+        if index == self.source:
+            return self.target if self.is_move else None
+        if self.source is not None and index > self.source:
+            index -= 1
+        return index + 1 if self.target is not None and index >= self.target else index
+
+
+class View(Readable):
+    """A view of an object or list in a document. It is identified by its path, whose indices follow list edits."""
+
+    __slots__ = ("_document", "_original", "_removed", "_seen", "_steps")
+
+    def __init__(self, document: JsonDocument, path: Path, held: Any, removed: Any = None) -> None:
+        self._original = held
+        self._document = document
+        self._steps = path
+        self._seen = document._shift
+        # If the view is within an element that was removed from its list: that element, where `_steps` then starts.
+        self._removed = removed
+
+    def _follow(self) -> None:
+        """Adjusts the path to the list edits since the view was last used."""
+        while self._removed is None and (shift := self._seen.next) is not None:
+            self._seen, steps, depth = shift, self._steps, len(shift.path)
+            if len(steps) > depth and steps[:depth] == shift.path and isinstance(step := steps[depth], int):
+                index = shift.index_after(step)
+                if index is None:
+                    self._removed, self._steps = shift.removed, steps[depth + 1 :]
+                else:
+                    self._steps = (*shift.path, index, *steps[depth + 1 :])
+
+    @property
+    def _path(self) -> Path:
+        """The path at which to make a change.
+
+        Raises:
+            InvalidOperation: the view is no longer part of the document.
+        """
+        self._follow()
+        if self._removed is not None:
+            raise invalid_operation("this element was removed from its list or replaced, so it cannot be changed")
+        return self._steps
+
+    @property
+    def _held(self) -> Any:
+        """The value at this view's path now, shared with the document."""
+        self._follow()
+        held = _value_at(self._document._value if self._removed is None else self._removed, self._steps)
+        if held is not self._original:
+            pitfalls.warn(
+                f"this view shows a new value, because its key was replaced{self._document._replaced_at(self._steps)}; "
+                "to keep the old value, take `old = doc[key].copy()` first; for the new one, read `doc[key]` again"
+            )
+        return held
+
+    @property
+    def value(self) -> Any:
+        """The value at this view's path, as a read-only copy: dicts, tuples and scalars."""
+        return read_only(self._held)
+
+    def _item(self, step: str | int) -> Item:
+        held = self._held[step]
+        return self._document._view((*self._steps, step), held, self._removed)
+
+    def _ends_edit_of(self, held: Any) -> bool:
+        """Whether assigning this view in place of `held` only completes a change that was made in place."""
+        return self._held is held
+
+    def __copy__(self) -> Self:
+        pitfalls.warn("copy.copy of a view is another view, which changes with the document; use `view.copy()`")
+        self._follow()
+        return type(self)(self._document, self._steps, self._original, self._removed)
+
+    def __len__(self) -> int:
+        return len(self._held)
+
+
+def _value_at(held: Any, path: Path) -> Any:
+    for step in path:
+        held = held[step]
+    return held
+
+
+def read_only(held: PlainValue) -> PlainValue:
+    """Returns a copy of a part of a document, with read-only dicts and tuples."""
+    if isinstance(held, Mapping):
+        return FixedDict({key: read_only(inner) for key, inner in held.items()})
+    return tuple(map(read_only, held)) if isinstance(held, tuple | list) else held
+
+
+def require_fit(path: Path, value: PlainValue) -> None:
+    """Raises InvalidOperation if a value would be nested too deep at a path, or if a key is too long."""
+    try:
+        require_room(path, value)
+    except InvalidOperation as error:
+        raise as_sdk_error(error) from None
+
+
+def is_view_of(value: Any, held: Any) -> bool:
+    """Whether a value is a view of this very container."""
+    return isinstance(value, View) and value._held is held
+
+
+def is_needless_write(value: Any, held: Any) -> bool:
+    """Whether assigning a value in place of `held` must record nothing, because its edits are recorded already."""
+    return isinstance(value, View) and value._ends_edit_of(held)
+
+
+def fingerprint(value: Any) -> Hashable:
+    """Returns a key that is equal for values that are stored alike. Unlike canonical bytes, it has no size limit."""
+    if isinstance(value, Mapping):
+        return frozenset((key, fingerprint(item)) for key, item in value.items())
+    return tuple(map(fingerprint, value)) if isinstance(value, list | tuple) else (type(value), value)
+
+
+def warn_of_replacement(held: Any, value: Any) -> None:
+    """Warns if replacing `held` by a valid value writes content again, which merges badly with concurrent edits."""
+    if type(value) in SCALARS:
+        return
+    if isinstance(held, list):
+        written = normal(value)
+        if isinstance(written, tuple) and not set(map(fingerprint, written)).isdisjoint(map(fingerprint, held)):
+            pitfalls.warn(
+                "this replaces a list by one that keeps some of its elements, which appear twice if two nodes do so "
+                "concurrently; change the list in place, as in `doc[key][:] = items` or `doc[key].append(item)`"
+            )
+    elif is_view_of(value, held):
+        pitfalls.warn(
+            "writing an object's view back replaces the whole object, which undoes concurrent edits of it; "
+            "`doc[key][field] = value` already changes the document, so leave out the assignment of the view"
+        )
+    elif isinstance(held, UndoDict) and isinstance(value, Mapping):
+        for key, item in value.items():
+            warn_of_replacement(held.get(key), item)
