@@ -14,7 +14,16 @@ _INTERNAL: Final = {
     "Refused": {"refusal"},
     "Session": {"saw"},
 }
-_INTERNAL_IN_STATES: Final = {"apply_change", "apply_parts", "commit", "load_value", "pending", "read_out", "roll_back"}
+_INTERNAL_IN_STATES: Final = {
+    "apply_change",
+    "apply_parts",
+    "apply_parts_at",
+    "commit",
+    "load_value",
+    "pending",
+    "read_out",
+    "roll_back",
+}
 
 COMMON_TO_HANDLES: Final = {"get", "delete"}
 

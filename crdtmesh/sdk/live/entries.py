@@ -40,10 +40,7 @@ class Entries(Snapshot[UndoDict[K, V]]):
     def _merge(self, changed: Mapping[K, V], removed: Iterable[K]) -> None:
         """Applies changes from the node, between turns."""
         self.roll_back()  # the node never gets changes that were made outside of a turn
-        for key in removed:
-            self._value.discard(key)
-        for key, value in changed.items():
-            self._value[key] = value
+        self._value.merge(changed, removed)
         self.commit()
 
     def __copy__(self) -> Self:

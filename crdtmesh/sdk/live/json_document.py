@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, ClassVar, cast
 
 from crdtmesh.crdts.core.values import PlainValue
@@ -67,6 +67,19 @@ class JsonDocument(KeyedEntries[Any], Keyed[Item]):
             self._record("clear")
             self._note_replacement((), self._value)
             self._replace_all({})
+
+    def apply_parts_at(self, path: Sequence[str], changed: Mapping[str, PlainValue], removed: Iterable[str]) -> None:
+        """Like `apply_parts`, for the object at a path of keys. A step that has no object gets an empty one."""
+        self.roll_back()  # the node never gets changes that were made outside of a turn
+        held = self._value
+        for key in path:
+            if not isinstance(held.get(key), UndoDict):
+                held[key] = self._editable({})
+            held.sort()
+            held = held[key]
+        held.merge(self._parse(changed), removed)
+        held.sort()
+        self.commit()
 
     def commit(self) -> None:
         """Makes this turn's changes the state."""

@@ -71,6 +71,13 @@ class UndoDict(Mapping[K, V]):
         if key in self._items:
             del self[key]
 
+    def merge(self, changed: Mapping[K, V], removed: Iterable[K]) -> None:
+        """Discards some keys, and writes others."""
+        for key in removed:
+            self.discard(key)
+        for key, value in changed.items():
+            self[key] = value
+
     def _replace(self, key: K, value: V) -> None:
         self._items[key] = value
 

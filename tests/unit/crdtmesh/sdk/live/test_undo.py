@@ -105,6 +105,15 @@ def test_changed_elements_give_the_order_of_a_full_state(name: str) -> None:
     assert ["a", "b", "aa"] == list(state)
 
 
+def test_document_takes_changed_keys_at_any_depth() -> None:
+    state = loaded("JsonDocument", {"n": 1, "o": {"b": 1, "c": 1}})
+    state.apply_parts_at(["o"], {"a": (2,)}, ["c"])
+    state.apply_parts_at(["n"], {}, [])
+    state.apply_parts_at(["a", "b"], {"c": 3}, [])
+    state.roll_back()
+    assert repr({"a": {"b": {"c": 3}}, "n": {}, "o": {"a": (2,), "b": 1}}) == repr(state.value)
+
+
 @dataclasses.dataclass
 class Product:
     cents: int
