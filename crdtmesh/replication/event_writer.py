@@ -29,6 +29,7 @@ from crdtmesh.replication.push.outbox import FrameEncoder
 from crdtmesh.replication.push.recent_frames import RecentFrames
 from crdtmesh.replication.push.tree import Relay, RelayBatch
 from crdtmesh.replication.state.durable_calls import JOB_PREFIX, is_outbox_call
+from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.events import EntryName, Event
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.named_rows import NamedRows
@@ -218,7 +219,7 @@ class EventWriter:
         if not changes:
             return
         self._record_changes(changes, (), size_bytes)
-        self._kernel.events.extend([Changed(entry.key, touched, False, entry.version) for entry, touched in changes])
+        self._kernel.events.extend(_with_versions(changes))
         if changes[0][0].key.system == MESH_SYSTEM:
             self._kernel.recheck_voter_lists()
 
@@ -460,6 +461,21 @@ def _delayed_in(prepared: PreparedJoins, key: EntryKey) -> dict[EntryKey, int] |
 
 def _version_in(versions: dict[EntryKey, int], rows: NamedRows, key: EntryKey) -> int:
     return ROW_VERSION if rows.has(key.key, key.type_name) else versions.get(key, 0)
+
+
+def _with_versions(changes: Sequence[Change]) -> list[Changed]:
+    """Returns the events for applied changes, each with the version that it produced.
+
+    One message may change an entry several times. With only the final version, readers would see a gap.
+    """
+    versions: dict[Entry, int] = {}
+    events: list[Changed] = []
+    for entry, touched in reversed(changes):
+        version = versions.get(entry, entry.version)
+        versions[entry] = version - 1
+        events.append(Changed(entry.key, touched, False, version))
+    events.reverse()
+    return events
 
 
 def _changes_of(system: str, versions: dict[EntryKey, int], rows: NamedRows) -> Iterator[Changed]:

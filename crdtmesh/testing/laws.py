@@ -10,6 +10,7 @@ from typing import Any
 from crdtmesh.crdts.core import deltas
 from crdtmesh.crdts.core.base import WHOLE, Delta
 from crdtmesh.crdts.core.clock import HybridClock
+from crdtmesh.crdts.core.divisible import Divisible
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.core.mutation import LocalMutation
 from crdtmesh.crdts.core.operations import Operation
@@ -57,6 +58,11 @@ def absorb_is_join(world: World, a: Delta[Any], b: Delta[Any]) -> None:
     assert expected.store == store
     if touched is WHOLE or not touched:
         assert bool(touched) == (a.store != store)
+    elif isinstance(kind := world.data_type, Divisible):
+        changed = set(kind.dots(a.store)) ^ set(kind.dots(store))
+        assert changed <= {dot for each in (a.store, store) for dot in kind.dots(kind.copy_parts(each, touched))}
+        assert all(kind.copy_parts(a.store, [name]) != kind.copy_parts(store, [name]) for name in touched)
+        assert len(set(touched)) == len(touched)
     else:
         before, after = a.store.keys, store.keys
         assert {key for key in {*before, *after} if before.get(key) != after.get(key)} == set(touched)

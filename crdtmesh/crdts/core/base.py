@@ -36,7 +36,7 @@ WHOLE: Final[Literal[Whole.WHOLE]] = Whole.WHOLE
 Touched: TypeAlias = Sequence[bytes] | Literal[Whole.WHOLE]
 """What a join changed: the canonical bytes of the affected elements or keys in no particular order, or `WHOLE`.
 
-An empty sequence means that nothing changed.
+An empty sequence means that nothing changed. A document reports paths of keys; see `divisible`.
 """
 
 

@@ -7,14 +7,15 @@ Each subclass defines its operations and the value of the live markers.
 """
 
 import abc
-from collections.abc import Callable, Iterator, Mapping
-from typing import ClassVar, Final
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, ClassVar, Final
 
 from crdtmesh.crdts.core import values
-from crdtmesh.crdts.core.base import WHOLE, Delta, Mutation, Touched
+from crdtmesh.crdts.core.base import Delta, Mutation, Touched
 from crdtmesh.crdts.core.clock import Stamp
 from crdtmesh.crdts.core.codec import Reader, Writer
 from crdtmesh.crdts.core.context import CausalContext, require_same_table
+from crdtmesh.crdts.core.divisible import Divisible
 from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.crdts.core.operations import Operation, require_operation
 from crdtmesh.crdts.core.stores import (
@@ -35,7 +36,7 @@ ADDED: Final = b"\0"
 REMOVED: Final = b"\1"
 
 
-class KeyedDotsType(abc.ABC):
+class KeyedDotsType(Divisible):
     """Base class of sets in which each operation affects one element, except for the operation that empties the set."""
 
     name: ClassVar[str]
@@ -60,6 +61,15 @@ class KeyedDotsType(abc.ABC):
     def copy(self, store: KeyedDots) -> KeyedDots:
         """A store that can be changed independently."""
         return store.copy()
+
+    def count_parts(self, store: Any) -> int:
+        """Returns the number of markers."""
+        return len(store.keys)
+
+    def copy_parts(self, store: Any, names: Iterable[bytes]) -> Any:
+        """Returns a store with only the markers of these elements."""
+        markers = [kind + name for name in names for kind in self.kinds]
+        return KeyedDots({marker: store.keys[marker] for marker in markers if marker in store.keys})
 
     def restrict(self, store: KeyedDots, keep: Callable[[Dot], bool]) -> KeyedDots:
         """Returns a new store with only the dots for which `keep` returns True."""
@@ -121,8 +131,9 @@ class AddRemoveType(KeyedDotsType):
     kinds: ClassVar[tuple[bytes, ...]] = (ADDED, REMOVED)
 
     def absorb(self, store: KeyedDots, context: CausalContext, delta: Delta[KeyedDots]) -> tuple[KeyedDots, Touched]:
-        """Joins a delta in place. Reports `WHOLE`, because a changed marker does not imply a changed element."""
-        return store, WHOLE if store.absorb(context, delta.store, delta.context) else ()
+        """Joins a delta in place. Reports each element whose markers changed, even if it stays present or absent."""
+        markers = store.absorb(context, delta.store, delta.context)
+        return store, list(dict.fromkeys([marker[1:] for marker in markers])) if markers else ()
 
     def value(self, store: KeyedDots) -> tuple[PlainValue, ...]:
         """The elements, in the order of their canonical bytes."""

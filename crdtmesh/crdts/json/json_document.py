@@ -27,27 +27,30 @@ find a position in a list. Reading costs O(document).
 Source: Rinberg et al., "DSON: JSON CRDT using delta-mutations for document stores", VLDB 2022.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Final, TypeAlias, cast
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, TypeAlias, cast
 
 from crdtmesh.crdts.core import values
-from crdtmesh.crdts.core.base import WHOLE, Delta, Mutation, Touched
+from crdtmesh.crdts.core.base import Delta, Mutation, Touched
 from crdtmesh.crdts.core.clock import Stamp
 from crdtmesh.crdts.core.codec import Reader, Writer
 from crdtmesh.crdts.core.context import CausalContext, require_same_table
+from crdtmesh.crdts.core.divisible import Divisible
 from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.crdts.core.gil_yield import pause
 from crdtmesh.crdts.core.operations import Operation, require_operation
-from crdtmesh.crdts.core.stores import join_dot_funs
+from crdtmesh.crdts.core.stores import dots_in_context, join_dot_funs
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation, shorten
 from crdtmesh.crdts.json.json_codec import read_facts, write_facts
 from crdtmesh.crdts.json.json_edits import Draft, find, find_list, index_in, reach, require_room, steps_of
-from crdtmesh.crdts.json.json_tree import Facts, Kind, plain
+from crdtmesh.crdts.json.json_parts import facts_of, keys_in, touched_by
+from crdtmesh.crdts.json.json_tree import Fact, Facts, Kind, plain
 
 _Edit: TypeAlias = Callable[["JsonDocument", Facts, Draft, Operation], None]
 
 
-class JsonDocument:
+class JsonDocument(Divisible):
     """Nested objects, lists and scalars that merge at every depth.
 
     ```
@@ -140,6 +143,22 @@ class JsonDocument:
         """A store that can be changed independently; facts are immutable and shared."""
         return Facts(store.facts.copy())
 
+    def count_parts(self, store: Any) -> int:
+        """Returns the number of facts."""
+        return len(store.facts)
+
+    def copy_parts(self, store: Any, names: Iterable[bytes]) -> Any:
+        """Returns a document with only the facts of these parts; see `json_parts`."""
+        return Facts(facts_of(store, names))
+
+    def part_name(self, key: PlainValue) -> bytes:
+        """Returns the name of a top-level key."""
+        return values.encode((key,))
+
+    def part_key(self, name: bytes) -> PlainValue:
+        """Returns the top-level key above a part."""
+        return keys_in(name)[0]
+
     def restrict(self, store: Facts, keep: Callable[[Dot], bool]) -> Facts:
         """Returns a new store with only the dots for which `keep` returns True."""
         return Facts({dot: fact for dot, fact in store.facts.items() if keep(dot)})
@@ -151,7 +170,8 @@ class JsonDocument:
 
     def absorb(self, store: Facts, context: CausalContext, delta: Delta[Facts]) -> tuple[Facts, Touched]:
         """Joins a delta in place, in O(size of the delta x depth)."""
-        return store, WHOLE if store.absorb(context, delta) else ()
+        changed = store.absorb(context, delta)
+        return store, touched_by(changed) if changed else ()
 
     def mutate(self, store: Facts, operation: Operation, mutation: Mutation) -> Delta[Facts] | None:
         """The delta of an operation.
@@ -164,6 +184,30 @@ class JsonDocument:
         draft = Draft(mutation)
         _EDITS[operation.name](self, store, draft, operation)
         return draft.finish()
+
+    def mutate_all(self, store: Facts, operations: Sequence[Operation], mutation: Mutation) -> Delta[Facts] | None:
+        """The joined delta of several operations; see `batches.mutate_all`.
+
+        The operations are applied to the store and then undone, because a copy would have to build its own tree.
+        """
+        nothing, covered = CausalContext(mutation.table), CausalContext(mutation.table)
+        added: dict[Dot, Fact] = {}
+        removed: dict[Dot, Fact] = {}
+        try:
+            for operation in operations:
+                pause()
+                delta = self.mutate(store, operation, mutation)
+                if delta is None:
+                    continue
+                for dot in dots_in_context(store.facts, delta.context):
+                    if added.pop(dot, None) is None:
+                        removed[dot] = store.facts[dot]
+                added.update(delta.store.facts)
+                covered.update(delta.context)
+                store.absorb(nothing, delta)
+        finally:
+            store.absorb(nothing, Delta(Facts(removed), covered))
+        return Delta(Facts(added), covered) if covered else None
 
     def stamp(self, store: Facts) -> Stamp | None:
         """The greatest stamp of all scalars."""

@@ -287,43 +287,43 @@ class Facts:
         """Whether the tree is already built, so that `root` is cheap."""
         return self._root is not None
 
-    def absorb(self, context: CausalContext, delta: Delta["Facts"]) -> bool:
+    def absorb(self, context: CausalContext, delta: Delta["Facts"]) -> list[Fact]:
         """Join a delta into this document in place.
 
         Returns:
-            Whether the document changed.
+            The facts that were removed or added.
         Complexity: O(facts of the document or dots of the delta's context, whichever are fewer), times the depth.
         """
         require_same_table(context, delta.context)
         theirs = delta.store.facts
         if not theirs and 0 < len(self.facts) <= len(delta.context) and spans(delta.context, self.facts):
+            changed = list(self.facts.values())
             self.facts, self._root = {}, None
-            return True
+            return changed
         gone = [dot for dot in dots_in_context(self.facts, delta.context) if dot not in theirs] if self.facts else []
         if max(len(gone), len(theirs)) > max(_ENTERED_MAX, len(self.facts) >> _ENTERED_SHIFT):
             self._root = None
-        for dot in gone:
-            self._discard(dot)
+        changed = [self._discard(dot) for dot in gone]
         if are_unseen(context, theirs):
             news: Mapping[Dot, Fact] = theirs
         else:
             news = {dot: fact for dot, fact in theirs.items() if self._is_news(context, dot, fact)}
-            for dot in news:
-                if dot in self.facts:
-                    self._discard(dot)
+            changed += [self._discard(dot) for dot in news if dot in self.facts]
         self.facts.update(news)
         if self._root is not None:
             _enter_all(self._root, news)
-        return bool(gone or news)
+        changed.extend(news.values())
+        return changed
 
     def _is_news(self, context: CausalContext, dot: Dot, fact: Fact) -> bool:
         ours = self.facts.get(dot)
         return dot not in context if ours is None else ours != fact and ours < fact
 
-    def _discard(self, dot: Dot) -> None:
+    def _discard(self, dot: Dot) -> Fact:
         fact = self.facts.pop(dot)
         if self._root is not None:
             _withdraw(self._root, dot, fact)
+        return fact
 
 
 def plain(place: Node | Leaf) -> values.PlainValue:

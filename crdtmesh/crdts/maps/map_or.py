@@ -22,7 +22,7 @@ of `update`. Maps nest up to 4 deep.
 Source: Almeida, Shoker, Baquero 2018, section 7.5; reset-remove as in Riak's maps.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, ClassVar, Final, cast
 
 from crdtmesh.crdts.core import values
@@ -51,6 +51,19 @@ class KeyAndType(MixedMap):
     def type_of(self, entry: bytes) -> DataType[Any]:
         """The nested type of an entry."""
         return held(key_and_type(entry)[1])
+
+    def copy_parts(self, store: Any, names: Iterable[bytes]) -> Any:
+        """Returns an independent map with the keys of these entries, each with all its types."""
+        entries = [entry for name in names for entry in entries_of(store, key_and_type(name)[0])]
+        return super().copy_parts(store, entries)
+
+    def part_name(self, key: PlainValue) -> bytes:
+        """Returns an entry of the key. Its type does not matter, because a part has all types of its key."""
+        return values.encode((key, ""))
+
+    def part_key(self, name: bytes) -> PlainValue:
+        """Returns the key of an entry."""
+        return key_and_type(name)[0]
 
     def _write(self, store: Nested, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
         key, kind = self._key(operation), operation.arguments[1:]

@@ -73,7 +73,7 @@ class MixedMap(NestedType):
         Updates of one entry are batched until the next removal of their key. A value that is rewritten as a whole, such
         as the content of a `UWMap` at any depth, is therefore written once per batch.
         """
-        changes = Changes(self, store, mutation)
+        changes = Changes(self, store, operations, mutation)
         waiting: Waiting = {}
         for operation in operations:
             if operation.name == "update":
@@ -81,14 +81,17 @@ class MixedMap(NestedType):
                 waiting.setdefault(update.key, {}).setdefault(update.kind, []).append(update.operation)
                 continue
             self._carry_out(changes, _taken(waiting, operation), mutation)
-            changes.add(self.mutate(changes.store, operation, mutation))
+            changes.add(self.mutate(changes.store(), operation, mutation))
         self._carry_out(changes, waiting, mutation)
         return changes.delta()
 
     def _carry_out(self, changes: Changes[Nested], waiting: "Waiting", mutation: Mutation) -> None:
+        if not waiting:
+            return
+        store = changes.store()  # read once, because updates of different entries do not affect each other
         for key, kinds in waiting.items():
             for kind, operations in kinds.items():
-                changes.add(self._update(changes.store, key, kind, operations, mutation))
+                changes.add(self._update(store, key, kind, operations, mutation))
 
     @abc.abstractmethod
     def _update(

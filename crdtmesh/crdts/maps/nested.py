@@ -21,6 +21,7 @@ from crdtmesh.crdts.core.batches import mutate_all
 from crdtmesh.crdts.core.clock import Stamp
 from crdtmesh.crdts.core.codec import Reader, Writer, require_ascending
 from crdtmesh.crdts.core.context import CausalContext, require_same_table
+from crdtmesh.crdts.core.divisible import Divisible
 from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.crdts.core.gil_yield import pause, with_pauses
 from crdtmesh.crdts.core.operations import Operation, require_operation
@@ -61,7 +62,7 @@ class Nested:
         return f"Nested({self.keys!r})"
 
 
-class NestedType(abc.ABC):
+class NestedType(Divisible):
     """Base of data types whose store is `Nested`."""
 
     name: ClassVar[str]
@@ -100,6 +101,14 @@ class NestedType(abc.ABC):
         copied.owners = None if store.owners is None else store.owners.copy()
         copied.named = None if store.named is None else store.named.copy()
         return copied
+
+    def count_parts(self, store: Any) -> int:
+        """Returns the number of entries."""
+        return len(store.keys)
+
+    def copy_parts(self, store: Any, names: Iterable[bytes]) -> Any:
+        """Returns an independent map with only these entries."""
+        return Nested({entry: self.type_of(entry).copy(store.keys[entry]) for entry in names if entry in store.keys})
 
     def restrict(self, store: Nested, keep: Callable[[Dot], bool]) -> Nested:
         """Returns a new store with only the dots for which `keep` returns True."""
@@ -152,6 +161,8 @@ class NestedType(abc.ABC):
                 store.keys[entry] = inner
             elif ours is not None:
                 del store.keys[entry]
+            if store.own is not None and entry not in store.keys:
+                store.own.discard(entry)
         return store, touched
 
     def _visited(self, store: Nested, context: CausalContext, delta: Delta[Nested]) -> list[bytes]:
@@ -283,6 +294,8 @@ def _are_shareable(stores: Iterable[Any]) -> bool:
     while kinds := set(map(type, stores)):
         if not kinds <= _SHAREABLE:
             return False
+        if Nested not in kinds:
+            break
         stores = [each for store in stores if type(store) is Nested for each in store.keys.values()]
     return True
 
