@@ -72,6 +72,20 @@ class Machine:
         self.drop_address()
         _ip(f"address add 10.7.0.{number}/24 dev eth0", "route add default via 10.7.0.1", on=self.name)
 
+    def ip(self, *lines: str) -> None:
+        _ip(*lines, on=self.name)
+
+    def plug(self, *, is_in: bool) -> None:
+        """Sets whether the switch forwards the machine's packets. The machine itself notices nothing."""
+        _ip(f"link set {self.name} {'master lan' if is_in else 'nomaster'}")
+
+    def replace_card(self) -> None:
+        """Replaces the network card with one that has no address, and is the last in the kernel's list."""
+        _ip(
+            f"link delete {self.name}", f"link add {self.name} up master lan type veth peer name eth0 netns {self.name}"
+        )
+        self.ip("link set eth0 up")
+
     def client(self) -> Client:
         return Client(f"unix:{self._socket}", timeout=10.0)
 

@@ -34,3 +34,10 @@ class Ledger:
     @action
     def total(self, ctx: Context[Total]) -> int:
         return ctx.state.cents
+
+
+@office.actor("prices")
+class Prices:
+    @action
+    def fetch(self, ctx: Context, size: int) -> str:
+        return "9" * size

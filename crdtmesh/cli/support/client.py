@@ -262,6 +262,7 @@ async def _call(
 _WHERE_NONE: Final = (
     "start a node with crdtmesh up, or select another with --endpoint (tls:HOST:PORT for a remote node)"
 )
+_WHERE_UNRESOLVED: Final = "check its spelling, or give the node's IP address in --endpoint"
 _WHERE_SILENT: Final = "if the node hangs, kill and restart it; otherwise check for a firewall in between"
 
 
@@ -272,6 +273,7 @@ async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> No
         CallError: no node answers in time, or it refuses this client.
     """
     from crdtmesh.sdk.errors import NotConnected, NotTrusted
+    from crdtmesh.sdk.transport.connect_failures import UnresolvedName
     from crdtmesh.sdk.transport.connection import open_channel
 
     loop = asyncio.get_running_loop()
@@ -285,15 +287,16 @@ async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> No
             raise
         except NotConnected as error:
             now = loop.time()
-            if now - tried_at < left_s - 0.005:  # timers may fire up to 5 ms early
+            if now - tried_at < left_s - 0.005 or isinstance(error, UnresolvedName):  # timers may fire up to 5 ms early
                 refusal = error
             elif refusal is None or left_s > SILENT_S_MIN:
                 raise NotConnected(f"{error}; {_WHERE_SILENT}", outcome="not_applied") from None
+            advice = _WHERE_UNRESOLVED if isinstance(refusal, UnresolvedName) else _WHERE_NONE
             if now - began_at >= timeout_s:
-                raise NotConnected(f"{refusal}; {_WHERE_NONE}", outcome="not_applied") from None
+                raise NotConnected(f"{refusal}; {advice}", outcome="not_applied") from None
             if is_told and now - began_at >= TOLD_AFTER_S:
                 is_told = False
-                click.echo(f"{refusal}; waiting up to {timeout_s:g} s; {_WHERE_NONE}", err=True)
+                click.echo(f"{refusal}; waiting up to {timeout_s:g} s; {advice}", err=True)
             await asyncio.sleep(0.1)
             tried_at = loop.time()
         else:

@@ -40,6 +40,7 @@ from crdtmesh.runtime.turns.built_in_turns import declared_formats
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
+from crdtmesh.wire.slow_lines import ACCEPTS_PARTS
 
 # The limit of actors in one delete or stop request. The actors are handled sequentially, a few milliseconds each.
 ACTORS_MAX: Final = 1_000
@@ -201,8 +202,10 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         self, request_iterator: AsyncIterator[actors_pb2.CallBatch], context: CallerContext
     ) -> None:
         """Serves many calls over one stream."""
-        forwarder = str(dict(context.invocation_metadata() or ()).get(VIA_METADATA, ""))
-        caller = CallStream(self._engine, context, self._access, forwarder=forwarder)
+        metadata = dict(context.invocation_metadata() or ())
+        forwarder = str(metadata.get(VIA_METADATA, ""))
+        accepts_parts = ACCEPTS_PARTS in metadata.items()
+        caller = CallStream(self._engine, context, self._access, forwarder=forwarder, accepts_parts=accepts_parts)
         self._callers.add(caller)
         if self._is_dismissed:
             caller.dismiss()

@@ -9,7 +9,6 @@ from itertools import repeat
 from typing import Any, Final
 
 import grpc
-from google.protobuf.message import DecodeError
 
 from crdtmesh.common.call_metadata import VIA_METADATA
 from crdtmesh.edge.access import LOCAL, Access, current
@@ -35,6 +34,7 @@ from crdtmesh.runtime.messages import (
 from crdtmesh.wire.columns import BoundNames, MalformedBatch, NameBinder, bound, column, cuts, cuts_by_size
 from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+from crdtmesh.wire.slow_lines import PartJoiner, in_parts
 
 # A number that no call has. A failure with this id tells the client to move to another node.
 LAST_ID: Final = 2**64 - 1
@@ -46,15 +46,18 @@ REPLY_OVERHEAD_BYTES: Final = 100
 class CallStream:
     """The node's side of one client's call stream. `forwarder` names the client if it is a node of another mesh."""
 
-    def __init__(self, engine: Engine, context: Context, access: Access, *, forwarder: str = "") -> None:
+    def __init__(
+        self, engine: Engine, context: Context, access: Access, *, forwarder: str = "", accepts_parts: bool = False
+    ) -> None:
         self._forwarder = forwarder
         self._engine = engine
         self._access = access
         self._context = context
         self._names = BoundNames(ActorAddress)
         self._binder = NameBinder()
-        self._parts = bytearray()
-        self._pump: Pump[ReplyColumns] = Pump(context.write, self._batches, passed=passed(context))
+        self._parts = PartJoiner[actors_pb2.CallBatch](MESSAGE_SIZE_BYTES_MAX)
+        messages = self._batches_in_parts if accepts_parts else self._batches
+        self._pump: Pump[ReplyColumns] = Pump(context.write, messages, passed=passed(context))
         self._replied = asyncio.Event()
         self._spans = tracing.Spans() if tracing.is_on() else None
 
@@ -85,7 +88,7 @@ class CallStream:
 
     def _take(self, caller: CallerId, batch: actors_pb2.CallBatch) -> Awaitable[None] | None:
         if batch.part:
-            whole = self._joined(batch)
+            whole = self._parts.add(batch)
             if whole is None:
                 return None
             batch = whole
@@ -99,20 +102,6 @@ class CallStream:
         if batch.cancelled:
             self._engine.woken().cancel(caller, batch.cancelled)
         return None if self._pump.has_room else self._pump.room()
-
-    def _joined(self, piece: actors_pb2.CallBatch) -> actors_pb2.CallBatch | None:
-        """Collects the pieces of a batch, and returns the batch with its last piece."""
-        self._parts += piece.part
-        if len(self._parts) > MESSAGE_SIZE_BYTES_MAX:
-            raise MalformedBatch(f"the parts of a batch exceed {MESSAGE_SIZE_BYTES_MAX} bytes")
-        if piece.has_more_parts:
-            return None
-        data = bytes(self._parts)
-        self._parts.clear()
-        try:
-            return actors_pb2.CallBatch.FromString(data)
-        except DecodeError as error:
-            raise MalformedBatch(str(error)) from None
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
         """Queues replies for writing."""
@@ -171,6 +160,10 @@ class CallStream:
             _extras(batch, ids) if batch.extras else repeat(None, count),
             strict=False,
         )
+
+    def _batches_in_parts(self, items: list[ReplyColumns]) -> Iterator[actors_pb2.ReplyBatch]:
+        for batch in self._batches(items):
+            yield from in_parts(batch)
 
     def _batches(self, items: list[ReplyColumns]) -> Iterator[actors_pb2.ReplyBatch]:
         columns = items[0]

@@ -34,6 +34,7 @@ from crdtmesh.runtime.registry.queue_times import QueueStats
 from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import healthcheck_pb2_grpc
+from crdtmesh.wire.slow_lines import FLOW_OPTIONS
 
 # Enough for the 12 KiB of metadata that an actor may receive, plus a long token.
 METADATA_SIZE_BYTES_MAX: Final = 16 * 1024
@@ -60,6 +61,7 @@ _OPTIONS: Final = (
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
     ("grpc.http2.ping_timeout_ms", 5_000),
+    *FLOW_OPTIONS,
 )
 
 

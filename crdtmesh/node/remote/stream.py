@@ -16,9 +16,11 @@ from crdtmesh.node.remote.batches import Origin, StreamCodec, split_unsupported
 from crdtmesh.node.remote.line_window import LineWindow, Segment
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
+from crdtmesh.sdk.transport.connection import RECEIVED_BYTES_MAX
 from crdtmesh.sdk.transport.shortcut import each
 from crdtmesh.wire.columns import MalformedBatch
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
+from crdtmesh.wire.slow_lines import ACCEPTS_PARTS, PartJoiner
 
 # How long the replies of a stream are awaited before it is replaced. New calls wait meanwhile.
 LEAVE_TIMEOUT_S: Final = 5.0
@@ -76,7 +78,11 @@ class Stream:
         self._system = system
         self._node = node
         self._codec = StreamCodec(origin, knows_sites=node.has_0_4)
-        self._call = actors_pb2_grpc.ActorsStub(node.channel).InvokeStream(metadata=self._codec.headers)
+        self._call = actors_pb2_grpc.ActorsStub(node.channel).InvokeStream(
+            metadata=(*self._codec.headers, ACCEPTS_PARTS)
+        )
+        self._parts = PartJoiner[actors_pb2.ReplyBatch](RECEIVED_BYTES_MAX)
+        self._probe_timeout: asyncio.Timeout | None = None
         self._window = LineWindow(node.round_trip_s)
         self._acknowledging: set[asyncio.Task[None]] = set()
         self._engine = engine
@@ -123,10 +129,12 @@ class Stream:
         while True:
             await asyncio.sleep(CHECK_PERIOD_S)
             try:
-                problem = await probe(self._node.channel, PROBE_TIMEOUT_S)
+                problem = await self._probe()
+            except TimeoutError:
+                self._reason = "the node stopped answering"
+                return
             except grpc.aio.AioRpcError as error:
-                is_silent = error.code() is grpc.StatusCode.DEADLINE_EXCEEDED
-                self._reason = "the node stopped answering" if is_silent else error.details() or str(error.code())
+                self._reason = error.details() or str(error.code())
                 return
             # Every node fails like that if an actor has no host, so this must not interrupt calls in flight.
             if self._has_failed_to_serve and not (self._has_served or self._calls.awaits_replies(self._system)):
@@ -134,6 +142,14 @@ class Stream:
             self._has_served = self._has_failed_to_serve = False
             if problem and not self._is_leaving and await has_better():
                 self._leave(f"the node was left because {problem}")
+
+    async def _probe(self) -> str | None:
+        """Probes the node. Each message of the stream restarts the timeout, because the response waits behind them."""
+        try:
+            async with asyncio.timeout(PROBE_TIMEOUT_S) as self._probe_timeout:
+                return await probe(self._node.channel, None)
+        finally:
+            self._probe_timeout = None
 
     async def _read(self) -> None:
         try:
@@ -143,7 +159,12 @@ class Stream:
         except MalformedBatch as error:
             self._reason = f"the node violated the stream protocol: {error}"
 
-    def _receive(self, batch: actors_pb2.ReplyBatch) -> None:
+    def _receive(self, message: actors_pb2.ReplyBatch) -> None:
+        if self._probe_timeout is not None and not self._probe_timeout.expired():
+            self._probe_timeout.reschedule(asyncio.get_running_loop().time() + PROBE_TIMEOUT_S)
+        batch = self._parts.add(message)
+        if batch is None:
+            return
         replies, failures = self._codec.decode(batch)
         self._engine.woken().remote_calls.answered(self._system, replies, failures)
         self._has_served |= bool(replies)

@@ -11,6 +11,10 @@ class ClientUnusable(NotConnected):
     """The client was closed, or is used from a process or event loop in which it cannot work."""
 
 
+class UnresolvedName(NotConnected):
+    """The system can't resolve the host name. It is retried, because a name may exist only while its machine is on."""
+
+
 def is_final(error: CallError) -> bool:
     """Whether a retry with the same client would fail in the same way, unless a person intervenes."""
     return isinstance(error, ClientUnusable | Forbidden | NotTrusted)
@@ -68,7 +72,8 @@ class ConnectFailures:
         message = "; ".join(dict.fromkeys(map(str, [*filter(is_final, others), last])))
         if self._is_untrusted:
             return NotTrusted(message, outcome="not_applied")
-        return NotConnected(message + self._hint, outcome="not_applied")
+        hint = "" if isinstance(last, UnresolvedName) else self._hint
+        return NotConnected(message + hint, outcome="not_applied")
 
     @property
     def _is_untrusted(self) -> bool:

@@ -26,17 +26,20 @@ from crdtmesh.sdk.errors import Forbidden, NotConnected, NotTrusted
 from crdtmesh.sdk.transport import in_process
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable
+from crdtmesh.sdk.transport.heartbeats import start_heartbeats
+from crdtmesh.sdk.transport.resolver import resolved_target
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc
+from crdtmesh.wire.slow_lines import FLOW_OPTIONS
 
 SENT_BYTES_MAX: Final = 16 * 1024 * 1024  # the largest message that a node accepts
 
 # Limit on a received message. An entry may have 64 MiB, and its protobuf encoding is at most twice as large.
-_RECEIVED_BYTES_MAX: Final = 128 * 1024 * 1024
+RECEIVED_BYTES_MAX: Final = 128 * 1024 * 1024
 
 PING_TIMEOUT_S: Final = 5.0
 
 _OPTIONS: Final = (
-    ("grpc.max_receive_message_length", _RECEIVED_BYTES_MAX),
+    ("grpc.max_receive_message_length", RECEIVED_BYTES_MAX),
     ("grpc.max_send_message_length", SENT_BYTES_MAX),
     # With `PING_TIMEOUT_S`, detects within 15 s that a node has vanished. Nodes allow one ping every 5 s.
     ("grpc.keepalive_time_ms", 10_000),
@@ -45,6 +48,7 @@ _OPTIONS: Final = (
     ("grpc.use_local_subchannel_pool", 1),
     # An HTTP proxy from the environment is not meant for the node, which is on this machine or nearby.
     ("grpc.enable_http_proxy", 0),
+    *FLOW_OPTIONS,
 )
 
 _TLS: Final = "tls:"
@@ -156,8 +160,7 @@ class Credentials:
             )
 
 
-def _secure_channel(address: str, credentials: Credentials, options: Sequence[tuple[str, object]]) -> Any:
-    credentials.check()
+def _secure_channel(target: str, credentials: Credentials, options: Sequence[tuple[str, object]]) -> Any:
     own = None if credentials.certificate is None else pem(_read(credentials.certificate))
     secured = grpc.ssl_channel_credentials(pem(_read(credentials.authority)), own, own)
     if credentials.token:
@@ -165,7 +168,7 @@ def _secure_channel(address: str, credentials: Credentials, options: Sequence[tu
     # Verify the certificate against this fixed name instead of the host name. Every node's certificate includes it, so
     # a node can be reached by any address.
     options = (*options, ("grpc.ssl_target_name_override", SERVER_NAME))
-    return grpc.aio.secure_channel(target_of(address), secured, options=options)
+    return grpc.aio.secure_channel(target, secured, options=options)
 
 
 def _load(path: Path, load: Callable[[Path], object], wanted: str) -> None:
@@ -253,12 +256,10 @@ async def open_channel(
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
     ping_ms = int(ping_timeout_s * 1_000)
     options = (*_OPTIONS, ("grpc.keepalive_timeout_ms", ping_ms), ("grpc.http2.ping_timeout_ms", ping_ms))
-    if address.startswith(_TLS):
-        channel = _secure_channel(address, credentials or Credentials.from_environment(), options)
-    else:
-        channel = grpc.aio.insecure_channel(target_of(address), options=options)
+    deadline = asyncio.get_running_loop().time() + timeout_s
+    channel = await _new_channel(address, credentials, options, timeout_s=timeout_s)
     try:
-        async with asyncio.timeout(timeout_s):
+        async with asyncio.timeout_at(deadline):
             await _ready(channel, address, str(credentials.authority) if credentials else "CRDTMESH_AUTHORITY")
             if address.startswith(_TLS):
                 await _check_access(channel)
@@ -268,7 +269,27 @@ async def open_channel(
     except BaseException:
         await channel.close()
         raise
+    if not target_of(address).startswith("unix:"):
+        start_heartbeats(channel)
     return channel
+
+
+async def _new_channel(
+    address: str, credentials: Credentials | None, options: Sequence[tuple[str, object]], *, timeout_s: float
+) -> Any:
+    """Returns a channel that is not connected yet. A host name is resolved for each new channel."""
+    tls = (credentials or Credentials.from_environment()) if address.startswith(_TLS) else None
+    if tls is not None:
+        tls.check()
+    target = target_of(address)
+    host, _, port = address.removeprefix(_TLS).rpartition(":")
+    if _NAME.fullmatch(host) and not target.startswith("unix:"):
+        target = await resolved_target(host, port, timeout_s=timeout_s)
+        if tls is None:
+            options = (*options, ("grpc.default_authority", address))  # a proxy may route by the name
+    if tls is None:
+        return grpc.aio.insecure_channel(target, options=options)
+    return _secure_channel(target, tls, options)
 
 
 async def close_channel(channel: Any) -> None:

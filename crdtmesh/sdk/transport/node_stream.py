@@ -33,13 +33,22 @@ from crdtmesh.sdk.errors import (
 )
 from crdtmesh.sdk.transport.calls import Calls, PendingCall, is_refused_for_store, is_refused_while_draining
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable, ConnectFailures
-from crdtmesh.sdk.transport.connection import Backoff, check_process, close_channel, has_others, open_channel
+from crdtmesh.sdk.transport.connection import (
+    RECEIVED_BYTES_MAX,
+    Backoff,
+    check_process,
+    close_channel,
+    has_others,
+    open_channel,
+)
 from crdtmesh.sdk.transport.multiplex import not_sent
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.shortcut import ShortCall, each, is_ended, open_stream
 from crdtmesh.sdk.transport.silence import SilenceDetector
 from crdtmesh.sdk.transport.unary import Metadata, UnaryCalls
+from crdtmesh.wire.columns import MalformedBatch
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
+from crdtmesh.wire.slow_lines import ACCEPTS_PARTS, PartJoiner
 
 log = logging.getLogger("crdtmesh.sdk.client")
 
@@ -407,7 +416,8 @@ class NodeStream:
         await self._has_work.wait()
 
     async def _serve(self, channel: Any, address: str) -> None:
-        invoke = actors_pb2_grpc.ActorsStub(channel).InvokeStream
+        # A shortcut needs no parts, and replaces this metadata with its own.
+        invoke = partial(actors_pb2_grpc.ActorsStub(channel).InvokeStream, metadata=(ACCEPTS_PARTS,))
         stream = self._stream = await open_stream(channel, invoke, actors_pb2.ReplyBatch.FromString)
         self.channel, self.address = channel, address
         self._unary_calls = UnaryCalls(channel, is_lost=partial(is_ended, stream))
@@ -417,11 +427,12 @@ class NodeStream:
         watchdog = asyncio.create_task(self._replace_if_silent(channel, address))
         self._direct = stream if isinstance(stream, ShortCall) else None
         self._reason = "the node ended the stream"
+        joiner = PartJoiner[actors_pb2.ReplyBatch](RECEIVED_BYTES_MAX)
         try:
-            await each(stream, self._receive)
+            await each(stream, self._receive if self._direct else partial(self._receive_part, joiner))
         except grpc.aio.AioRpcError as error:
             self._reason = error.details() or str(error.code())
-        except (KeyError, ValueError) as error:
+        except (KeyError, ValueError, MalformedBatch) as error:
             self._reason = f"the node violated the stream protocol: {error!r:.128}"
         except asyncio.CancelledError:
             # Either the client was closed, or it cancelled the stream of a silent node.
@@ -448,6 +459,14 @@ class NodeStream:
             self._silent_channel, self._reason = channel, "the node stopped answering"
             self._is_connected.clear()
             self._stream.cancel()
+
+    def _receive_part(
+        self, joiner: PartJoiner[actors_pb2.ReplyBatch], message: actors_pb2.ReplyBatch
+    ) -> Awaitable[None] | None:
+        if (batch := joiner.add(message)) is not None:
+            return self._receive(batch)
+        self._heard_at = asyncio.get_running_loop().time()
+        return None
 
     def _receive(self, batch: actors_pb2.ReplyBatch) -> Awaitable[None] | None:
         """Delivers replies. For a large batch, returns a coroutine that delivers the remaining parts."""

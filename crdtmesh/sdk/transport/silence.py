@@ -35,6 +35,8 @@ _REDIAL_TICKS: Final = 2
 _WATCHING_TICKS: Final = 15
 
 _OTHER_TIMEOUT_S: Final = 1.0
+# The client's own node may respond for as long as others are asked, because a congested line delays them all.
+_OWN_TIMEOUT_S: Final = 10.0
 
 
 class SilenceDetector:
@@ -96,7 +98,7 @@ class SilenceDetector:
 
     async def _probe_on_new_connection(self, first: asyncio.Task[bool]) -> None:
         await asyncio.sleep(_REDIAL_TICKS * TICK_S)
-        if await _responds_at(self._address):
+        if await _responds_at(self._address, _OWN_TIMEOUT_S):
             first.cancel()
 
     async def _replacement(self, probe: asyncio.Task[None], others: Sequence[str]) -> str | None:
@@ -109,7 +111,7 @@ class SilenceDetector:
         for _ in range(_PROBE_TICKS):
             await asyncio.wait({probe}, timeout=TICK_S)
         for address in others:
-            if is_silent() and await _responds_at(address) and is_silent():
+            if is_silent() and await _responds_at(address, _OTHER_TIMEOUT_S) and is_silent():
                 return address
         return None
 
@@ -124,11 +126,11 @@ async def _responds(channel: Any, timeout_s: float | None = None) -> bool:
     return True
 
 
-async def _responds_at(address: str) -> bool:
+async def _responds_at(address: str, timeout_s: float) -> bool:
     with contextlib.suppress(CallError):
-        channel = await open_channel(address, timeout_s=_OTHER_TIMEOUT_S)
+        channel = await open_channel(address, timeout_s=timeout_s)
         try:
-            return await _responds(channel, _OTHER_TIMEOUT_S)
+            return await _responds(channel, timeout_s)
         finally:
             await close_channel(channel)
     return False

@@ -1,5 +1,6 @@
 /** The connection to one address, and unary calls over it. */
 
+import type { ClientHttp2Stream } from 'node:http2'
 import { connect as connectTcp, isIP } from 'node:net'
 import { connect as connectTls, type TLSSocket } from 'node:tls'
 import {
@@ -37,6 +38,21 @@ const IN_FLIGHT_MAX = 256
  */
 const DISMISSED_WAIT_MS = 1_000
 
+/** Reports each piece of a response, so that a node whose large reply is still arriving does not count as silent. */
+class Session extends Http2SessionManager {
+  readonly #onData: () => void
+
+  constructor(onData: () => void, ...options: ConstructorParameters<typeof Http2SessionManager>) {
+    super(...options)
+    this.#onData = onData
+  }
+
+  override notifyResponseByteRead(stream: ClientHttp2Stream): void {
+    super.notifyResponseByteRead(stream)
+    this.#onData()
+  }
+}
+
 export class Connection implements Channel {
   transport!: Transport
   readonly headers: Record<string, string>
@@ -65,10 +81,8 @@ export class Connection implements Channel {
     const baseUrl = `${isSecure ? 'https' : 'http'}://${SERVER_NAME}`
     // Pings detect a node that vanished without closing its connection. Nodes allow one every five seconds.
     const pings = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 }
-    this.#open = () =>
-      new Http2SessionManager(baseUrl, pings, {
-        createConnection: () => (isSecure ? connectSecurely(address, credentials) : connectTcp(target)),
-      })
+    const createConnection = () => (isSecure ? connectSecurely(address, credentials) : connectTcp(target))
+    this.#open = () => new Session(() => this.activity.responses++, baseUrl, pings, { createConnection })
     this.renew()
   }
 

@@ -147,7 +147,7 @@ export function statusError(reason: unknown): MeshError {
     case Code.PermissionDenied:
       return notApplied('forbidden', status.rawMessage)
   }
-  const isUnsent = /ECONNREFUSED|ENOENT|EHOSTUNREACH|ENOTFOUND/.test(`${status.message} ${String(status.cause)}`)
+  const isUnsent = /ECONNREFUSED|ENOENT|EHOSTUNREACH|getaddrinfo/.test(`${status.message} ${String(status.cause)}`)
   return isUnsent
     ? notApplied('not_connected', status.rawMessage)
     : new MeshError('connection_lost', 'unknown', status.rawMessage)

@@ -13,6 +13,7 @@ from crdtmesh.node.remote.batches import Origin
 from crdtmesh.node.remote.credentials import CredentialFiles
 from crdtmesh.sdk.errors import NotTrusted
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, cluster_pb2, cluster_pb2_grpc
+from crdtmesh.wire.slow_lines import ACCEPTS_PARTS, PART_BYTES, in_parts
 
 
 class HungNode(actors_pb2_grpc.ActorsServicer, cluster_pb2_grpc.ClusterServicer):
@@ -33,10 +34,27 @@ class HungNode(actors_pb2_grpc.ActorsServicer, cluster_pb2_grpc.ClusterServicer)
         return actors_pb2.ProbeResponse()
 
 
-async def test_stream_to_a_hung_node_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+class CongestedNode(HungNode):
+    """Responds to no probe, but sends a reply that takes longer than a probe may."""
+
+    async def InvokeStream(self, request: object, context: grpc.aio.ServicerContext) -> None:  # noqa: N802
+        assert ACCEPTS_PARTS in context.invocation_metadata()
+        self.is_hung = True
+        for part in in_parts(actors_pb2.ReplyBatch(id=[1], payload=[bytes(30 * PART_BYTES)])):
+            await context.write(part)
+            await asyncio.sleep(0.05)
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize(
+    ("kind", "timeout_s", "replies"), [(HungNode, 0.05, 0), pytest.param(CongestedNode, 1.0, 1, marks=pytest.mark.slow)]
+)
+async def test_stream_to_a_hung_node_is_given_up_once_nothing_arrives(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: type[HungNode], timeout_s: float, replies: int
+) -> None:
     monkeypatch.setattr(stream, "CHECK_PERIOD_S", 0.01)
-    monkeypatch.setattr(stream, "PROBE_TIMEOUT_S", 0.05)
-    node = HungNode()
+    monkeypatch.setattr(stream, "PROBE_TIMEOUT_S", timeout_s)
+    node = kind()
     server = grpc.aio.server()
     actors_pb2_grpc.add_ActorsServicer_to_server(node, server)
     cluster_pb2_grpc.add_ClusterServicer_to_server(node, server)
@@ -51,6 +69,7 @@ async def test_stream_to_a_hung_node_is_given_up(tmp_path: Path, monkeypatch: py
     task = asyncio.create_task(connection.Connection("office", [address], files, Origin("c/n", bytes), engine).run())
     try:
         assert f"{address}: the node stopped answering" == await asyncio.wait_for(reasons.get(), 30)
+        assert replies == engine.woken().remote_calls.answered.call_count
     finally:
         await end_task(task)
         await server.stop(None)
