@@ -89,6 +89,16 @@ class JsonDocument(Divisible):
     ctx.state["order"]["lines"].move(0, 1)
     ```
 
+    Reading an object or a list returns a *view*, which changes the document in place. Assigning a list's view to its
+    own place records nothing. These statements run, but issue a `StateWarning`, once for each line:
+
+    | Statement | Problem | Use instead |
+    |---|---|---|
+    | `doc["a"] = doc["a"]`, for an object | It undoes concurrent edits. | Only `doc["a"]["b"] = 1` |
+    | `old = doc["a"]; doc["a"] = {}`, then using `old` | `old` shows the new value. | `old = doc["a"].copy()` |
+    | `copy.copy(doc["a"])` | The result is another view. | `doc["a"].copy()` |
+    | `doc["l"] = items`, keeping some elements | Two nodes that do so double them. | `doc["l"][:] = items` |
+
     ## Who wins
 
     - two different places are changed: both changes are kept
