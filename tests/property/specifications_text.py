@@ -30,6 +30,7 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = {
         operation("delete", st.sampled_from([0, 0, 1]), st.integers(0, 2)),
         operation("set", st.sampled_from(["xyz", "n", ""])),
         operation("clear"),
+        operation("create"),
     ),
 }
 
@@ -68,8 +69,9 @@ class _Replay:
         home = None if name == "set" else self.home(event.seen)
         if home is None:
             home = self.begun[event] = Home(replica_id, event.first_n)
-            begun = Sequence(client_id(replica_id, home))
-            self.wrote[event] = home, begun.insert(0, cast("str", arguments[-1]))
+            if name != "create":
+                begun = Sequence(client_id(replica_id, home))
+                self.wrote[event] = home, begun.insert(0, cast("str", arguments[-1]))
             return
         sequence = self.open(home, event.seen, client_id(replica_id, home))
         index, what = arguments
@@ -84,7 +86,8 @@ def _is_end(event: Event) -> bool:
 
 def holds_anything(history: History) -> bool:
     """Returns whether any write of the history survives, visible or not."""
-    wrote = _Replay(history).wrote
+    replay = _Replay(history)
+    wrote = replay.begun.keys() | replay.wrote.keys()
     return any(not any(event in end.seen for end in filter(_is_end, history)) for event in wrote)
 
 

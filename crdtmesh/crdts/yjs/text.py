@@ -168,17 +168,20 @@ class Text:
     B   insert(3, " and more") ──┘
     ```
 
+    - `create()`: begins an empty text, unless this replica has a text already
     - `insert(index, text)`: inserts before the character at an index
     - `delete(index, count)`: deletes characters
-    - `set(text)`: begins a new text in place of this one
+    - `set(text)`: begins a new text in place of this one; `set("")` is a `clear`
     - `clear()`: removes the whole text
 
     It reads as text. Indices and counts are Unicode code points, as in Python, whatever the library counts.
 
     Concurrent inserts are all kept, and what one replica writes in a row stays together. `clear` and `set` win over
     concurrent inserts and deletions: those belong to a text that is gone. Of two texts that were begun concurrently the
-    one with the smaller dot is read; they are never mixed. So if two partitioned nodes both start writing into an empty
-    text, only one version survives. Create the text on one node first.
+    one with the smaller dot is read; they are never mixed. So if two partitioned nodes both start writing where no text
+    exists, only one version survives. Call `create` once, on one node: all nodes that have received it then write into
+    the same text. Do not call it in `init`, because on a node that has not received the text it begins a second one,
+    which may hide the first. To empty a text and keep it, `delete` its characters.
 
     For rich-text editors, use [YDocument](y_document.md): it holds formatting, pictures and tables too, and it
     preserves the editors' cursor positions.
@@ -198,6 +201,7 @@ class Text:
         "delete": ("index", "count"),
         "set": ("text",),
         "clear": (),
+        "create": (),
     }
 
     def bottom(self) -> Pieces:
@@ -232,7 +236,7 @@ class Text:
     def mutate(self, store: Pieces, operation: Operation, mutation: Mutation) -> Delta[Pieces] | None:
         """Returns the delta of an operation, or None for an empty insert or deletion, or for clearing an empty store.
 
-        Setting the empty string is a `clear`.
+        Setting the empty string is a `clear`. Creating a text that exists also returns None.
 
         Raises:
             InvalidOperation: the operation is invalid, or the text library is not installed.
@@ -243,6 +247,8 @@ class Text:
             raise InvalidOperation(f"Text.{operation.name} of {size} bytes; insert {INSERT_BYTES_MAX} at most at once")
         if operation.name == "clear" or tuple(operation.arguments) == ("",):
             return self._cleared(store, mutation)
+        if operation.name == "create":
+            return self._created(store, mutation)
         if operation.name == "set":
             [text] = operation.arguments
             return self._begun(store, _text(text), mutation)
@@ -256,6 +262,14 @@ class Text:
         if not store.live:
             return None
         return Delta(Pieces(), CausalContext(mutation.table, (mutation.next_dot(), *store.live)))
+
+    def _created(self, store: Pieces, mutation: Mutation) -> Delta[Pieces] | None:
+        """Returns a delta with only a mark. Nodes that do not know this operation can read and edit that text too."""
+        if store.home is not None:
+            return None
+        mark = mutation.next_dot()
+        home = Home(mutation.table.id_of(mutation.replica), mark)
+        return Delta(Pieces({mark: Piece(home, b"")}), CausalContext(mutation.table, (mark,)))
 
     def _begun(self, store: Pieces, text: str, mutation: Mutation) -> Delta[Pieces]:
         """Returns a delta that starts a new text and removes all observed pieces."""

@@ -236,6 +236,14 @@ class TextHandle(Clearable[Mode, str]):
     """Handle for a `Text`. Indices count code points in the node's current text."""
 
     @method
+    async def create(self, *, operation_id: str = "") -> str:
+        """Creates an empty text unless the node has one, so that concurrent first inserts are all kept.
+
+        Call it once, on one node: of two texts that were created concurrently, only one is read.
+        """
+        return await self._do("create", operation_id=operation_id)
+
+    @method
     async def insert(self, index: int, text: str, *, operation_id: str = "") -> str:
         """Inserts text before the character at an index."""
         return await self._do("insert", index, text, operation_id=operation_id)

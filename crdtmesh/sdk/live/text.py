@@ -27,6 +27,14 @@ class Text(Snapshot[str]):
         """The text, with this turn's changes so far."""
         return self._value
 
+    def create(self) -> None:
+        """Creates an empty text unless this node has one, so that concurrent first inserts are all kept.
+
+        Call it once, on one node, and not in `init`: of two texts that were created concurrently, only one is read.
+        """
+        if not self._value:
+            self._record("create")
+
     def insert(self, index: int, text: str) -> None:
         """Inserts text before the character at an index.
 

@@ -148,6 +148,7 @@ async def test_a_document_changes_by_path(client: Client) -> None:
 
 async def test_a_text_is_edited_by_index(client: Client) -> None:
     letter = client.text("shops", "letter")
+    assert "" == await letter.create()
     assert "Dear" == assert_type(await letter.insert(0, "Dear"), str)
     assert "Dar" == await letter.delete_text(1)
     assert "Hi" == await letter.set("Hi")

@@ -43,6 +43,17 @@ def insert(text: State[Pieces], index: int, written: str) -> None:
     text.apply(Operation("insert", (index, written)))
 
 
+def test_two_first_writers_of_a_created_text_both_keep_their_words() -> None:
+    one, other = replicas(2)
+    one.apply(Operation("create"))
+    other.join_encoded(one.encode())
+    assert "" == other.value
+    assert other.apply(Operation("create")) is None
+    insert(one, 0, "milk ")
+    insert(other, 0, "tea ")
+    assert meet(one, other) in {"milk tea ", "tea milk "}
+
+
 def test_indices_are_code_points() -> None:
     (text,) = replicas(1, "é😀")
     insert(text, 1, "ä")
