@@ -21,7 +21,8 @@ A call that times out in a mailbox fails as `not_applied`. Once its host has it,
 
 The node measures a queue while it has a backlog, separately for each action. That takes three turns, and at least 150 ms. It then predicts when each request will end:
 
-- The first request is refused when its wait exceeds one and a half times the time that it has left.
+- No request is refused until the queue has really kept one waiting for nine tenths of that request's timeout. So a burst whose first turns are slow is served.
+- The first request is then refused when its predicted wait exceeds one and a half times the time that it has left.
 - From then on, a request must fit with a tenth of its timeout to spare. A call that waits for a host must also leave the time that its action's turns have recently taken, up to half of its timeout. This ends after a second without a refusal.
 
 Under a lasting overload, the requests that succeed therefore take most of their timeout. Shorter timeouts give shorter queues.
@@ -37,7 +38,7 @@ One caller's calls to an actor keep their order, and no call passes a one-way ca
 ## Limits
 
 - Waits inside a handler, such as for a lock or a connection pool, are invisible to the node, because it does not limit how many handlers wait at once. Bound such waits in the handler.
-- Hosts of SDKs before 0.4.0 and Spawn's HTTP hosts have mailboxes that are bounded only by count.
+- Hosts that do not report when they start a turn, such as Spawn's HTTP hosts, have mailboxes that are bounded only by count.
 - A refusal costs the node and the client CPU time too. A flood of the cheapest requests lowers the capacity, so use a [rate limit](../operations/security.md#endpoints) for clients that you do not control.
 
 ## Monitoring

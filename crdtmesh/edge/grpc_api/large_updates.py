@@ -25,8 +25,7 @@ class LargeUpdates:
         self._count = 0
         self._ended_ns = 0
         self._pace = Pace()
-        self._stats = engine.runtime.queue_stats
-        self._shedder = Shedder(self._stats)
+        self._shedder = Shedder(engine.runtime.queue_stats)
 
     @property
     def is_refusing(self) -> bool:
@@ -66,7 +65,7 @@ class LargeUpdates:
         try:
             async with self._lock:
                 if has_to_wait:
-                    self._stats.record_delay(_now_ns() - arrived_ns, _now_ns())
+                    self._shedder.record_delay(_now_ns() - arrived_ns, _now_ns())
                     self._check(timeout_ms, arrived_ns, 1)
                 # The time between two updates counts too, because the loop applies the earlier one then.
                 began_ns = max(arrived_ns, self._ended_ns)

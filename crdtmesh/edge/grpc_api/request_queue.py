@@ -69,7 +69,6 @@ class RequestQueue:
 
     def __init__(self, server: Server, stats: QueueStats, *, reads_slowly: bool) -> None:
         self._server = server
-        self._stats = stats
         self._reads_slowly = reads_slowly
         self._loop = asyncio.get_running_loop()
         self._waiting: OrderedDict[int, tuple[Request, int]] = OrderedDict()  # with the time of arrival
@@ -182,7 +181,7 @@ class RequestQueue:
                 part.append((request, left_ms if request.timeout_ms else 0))
         self._send(refusal, now_ns)
         if now_ns - oldest_ns >= CHECK_NS:
-            self._stats.record_delay(now_ns - oldest_ns, now_ns)
+            self._shedder.record_delay(now_ns - oldest_ns, now_ns)
         if self._size_bytes < BYTES_MAX // 2:
             self._full_since_ns = 0
         self._has_room.set()

@@ -1,8 +1,9 @@
 """Load shedding by deadline: predicts the wait in a queue, and decides which calls cannot make it.
 
 Every queue that is bounded by time uses these rules: the mailboxes of a host, the requests of a stream, and the large
-updates. A wrong refusal fails a call that would have succeeded, whereas a missed refusal only delays an error. So until
-a queue is overloaded, all estimates err on the low side, and a queue without measurements refuses nothing.
+updates. A wrong refusal fails a call that would have succeeded, whereas a missed refusal only delays an error. So a
+prediction alone refuses nothing: a few slow turns, as with a cold cache, say little about those after them. A call is
+refused only once its queue has really kept a call waiting for nearly as long as this call's timeout.
 """
 
 from collections import deque
@@ -85,6 +86,23 @@ class Shedder:
     def __init__(self, stats: QueueStats) -> None:
         self._stats = stats
         self._overloaded_until_ns = 0
+        self._delay_ns = 0
+        self._delay_ends_ns = 0
+
+    def record_delay(self, delay_ns: int, now_ns: int) -> None:
+        """Records how long a call has waited in the queue."""
+        self._stats.record_delay(delay_ns, now_ns)
+        self.record_evidence(delay_ns, now_ns)
+
+    def record_evidence(self, delay_ns: int, now_ns: int) -> None:
+        """Records that the queue has made a call take at least this long."""
+        if delay_ns >= self._proven_delay_ns(now_ns):
+            self._delay_ns = delay_ns
+            self._delay_ends_ns = now_ns + CALM_NS
+
+    def _proven_delay_ns(self, now_ns: int) -> int:
+        """Returns the longest recent delay. It holds while the queue refuses calls, because refusals shorten it."""
+        return self._delay_ns if now_ns < self._delay_ends_ns else 0
 
     def is_overloaded(self, now_ns: int) -> bool:
         """Whether the queue has refused a call within `CALM_NS`."""
@@ -97,13 +115,19 @@ class Shedder:
         then on a call must fit with a margin. Otherwise the queue would settle at the length at which each call just
         fits, and half of the served calls would end too late.
         """
+        margin_ns = timeout_ns // 10 + CHECK_NS
+        waited_ns = timeout_ns - left_ns
+        if max(waited_ns, self._proven_delay_ns(now_ns)) + margin_ns < timeout_ns:
+            return False
         if not self.is_overloaded(now_ns):
             return 2 * wait_ns > 3 * left_ns
-        return wait_ns > 0 and wait_ns + timeout_ns // 10 + CHECK_NS > left_ns
+        return wait_ns > 0 and wait_ns + margin_ns > left_ns
 
     def record_refusals(self, count: int, message: str, now_ns: int) -> None:
         """Records that calls were refused with this message."""
         self._overloaded_until_ns = now_ns + CALM_NS
+        if now_ns < self._delay_ends_ns:
+            self._delay_ends_ns = now_ns + CALM_NS
         self._stats.refused_count += count
         self._stats.refused_ns, self._stats.refusal = now_ns, message
 

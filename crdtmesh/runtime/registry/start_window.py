@@ -76,6 +76,7 @@ class StartWindow:
         is_asked: the host was asked for a report, and has not sent one since.
         paces: how fast the host starts turns while calls wait for it.
         latencies: how long a turn takes meanwhile, from its dispatch to its result.
+        slowest_ns: the longest that such a call took from its arrival, since the last check of the backlog.
     """
 
     def __init__(self) -> None:
@@ -85,6 +86,7 @@ class StartWindow:
         self.is_asked = False
         self.paces = ActionPaces()
         self.latencies = ActionPaces()
+        self.slowest_ns = 0
         self._used_max = 0
 
     def started(self, count: int, busy_ns: int, *, is_awaited: bool, now_ns: int) -> None:

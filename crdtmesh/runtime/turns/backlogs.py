@@ -41,13 +41,23 @@ _REQUESTS: Final = (TurnKind.HANDLER, TurnKind.READ, TurnKind.UPDATE)
 
 
 class _Backlog:
-    """The actors of one host that have more than one call, and the state of the checks."""
+    """The actors of one host that have more than one call, and the state of the checks.
+
+    The host and each mailbox have their own shedder, because one slow actor proves nothing about the others.
+    """
 
     def __init__(self, stats: QueueStats, now_ns: int) -> None:
-        self.activations: dict[Activation, None] = {}
+        self.activations: dict[Activation, Shedder] = {}
         self.order = FairOrder()
         self.shedder = Shedder(stats)
         self.rests_ns = now_ns + CALM_NS
+
+    def record_delay(self, activation: Activation, delay_ns: int, now_ns: int) -> None:
+        """Records how long an actor's next call has waited, for its mailbox and, if it waits for that, its host."""
+        if delay_ns >= CHECK_NS:
+            self.activations[activation].record_delay(delay_ns, now_ns)
+            if activation.is_blocked:
+                self.shedder.record_delay(delay_ns, now_ns)
 
 
 class Backlogs:
@@ -71,7 +81,7 @@ class Backlogs:
             return
         if host not in self._by_host:
             self._by_host[host] = _Backlog(self.stats, now_ns)
-        self._by_host[host].activations[activation] = None
+        self._by_host[host].activations[activation] = Shedder(self.stats)
         activation.paces = ActionPaces()
         self._kernel.timers.arm_by(TimedTask.SHED, max(self._next_ns, now_ns + CHECK_NS))
 
@@ -85,7 +95,7 @@ class Backlogs:
             if other.caller is not None and len(other.caller.calls) > busier and _is_refusable(other):
                 mailbox.remove(other)
                 message = f"{len(mailbox)} calls wait for actor {other.actor} (mailbox_max); call later"
-                self._refuse(backlog, other, message)
+                self._refuse(backlog, backlog.shedder, other, message)
                 return True
         return False
 
@@ -118,14 +128,18 @@ class Backlogs:
                 activation.paces = None
                 activation.window_max = host.window_max
             elif activation.paces is not None and now_ns - calls[0].queued_ns >= _patience_ns(calls[0], host):
-                delay_ns = max(delay_ns, _delay_ns(activation, now_ns))
+                own_delay_ns = _delay_ns(activation, now_ns)
+                backlog.record_delay(activation, own_delay_ns, now_ns)
+                delay_ns = max(delay_ns, own_delay_ns)
                 activation.paces.since_ns = activation.paces.since_ns or now_ns
                 _limit_pipeline(activation, activation.paces)
+        # Calls can be late before they wait for a whole timeout. That is overload only if at least half is waiting.
+        backlog.shedder.record_evidence(min(starts.slowest_ns, 2 * delay_ns), now_ns)
+        starts.slowest_ns = 0
         if delay_ns < CHECK_NS:
             backlog.order = FairOrder()
             return len(backlog.activations)
         backlog.rests_ns = now_ns + CALM_NS
-        self.stats.record_delay(delay_ns, now_ns)
         waiting = [turn for activation in backlog.activations for turn in activation.mailbox]
         self._shed(host, starts, backlog, _arranged(backlog.order.sorted(waiting, now_ns)), now_ns)
         return len(waiting)
@@ -153,10 +167,11 @@ class Backlogs:
                 # left no time for that, the host would spend itself on calls that all end too late.
                 latency_ns = min(starts.latencies.longest_ns(turn.handler), timeout_ns // 2)
                 wait_ns = max(wait_ns, host_ns - unstarted_ns + latency_ns)
-            is_late = backlog.shedder.is_too_late(wait_ns, left_ns=left_ns, timeout_ns=timeout_ns, now_ns=now_ns)
+            shedder = backlog.shedder if activation in blocked else backlog.activations[activation]
+            is_late = shedder.is_too_late(wait_ns, left_ns=left_ns, timeout_ns=timeout_ns, now_ns=now_ns)
             if is_late and _is_refusable(turn):
                 what = f"actor {turn.actor}" if actor_ends_ns > host_ends_ns else f"the host of actor {turn.actor}"
-                self._refuse(backlog, turn, refusal_message(what, wait_ns, left_ns))
+                self._refuse(backlog, shedder, turn, refusal_message(what, wait_ns, left_ns))
                 continue
             activation.mailbox.append(turn)
             actors_ns[activation] = actor_ends_ns
@@ -166,9 +181,9 @@ class Backlogs:
         for activation in blocked:
             activation.is_blocked = bool(activation.mailbox)
 
-    def _refuse(self, backlog: _Backlog, turn: Turn, message: str) -> None:
+    def _refuse(self, backlog: _Backlog, shedder: Shedder, turn: Turn, message: str) -> None:
         backlog.order.forget(turn)
-        backlog.shedder.record_refusals(1, message, self._kernel.now_ns)
+        shedder.record_refusals(1, message, self._kernel.now_ns)
         self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
 
 

@@ -223,6 +223,7 @@ class Responses:
         activation.host.turn_count -= 1
         if turn.sent_ns and has_run and (starts := activation.host.starts) is not None:
             starts.latencies.record(turn.handler, 1, self._kernel.now_ns - turn.sent_ns)
+            starts.slowest_ns = max(starts.slowest_ns, self._kernel.now_ns - turn.queued_ns)
         paces = activation.paces
         if paces is not None and paces.since_ns:
             now_ns = self._kernel.now_ns

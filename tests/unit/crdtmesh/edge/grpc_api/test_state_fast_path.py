@@ -273,6 +273,7 @@ async def test_overloaded_node_refuses_large_updates_without_a_task(node: Node) 
     many.mutations.CopyFrom(values.mutations_from_operations([Operation("add", (each,)) for each in range(400)]))
     assert not node.takes(many, timeout_ms=1_000)
     node.large._count, node.large._pace.item_ns = 50, 100_000_000  # five seconds of work
+    node.large._shedder.record_delay(1_000_000_000, 1 << 62)
     node.large._shedder.record_refusals(1, "", 1 << 62)
 
     assert not node.takes(many, timeout_ms=60_000)

@@ -122,10 +122,24 @@ def test_burst_that_fits_its_deadlines_is_served_whole(actors: list[ActorAddress
     assert 0 < host.node.runtime.queue_stats.delay_ns(host.node.now_ns)
 
 
-def test_calls_are_refused_long_before_their_deadline() -> None:
+@KINDS
+def test_slow_first_turns_do_not_get_a_burst_refused(actors: list[ActorAddress], is_blocking: bool) -> None:
+    host = SlowHost(is_blocking=is_blocking)
+    calls = host.flood(actors, 200)
+    host.flood(actors, 40, timeout_ms=400)  # their refusals prove nothing about a longer timeout
+    host.work(40)
+    while host.queue:
+        host._end(0)
+
+    assert calls == host.succeeded(calls)
+
+
+def test_calls_are_refused_long_before_their_deadline_once_an_overload_is_proven() -> None:
     host = SlowHost()
-    calls = host.flood(CROWD, 300, timeout_ms=2_000)
-    host.work(15)
+    host.flood(CROWD, 100)
+    host.work(46)
+    calls = host.flood(CROWD, 250)
+    host.work(5)
 
     assert len(host.refused(calls)) >= 190
     assert "overloaded" in host.node.failure(calls[-1]).message
