@@ -22,6 +22,7 @@ type ActorType[S State] struct {
 	name       string
 	newState   func() S
 	isTemplate bool
+	writeLevel string
 	handlers   map[string]*handler
 	timers     []*wire.FixedTimerAction
 	crons      [][3]string // action, times, zone
@@ -43,6 +44,8 @@ type definition struct {
 	declared *wire.Actor
 	newState func() State
 	handlers map[string]*handler
+	// initAction is the action that runs at each activation; "" if there is none.
+	initAction string
 }
 
 type handler struct {
@@ -52,10 +55,12 @@ type handler struct {
 	argument, answer reflect.Type
 	// retriesOn is [Retry.On] of the action's policy; nil if there is none.
 	retriesOn func(error) bool
+	// repeatsCalls is [Retry.RepeatCalls] of the policy.
+	repeatsCalls bool
 }
 
-// NewActor defines an actor. The state is [PNCounter], [GCounter], [ORSet], [LWWRegister], [LWWMap], [EWFlag], [Own] or
-// [Stateless], with its element type if it has one: NewActor("shopping", crdtmesh.ORSet[string]).
+// NewActor defines an actor. The state is [PNCounter], [GCounter], [BoundedCounter], [ORSet], [LWWRegister], [LWWMap],
+// [EWFlag], [Own] or [Stateless], with its element type if it has one: NewActor("shopping", crdtmesh.ORSet[string]).
 func NewActor[S State](name string, state func() S) *ActorType[S] {
 	return &ActorType[S]{name: name, newState: state, handlers: map[string]*handler{}}
 }
@@ -66,13 +71,22 @@ func (a *ActorType[S]) Template() *ActorType[S] {
 	return a
 }
 
+// WriteLevel sets the consistency level that a turn's changes reach before its caller gets the reply: "local", "to(n)",
+// "majority" or "all". The default is "majority" for an [Own] state, and "local" for a CRDT.
+func (a *ActorType[S]) WriteLevel(level string) *ActorType[S] {
+	a.writeLevel = level
+	return a
+}
+
 // Handle sets the handler of an action. The handler is a
 //
 //	func(ctx context.Context, state S, argument A) (R, error)
 //
 // where the argument and R are optional. On each node, the turns of one actor run one at a time. The context ends when
 // the caller stops waiting. Use [TurnOf] with it to identify the caller or to call other actors. An error or a panic
-// rolls the turn back, and the caller gets its message.
+// rolls the turn back, and the caller gets its message. It is also logged with [Turn.Logger], unless it is a refusal.
+//
+// The node runs an action named "init", "Init", "setup" or "Setup" by itself, each time it activates the actor.
 func (a *ActorType[S]) Handle(action string, function any) *ActorType[S] {
 	made, err := makeHandler[S](function)
 	if err != nil {
@@ -225,7 +239,17 @@ func (a *ActorType[S]) definition(system string) (*definition, error) {
 	if err := a.was.declare(declared); err != nil {
 		return nil, err
 	}
-	return &definition{declared, func() State { return a.newState() }, a.handlers}, nil
+	if a.writeLevel != "" {
+		setTag(declared, "crdtmesh.write", a.writeLevel)
+	}
+	return &definition{declared, func() State { return a.newState() }, a.handlers, initActionOf(a.handlers)}, nil
+}
+
+func setTag(declared *wire.Actor, name, text string) {
+	if declared.Metadata == nil {
+		declared.Metadata = &wire.Metadata{Tags: map[string]string{}}
+	}
+	declared.Metadata.Tags[name] = text
 }
 
 // declareCalls adds the actor's timers, schedules, subscriptions, limits and retry policies to its declaration.
@@ -267,6 +291,7 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 		policies := map[string][3]int64{}
 		for action, policy := range a.retries {
 			policies[action], a.handlers[action].retriesOn = policy.declared(), policy.On
+			a.handlers[action].repeatsCalls = policy.RepeatCalls
 		}
 		text, err := json.Marshal(policies)
 		if err != nil {

@@ -56,10 +56,12 @@ func termsOfCall(options []CallOption) terms {
 	return chosen
 }
 
+const operationMetadata = "crdtmesh.operation"
+
 // WithOperationID sets an idempotency key. A retry with the same id, at the same node and within ten minutes, is not
 // applied again and returns the first result. A result above 256 bytes is not stored, so the retry returns the zero
 // value. Use a pointer type with [Call] if you need to tell that apart from a real result.
-func WithOperationID(id string) CallOption { return WithMetadata("crdtmesh.operation", id) }
+func WithOperationID(id string) CallOption { return WithMetadata(operationMetadata, id) }
 
 const existingMetadata = "crdtmesh.existing"
 
@@ -81,41 +83,51 @@ func WithMetadata(name, text string) CallOption {
 // for []byte and protobuf messages. If the context has no deadline, the timeout is ten seconds.
 func Call[T any](ctx context.Context, actor Actor, action string, argument any, options ...CallOption) (T, error) {
 	var result T
-	found := actor.call(ctx, action, argument, options)
-	if found.err != nil {
-		return result, found.err
+	next, err := actor.prepare(ctx, action, argument, traced(ctx, options))
+	if err != nil {
+		return result, err
 	}
-	if err := decodePayload(found.typeURL, found.payload, &result); err != nil {
-		return result, maybeApplied("unreadable_answer", "%s was done, but its answer can't be read: %v", action, err)
+	reply := actor.mesh.invoke(ctx, next)
+	if reply.err != nil {
+		return result, reply.err
 	}
-	return result, nil
+	err = decodeResult(action, reply.typeURL, reply.payload, &result)
+	return result, err
 }
 
-func (a Actor) call(ctx context.Context, action string, argument any, options []CallOption) answer {
+func decodeResult(action, typeURL string, payload []byte, result any) error {
+	if err := decodePayload(typeURL, payload, result); err != nil {
+		return maybeApplied("unreadable_answer", "%s was done, but its answer can't be read: %v", action, err)
+	}
+	return nil
+}
+
+// prepare encodes and checks a call.
+func (a Actor) prepare(ctx context.Context, action string, argument any, options []CallOption) (call, error) {
 	chosen := termsOfCall(options)
 	if chosen.scheduled != 0 {
-		return answer{err: notApplied("invalid_request", "%s: a delayed call has no reply; use Send", action)}
+		return call{}, notApplied("invalid_request", "%s: a delayed call has no reply; use Send", action)
 	}
 	typeURL, payload, err := encodePayload(argument)
 	if err == nil {
 		err = a.checkSize(action, payload, chosen.metadata)
 	}
 	if err != nil {
-		return answer{err: notApplied("invalid_request", "the argument of %s: %v", action, err)}
+		return call{}, notApplied("invalid_request", "the argument of %s: %v", action, err)
 	}
 	if ctx.Err() != nil {
-		return answer{err: contextError(ctx.Err(), false)}
+		return call{}, contextError(ctx.Err(), false)
 	}
 	if err := a.mesh.checkOptions(ctx, chosen.metadata); err != nil {
-		return answer{err: err}
+		return call{}, err
 	}
 	deadline, hasDeadline := ctx.Deadline()
 	if !hasDeadline {
 		deadline = time.Now().Add(defaultTimeout)
 	}
-	return a.mesh.calls.do(ctx, call{
+	return call{
 		actor: a.name, action: action, typeURL: typeURL, payload: payload, deadline: deadline, metadata: chosen.metadata,
-	})
+	}, nil
 }
 
 // checkSize rejects a call that is too large or not valid UTF-8. Sending it would fail all calls on the stream.

@@ -37,6 +37,7 @@ type call struct {
 	payload  []byte
 	deadline time.Time
 	metadata map[string]string
+	caller   *wire.ActorId // set for a nested call, which always has metadata
 
 	id     uint64
 	isSent bool
@@ -177,7 +178,7 @@ func (c *calls) takeBatch(batch *wire.CallBatch, names *handles, callsMax int) b
 		batch.Payload = append(batch.Payload, next.payload)
 		batch.TimeoutMs = append(batch.TimeoutMs, timeoutMs(next.deadline.Sub(now)))
 		if len(next.metadata) > 0 {
-			batch.Extras = append(batch.Extras, &wire.CallExtra{Id: next.id, Metadata: next.metadata})
+			batch.Extras = append(batch.Extras, &wire.CallExtra{Id: next.id, Metadata: next.metadata, Caller: next.caller})
 		}
 	}
 	c.queue = slices.Delete(c.queue, 0, count)

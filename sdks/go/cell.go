@@ -3,7 +3,6 @@ package crdtmesh
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"runtime/debug"
 	"sync"
 
@@ -118,7 +117,7 @@ func (c *cell) run(next *task) {
 	hasReturned := false
 	defer func() {
 		if reason := recover(); reason != nil || !hasReturned {
-			slog.Error("crdtmesh: a handler panicked", "actor", c.id.GetName(), "action", next.action, "reason", reason, "stack", string(debug.Stack()))
+			next.context.Logger().Error("crdtmesh: a handler panicked", "reason", reason, "stack", string(debug.Stack()))
 			failure := &wire.TurnFailure{Message: describe(reason)}
 			if next.context.progress != nil { // a job
 				failure.Traceback = string(debug.Stack())
@@ -142,6 +141,9 @@ func (c *cell) run(next *task) {
 		if next.context.progress != nil {
 			failure.Traceback = traceOf(err)
 		}
+		if failure.Refusal == "" && !failure.IsUnreadable {
+			c.turns.failures.add(next.context, err)
+		}
 		c.fail(next, failure)
 	}
 	hasReturned = true
@@ -152,7 +154,7 @@ func (c *cell) do(next *task, handle *handler) error {
 		return c.broken
 	}
 	if next.context.hasEnded() {
-		return fmt.Errorf("the caller stopped waiting before the turn started")
+		return errNotStarted
 	}
 	opaque, isOpaque := c.state.(opaqueState)
 	if isOpaque {
@@ -160,6 +162,7 @@ func (c *cell) do(next *task, handle *handler) error {
 			return unreadable{fmt.Errorf("%w (actor %s/%s)", err, c.id.GetSystem(), c.id.GetName())}
 		}
 	}
+	next.context.repeatsCalls = handle.repeatsCalls
 	result, err := handle.run(next, c.state)
 	if err != nil {
 		return err
@@ -184,6 +187,9 @@ func (c *cell) do(next *task, handle *handler) error {
 	next.context.progress.end()
 	if err := c.turns.answers.add(done); err != nil {
 		return err
+	}
+	if len(done.mutations) > 0 && next.action == c.definition.initAction {
+		c.definition.warnOfInitWrite()
 	}
 	c.state.commit()
 	return nil

@@ -30,11 +30,13 @@ const (
 type connection struct {
 	address string
 	url     string
-	token   string
 	isName  bool // the host is a name, which may resolve to several nodes, as a Kubernetes Service does
 	open    func() *http.Client
 	http    atomic.Pointer[http.Client]
 	isOlder atomic.Bool // the node lacks the features of version 0.3.0
+
+	given       credentials                 // from the options
+	credentials atomic.Pointer[credentials] // completed from the environment
 
 	batching batching
 	silence  atomic.Pointer[silenceDetector] // set each time the client connects to this node
@@ -55,12 +57,19 @@ func newConnection(address string, options *options) (*connection, error) {
 			return nil, notApplied("not_connected", "expected HOST:PORT, tls:HOST:PORT or unix:PATH, got %q; for example %s", address, DefaultAddress)
 		}
 	}
-	open := func() *http.Client {
+	made := &connection{address: address, url: scheme + "://" + serverName, given: options.credentials, isName: isName}
+	first, err := made.readCredentials()
+	if err != nil {
+		return nil, err
+	}
+	made.credentials.Store(first)
+	made.open = func() *http.Client {
+		current := made.credentials.Load()
 		transport := &http.Transport{
 			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, network, target)
 			},
-			TLSClientConfig:    &tls.Config{ServerName: serverName, RootCAs: options.authority, MinVersion: tls.VersionTLS12},
+			TLSClientConfig:    &tls.Config{ServerName: serverName, RootCAs: current.authority, Certificates: current.certificates, MinVersion: tls.VersionTLS12},
 			DisableCompression: true,
 			// Pings detect a node that vanished without closing its connection. Nodes allow one every five seconds.
 			HTTP2:     &http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 5 * time.Second},
@@ -70,9 +79,28 @@ func newConnection(address string, options *options) (*connection, error) {
 		transport.Protocols.SetUnencryptedHTTP2(scheme == "http")
 		return &http.Client{Transport: transport}
 	}
-	made := &connection{address: address, url: scheme + "://" + serverName, token: options.token, isName: isName, open: open}
-	made.http.Store(open())
+	made.http.Store(made.open())
 	return made, nil
+}
+
+// readCredentials returns the current credentials. Those of the environment are never sent without TLS.
+func (c *connection) readCredentials() (*credentials, error) {
+	if !strings.HasPrefix(c.address, "tls:") {
+		return &c.given, nil
+	}
+	return c.given.completed()
+}
+
+// prepare precedes each stream of calls or turns. It loads renewed credentials, and checks the node's version.
+func (c *connection) prepare(ctx context.Context) error {
+	current, err := c.readCredentials()
+	if err != nil {
+		return err
+	}
+	if c.credentials.Swap(current).pem != current.pem {
+		c.renew()
+	}
+	return c.checkVersion(ctx)
 }
 
 // renew makes further calls use a new connection, which may reach another node with this name. The node closes the old
@@ -145,8 +173,8 @@ func checkEncodable(request any) error {
 }
 
 func (c *connection) authorize(header http.Header) {
-	if c.token != "" {
-		header.Set("Authorization", "Bearer "+c.token)
+	if token := c.credentials.Load().token; token != "" {
+		header.Set("Authorization", "Bearer "+token)
 	}
 }
 

@@ -111,25 +111,19 @@ func (e Entries) Watch(ctx context.Context) iter.Seq2[WatchEvent, error] {
 }
 
 func namedEntry(key *wire.StateKey, value *wire.Value) NamedEntry {
-	entry := NamedEntry{Name: key.GetKey(), Entry: Entry{Type: key.GetType(), Value: withJSONState(fromData(value.GetData()))}}
+	entry := NamedEntry{Name: key.GetKey(), Entry: Entry{Type: key.GetType(), Value: fromData(value.GetData())}}
+	if state, isState := jsonState(entry.Value); isState {
+		entry.Value = state
+	}
 	if template, name, isInstance := strings.Cut(entry.Name, "\x1f"); isInstance && template != "" {
 		entry.Template, entry.Name = template, name
 	}
 	return entry
 }
 
-// withJSONState returns the JSON of a single-writer state, which is stored as type URL, bytes and tags. Other values are
-// returned unchanged.
-func withJSONState(value any) any {
-	parts, _ := value.([]any)
-	if len(parts) != 3 {
-		return value
-	}
-	typeURL, _ := parts[0].(string)
-	payload, isBytes := parts[1].([]byte)
-	var state json.RawMessage
-	if !isBytes || !isJSON(typeURL) || decodePayload(typeURL, payload, &state) != nil {
-		return value
-	}
-	return state
+// jsonState returns the JSON of a single-writer state, and false for any other value.
+func jsonState(value any) (state json.RawMessage, isState bool) {
+	typeURL, payload, isOpaque := opaqueParts(value)
+	isState = isOpaque && isJSON(typeURL) && decodePayload(typeURL, payload, &state) == nil
+	return state, isState
 }

@@ -42,6 +42,7 @@ func (m *Mesh) Serve(ctx context.Context, system string, actors ...Hosted) (*Hos
 		if err != nil {
 			return nil, err
 		}
+		defined.warnOfInitName()
 		host.actors[defined.declared.Id.Name] = defined
 	}
 	host.life, host.stop = context.WithCancel(m.life)
@@ -107,7 +108,7 @@ func (h *Host) run() {
 func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	ctx, cancel := context.WithCancel(h.life)
 	defer cancel()
-	if err := node.checkVersion(ctx); err != nil {
+	if err := node.prepare(ctx); err != nil {
 		return false, err
 	}
 	// This comes before the registration, because the node would send queued work at once, and charge it an attempt.

@@ -82,7 +82,7 @@ func Submit(ctx context.Context, actor Actor, action string, argument any, optio
 		options = append(options, WithMetadata(jobNewMetadata, id))
 	}
 	job := Job{actor.mesh, id}
-	request, err := actor.invocation(action, argument, options)
+	request, err := actor.invocation(action, argument, traced(ctx, options))
 	if err != nil {
 		return job, notApplied("invalid_request", "%v", err)
 	}

@@ -27,6 +27,8 @@ const defaultTimeout = 10 * time.Second
 type Mesh struct {
 	nodes []*connection
 	calls *calls
+	// stub replies to calls in place of a node. It is nil, except in a TestActor.
+	stub func(call) answer
 
 	mutex     sync.Mutex
 	current   *connection   // nil while disconnected
@@ -40,9 +42,10 @@ type Mesh struct {
 }
 
 type options struct {
-	addresses []string
-	token     string
-	authority *x509.CertPool
+	credentials
+	addresses       []string
+	hasAddresses    bool // At was used, even if without an address
+	usesEnvironment bool
 }
 
 // ConnectOption is an option of [Connect].
@@ -51,7 +54,7 @@ type ConnectOption func(*options)
 // At sets the addresses of the nodes: HOST:PORT, tls:HOST:PORT or unix:PATH. The client fails over to the next address
 // if it loses its node.
 func At(addresses ...string) ConnectOption {
-	return func(o *options) { o.addresses = addresses }
+	return func(o *options) { o.addresses, o.hasAddresses = addresses, true }
 }
 
 // WithToken sets the credentials for tls: addresses: a token from `crdtmesh tokens issue`, and the certificate of the
@@ -62,10 +65,16 @@ func WithToken(token string, authority *x509.CertPool) ConnectOption {
 
 // Connect connects to a node, by default the local node. The context limits only the time to connect, which is ten
 // seconds if it has no deadline.
+//
+// For a tls: address, credentials that no option sets come from CRDTMESH_AUTHORITY, and from CRDTMESH_TOKEN,
+// CRDTMESH_TOKEN_FILE or CRDTMESH_CLIENT_CERTIFICATE. Their files are read again at each reconnect.
 func Connect(ctx context.Context, choices ...ConnectOption) (*Mesh, error) {
-	chosen := &options{addresses: []string{DefaultAddress}}
+	chosen := &options{}
 	for _, choose := range choices {
 		choose(chosen)
+	}
+	if !chosen.hasAddresses {
+		chosen.addresses = []string{defaultAddress(chosen.usesEnvironment)}
 	}
 	mesh := &Mesh{connected: make(chan struct{}), refused: make(chan struct{}), stopped: make(chan struct{}), reason: errors.New("not connected yet")}
 	for _, address := range chosen.addresses {
@@ -103,6 +112,14 @@ func (m *Mesh) Close() {
 }
 
 func (m *Mesh) isClosed() bool { return m.life.Err() != nil }
+
+// invoke makes a call and waits for its reply.
+func (m *Mesh) invoke(ctx context.Context, next call) answer {
+	if m.stub != nil {
+		return m.stub(next)
+	}
+	return m.calls.do(ctx, next)
+}
 
 // withDeadline adds the default timeout to a context that has no deadline.
 func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -219,7 +236,7 @@ func (m *Mesh) serveUntilSilent(node *connection) (hasServed bool, replacement *
 func (m *Mesh) serve(ctx context.Context, node *connection) (hasServed bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if err := node.checkVersion(ctx); err != nil {
+	if err := node.prepare(ctx); err != nil {
 		return false, err
 	}
 	stream, err := openStream[wire.CallBatch, wire.ReplyBatch](ctx, node, "crdtmesh.v1.Actors/InvokeStream")

@@ -39,9 +39,6 @@ func (n earlierNames) declare(declared *wire.Actor) error {
 	if err != nil {
 		return err
 	}
-	if declared.Metadata == nil {
-		declared.Metadata = &wire.Metadata{Tags: map[string]string{}}
-	}
-	declared.Metadata.Tags[wasTag] = string(text)
+	setTag(declared, wasTag, string(text))
 	return nil
 }

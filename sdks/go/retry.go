@@ -24,6 +24,9 @@ type Retry struct {
 	MaxBackoff time.Duration
 	// On reports whether an error is worth retrying; nil retries all errors. Panics are always retried.
 	On func(error) bool
+	// RepeatCalls makes the attempt after an error apply each [Turn.Call] again, which suits a job that undoes its calls
+	// before it fails. After a crash they are still deduplicated.
+	RepeatCalls bool
 }
 
 // Retry gives an action a retry policy. After its last attempt a task becomes a dead letter.

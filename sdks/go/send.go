@@ -62,7 +62,7 @@ func requireStored(level, confirmed string) error {
 // durable, and Send returns when it is on disk. The node that has the actor at the due time makes the call, and it is
 // retried if that node fails.
 func Send(ctx context.Context, actor Actor, action string, argument any, options ...CallOption) error {
-	request, err := actor.invocation(action, argument, options)
+	request, err := actor.invocation(action, argument, traced(ctx, options))
 	if err != nil {
 		return notApplied("invalid_request", "%v", err)
 	}

@@ -112,7 +112,8 @@ func responds(ctx context.Context, node *connection) bool {
 func respondsOnNewConnection(ctx context.Context, node *connection) bool {
 	client := node.open()
 	client.Transport.(*http.Transport).DisableKeepAlives = true // the connection ends with its only request
-	fresh := &connection{address: node.address, url: node.url, token: node.token}
+	fresh := &connection{address: node.address, url: node.url}
+	fresh.credentials.Store(node.credentials.Load())
 	fresh.http.Store(client)
 	return responds(ctx, fresh)
 }

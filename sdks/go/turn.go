@@ -17,6 +17,7 @@ const effectsMax = 1024
 // argument is invalid or can't be encoded.
 type Turn struct {
 	self     Actor
+	action   string
 	caller   Actor
 	metadata map[string]string
 	workflow *wire.Workflow
@@ -25,11 +26,18 @@ type Turn struct {
 	answers, messageID string
 	progress           *progress // nil unless the turn is a job
 	shutdown           <-chan struct{}
+
+	// For nested calls.
+	turns        *turns
+	number       uint64         // identifies the turn at its node
+	repeatsCalls bool           // see Retry.RepeatCalls
+	callCounts   map[string]int // guarded by turns.mutex
 }
 
 type turnKey struct{}
 
-// TurnOf returns the turn that belongs to a handler's context, or nil for any other context.
+// TurnOf returns the turn that belongs to a handler's context, or nil for any other context. In a unit test, run the
+// handler with a [TestActor].
 func TurnOf(ctx context.Context) *Turn {
 	found, _ := ctx.Value(turnKey{}).(*Turn)
 	return found
@@ -46,7 +54,7 @@ func (t *Turn) Metadata() map[string]string { return t.metadata }
 
 // OperationID returns the call's idempotency key, which is the same in every attempt, or "" if it has none. Pass it on
 // to external services that deduplicate requests, such as a payment provider.
-func (t *Turn) OperationID() string { return t.metadata["crdtmesh.operation"] }
+func (t *Turn) OperationID() string { return t.metadata[operationMetadata] }
 
 // MessageID returns, in a reply action, the [WithMessageID] of the message that the reply belongs to.
 func (t *Turn) MessageID() string { return t.metadata["crdtmesh.message"] }

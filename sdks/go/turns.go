@@ -26,7 +26,10 @@ type turns struct {
 	busy    chan *cell    // passes actors with work to idle workers
 	idle    atomic.Int32  // number of idle workers
 
-	isNodeOlder bool // the node lacks the features of version 0.3.0
+	isNodeOlder bool   // the node lacks the features of version 0.3.0
+	nodeRun     string // identifies the node's process
+	aliases     aliases
+	failures    failureLog
 
 	shutdown *latch      // closed when the host or its node begins to shut down
 	hasLeft  atomic.Bool // the node sends no further turns
@@ -56,6 +59,7 @@ func newTurns(ctx context.Context, host *Host, stream stream[wire.HostBatch, wir
 // run serves until the stream ends. It keeps reading after `left`, because the node may still cancel turns, or die.
 func (t *turns) run(batch *wire.TurnBatch) error {
 	t.isNodeOlder = !batch.GetKnowsRenames()
+	t.nodeRun, t.aliases = batch.GetNode(), batch.GetAliases()
 	go t.write()
 	for {
 		if err := t.take(batch); err != nil {
@@ -267,7 +271,10 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	}
 	mesh := t.host.mesh
 	next := task{turn: batch.Turn[i], action: action, typeURL: t.types[at(batch.TypeUrl, i)], payload: at(batch.Payload, i)}
-	next.context = &turnContext{life: t.life, Turn: Turn{self: mesh.named(cell.id), caller: mesh.named(extra.GetCaller()), metadata: extra.GetMetadata()}}
+	next.context = &turnContext{life: t.life, Turn: Turn{
+		self: mesh.named(cell.id), action: action, caller: mesh.named(extra.GetCaller()), metadata: extra.GetMetadata(),
+		turns: t, number: next.turn,
+	}}
 	next.isQueued = extra.GetIsQueued()
 	next.context.shutdown = t.shutdown.closed
 	if extra.GetMetadata()[jobMetadata] != "" && cell.definition != nil && !cell.definition.declared.GetSettings().GetStateful() {

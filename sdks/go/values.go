@@ -167,7 +167,8 @@ func sortedKeys[K cmp.Ordered, V any](entries map[K]V) []K {
 	return keys
 }
 
-// As turns a value that was read from a state into a T: As[[]string](entry.Value).
+// As turns a value that was read from a state into a T: As[[]string](entry.Value). It decodes a single-writer
+// state, unless T can hold the stored form, as any can; see also [GetAs].
 func As[T any](value any) (T, error) {
 	if found, isIt := value.(T); isIt {
 		return found, nil
@@ -178,6 +179,9 @@ func As[T any](value any) (T, error) {
 		err = json.Unmarshal(text, &found)
 	}
 	if err != nil {
+		if state, isState := jsonState(value); isState {
+			return As[T](state)
+		}
 		return *new(T), fmt.Errorf("expected a %T, got %.64s: %w", found, text, err)
 	}
 	return found, nil

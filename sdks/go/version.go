@@ -37,7 +37,7 @@ func (h *Host) newerOption() string {
 // checkOptions returns an error if the connected node would ignore an option in a call's metadata.
 func (m *Mesh) checkOptions(ctx context.Context, metadata map[string]string) error {
 	refusal := refuseNewerOptions(metadata)
-	if refusal == nil {
+	if refusal == nil || m.stub != nil {
 		return nil
 	}
 	ctx, cancel := withDeadline(ctx)

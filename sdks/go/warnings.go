@@ -8,15 +8,18 @@ import (
 // warningTrailer is the trailer in which a node warns about a request that has succeeded.
 const warningTrailer = "crdtmesh-warning"
 
-// warned has the warnings that were logged. A node has one for each remote system.
+// warned has the warnings that were logged. There are a few for each remote system and each declared action.
 var warned sync.Map
 
-// warnOnce logs a node's warning, unless it is empty or was logged before. The node repeats it with every response.
+// warnOnce logs a warning, unless it is empty or was logged before. A node repeats its warning with every response.
 func warnOnce(warning string) {
-	if warning == "" {
-		return
-	}
-	if _, isRepeat := warned.LoadOrStore(warning, true); !isRepeat {
+	if warning != "" && isFirst(warning) {
 		slog.Warn("crdtmesh: " + warning)
 	}
+}
+
+// isFirst records a warning, and reports whether it is new.
+func isFirst(warning string) bool {
+	_, isRepeat := warned.LoadOrStore(warning, true)
+	return !isRepeat
 }
