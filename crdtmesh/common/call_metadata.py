@@ -1,5 +1,6 @@
 """Metadata keys that a node or a host adds to a call. `ONE_CALL` and `NOT_INHERITED` limit which calls inherit them."""
 
+from collections.abc import Container
 from typing import Final
 
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
@@ -51,6 +52,18 @@ READ_ACTIONS: Final = frozenset({"get", "Get", "get_state", "getState", "GetStat
 
 If an actor declares any of these names itself, all five lose their built-in meaning for that actor.
 """
+
+INIT_ACTIONS: Final = ("init", "Init", "setup", "Setup")
+"""The first of these actions that an actor declares is called on each activation, without a payload.
+
+Only its change to the state is used, and a failure is not reported to any caller.
+"""
+
+
+def init_action_in(actions: Container[str]) -> str | None:
+    """Returns the action that is called first on each activation of an actor with these actions, or None."""
+    return next((action for action in INIT_ACTIONS if action in actions), None)
+
 
 UPCAST_ACTION: Final = "crdtmesh.upcast"
 """The action by which a host converts stored events to their present classes: a `HistoryResponse` in and out."""

@@ -327,6 +327,10 @@ host.not_reloaded
     The changed actors cannot be loaded. The previous version keeps running.
   > Fix and save the file that the preceding log lines name.
 
+host.lifespan_failed
+    The system's `lifespan` raised. If that happened at the start, the host took no work.
+  > See the traceback.
+
 host.late
     The actors were not registered in time, so the node continued without them.
   > Look for `host.*` events and tracebacks earlier in the log.
@@ -404,6 +408,14 @@ node.plain_links
 embedded.shared
     Another project started this node, so both projects share its data.
   > Use another name, unless you intend this.
+
+embedded.old_code
+    The program's changed actors could not replace the host of its embedded node. The previous version keeps running.
+  > Fix the error that the message shows, and start the program again.
+
+embedded.actors_dropped
+    A system was declared again, as in a notebook, and has replaced a host that had further actors.
+  > If you still need those actors, declare them in the new system.
 
 embedded.not_started
     The node exited and cannot be restarted. Attempts continue.

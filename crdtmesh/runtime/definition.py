@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import READ_ACTIONS
+from crdtmesh.common.call_metadata import INIT_ACTIONS, READ_ACTIONS, init_action_in
 from crdtmesh.common.cron_times import CronTimes
 from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.common.levels import LevelKind
@@ -42,12 +42,6 @@ FOLD_ACTION: Final = "crdtmesh.fold"
 """The internal action that makes a host replay an actor's oldest events into a snapshot of its state.
 
 The events up to that point can then be deleted from the actor's history.
-"""
-
-INIT_ACTIONS: Final = ("init", "Init", "setup", "Setup")
-"""The first of these actions that an actor declares is called on each activation, without a payload.
-
-Only its change to the state is used, and a failure is not reported to any caller.
 """
 
 RESOLVE_ACTION: Final = "resolve"
@@ -303,7 +297,7 @@ class ActorDefinition:
     @property
     def init_action(self) -> str | None:
         """The action that is called first on each activation, or None."""
-        return next((action for action in INIT_ACTIONS if action in self.actions), None)
+        return init_action_in(self.actions)
 
     @property
     def resolves(self) -> bool:

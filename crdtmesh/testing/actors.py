@@ -20,16 +20,16 @@ import time
 from collections import Counter, deque
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any, NamedTuple, TypeVar, overload
+from typing import Any, NamedTuple, Self, TypeVar, overload
 
-from crdtmesh.common.call_metadata import EVENT_METADATA, JOB_METADATA, NOT_INHERITED, WAITING_METADATA
+from crdtmesh.common.call_metadata import EVENT_METADATA, JOB_METADATA, NOT_INHERITED, WAITING_METADATA, init_action_in
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.runtime.definition import INIT_ACTIONS
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import HOPS_MAX
 from crdtmesh.runtime.refusals import for_caller, with_refusal
 from crdtmesh.runtime.turns.results import refusal
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.sdk.actors.context import AnswerT, utc_now
 from crdtmesh.sdk.actors.proxy import ActorProxy
@@ -37,6 +37,7 @@ from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.actors.typed_proxy import proxy_of
 from crdtmesh.sdk.errors import CallError, CallTimeout, error_for
 from crdtmesh.sdk.host.calls import HostCalls
+from crdtmesh.sdk.host.lifespan import lifespan_of
 from crdtmesh.sdk.host.surroundings import Surroundings
 from crdtmesh.sdk.host.turns import TIMEOUT_DEFAULT_S, Turns
 from crdtmesh.sdk.modes import ANY_CLASS
@@ -107,7 +108,8 @@ class ProjectionFailed(AssertionError):
 class ActorTestKit:
     """The actors of one system, in this process and in the event loop of the test.
 
-    This kit only records durable work. To run it, use `ActorTestKit.running`.
+    This kit only records durable work. To run it, use `ActorTestKit.running`. If the system has a lifespan, enter the
+    kit with `async with`.
 
     Args:
         system: the system under test. Calls to other systems raise `UnknownActor`.
@@ -132,6 +134,17 @@ class ActorTestKit:
         self._places: dict[ActorRef, int] = {}  # the sequence number of each actor's latest event
         self._undelivered: deque[_Delivery] = deque()
         self._is_delivering = False
+        self._lifespan: contextlib.AbstractAsyncContextManager[None] | None = None
+
+    async def __aenter__(self) -> Self:
+        self._lifespan = lifespan_of(self._system)
+        await self._lifespan.__aenter__()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        assert self._lifespan is not None
+        await self._turns.close()
+        await self._lifespan.__aexit__(None, None, None)
 
     @staticmethod
     def running(
@@ -152,6 +165,7 @@ class ActorTestKit:
             timeout: the limit in real seconds for each call, and for each wait until running handlers have ended.
 
         Raises:
+            DefinitionError: a system's lifespan failed.
             RegistrationRefused: a node would not accept the actors.
             ValueError: `now` has no time zone.
         """
@@ -160,6 +174,8 @@ class ActorTestKit:
     @functools.cached_property
     def _turns(self) -> Turns:
         """The host. It is created at the first call, because it needs a running event loop."""
+        if self._system.lifespan is not None and self._lifespan is None:
+            warn_once(f"the lifespan of {self._system.name!r} has not run; use `async with ActorTestKit(system)`")
         return Turns(self._system, self._users, _Calls(self), answered=self._hand_out)
 
     @overload
@@ -266,7 +282,7 @@ class ActorTestKit:
         if actor not in self._active:
             self._active.add(actor)
             self._states.activate(actor, spec)
-            if (init := next((name for name in INIT_ACTIONS if name in spec.actions), None)) is not None:
+            if (init := init_action_in(spec.actions)) is not None:
                 self._send(call._replace(action=init, argument=("", b""), metadata={}, caller=None))
         number = next(self._numbers)
         self._calls[number] = call

@@ -21,6 +21,7 @@ import inspect
 import re
 import warnings
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple, TypeAlias, TypeVar, get_origin
@@ -152,17 +153,26 @@ class ActorSpec:
 class System:
     """A named set of actors that one host offers."""
 
-    __slots__ = ("_actors", "_has_renames", "name")
+    __slots__ = ("_actors", "_has_renames", "lifespan", "name")
 
-    def __init__(self, name: str) -> None:
+    def __init__(
+        self, name: str, *, lifespan: Callable[[System], AbstractAsyncContextManager[object]] | None = None
+    ) -> None:
         """Creates an empty system.
 
         Args:
             name: the actor system's name in the mesh; 1 to 255 characters, without a slash.
+            lifespan: takes the system, and returns an async context manager that opens and closes what all actors
+                share, such as a connection pool. Each host enters it before it registers the actors, and leaves it
+                after its turns and jobs have ended. If entering it raises, the host fails like one whose module cannot
+                be imported. A stopping node kills its own host at the drain timeout, even inside the lifespan.
 
         Raises:
-            DefinitionError: the name is invalid.
+            DefinitionError: the name is invalid, or `lifespan` is an async function without `asynccontextmanager`.
         """
+        if inspect.isasyncgenfunction(lifespan) or inspect.iscoroutinefunction(lifespan):
+            raise DefinitionError("lifespan: expected a function with @contextlib.asynccontextmanager that yields once")
+        self.lifespan = lifespan
         self.name = _checked_name("system", name)
         self._actors: dict[str, ActorSpec] = {}
         self._has_renames = False

@@ -12,6 +12,7 @@ import faulthandler
 import os
 import sys
 import threading
+import traceback
 from typing import Final
 
 _CHECKS: Final = 20
@@ -20,15 +21,21 @@ _CHECKS: Final = 20
 A call that holds the GIL also stops the checking thread, so it counts as one missed check however long it takes.
 """
 
+# The modules in which a thread waits at a breakpoint: `bdb` for pdb, ipdb and PuDB, `pydevd` for PyCharm and VS Code.
+_DEBUGGERS: Final = frozenset({"bdb.py", "pdb.py", "pydevd.py"})
+
 
 class BlockingWatch:
     """Watches the event loop of this process.
 
     Args:
         limit_s: how long the loop may be blocked, in seconds.
+        allows_debugger: the time that the loop waits in a debugger does not count.
     """
 
-    def __init__(self, limit_s: float) -> None:
+    def __init__(self, limit_s: float, *, allows_debugger: bool = False) -> None:
+        self._allows_debugger = allows_debugger
+        self._loop_thread = threading.get_ident()
         self._limit_s = limit_s
         self._missed = 0
         self._is_armed = False
@@ -37,7 +44,9 @@ class BlockingWatch:
     async def run(self) -> None:
         """Watches until it is cancelled."""
         stopped = threading.Event()
-        threading.Thread(target=self._count, args=(stopped,), name="crdtmesh-watchdog", daemon=True).start()
+        thread = threading.Thread(target=self._count, args=(stopped,), name="crdtmesh-watchdog", daemon=True)
+        vars(thread)["pydev_do_not_trace"] = True  # otherwise pydevd suspends this thread too at a breakpoint
+        thread.start()
         try:
             while True:
                 self._missed = 0
@@ -52,14 +61,26 @@ class BlockingWatch:
     def jobs_changed(self, count: int) -> None:
         """Records the number of running job handlers. Call it before a handler starts."""
         self._has_jobs = count > 0
-        if self._has_jobs and self._is_armed:
+        if self._has_jobs:
+            self._disarm()
+
+    def _disarm(self) -> None:
+        if self._is_armed:
             self._is_armed = False
             faulthandler.cancel_dump_traceback_later()
 
     def _count(self, stopped: threading.Event) -> None:
         while not stopped.wait(self._limit_s / _CHECKS):
             self._missed += 1
+            if self._allows_debugger and _is_in_debugger(self._loop_thread):
+                self._missed = 0
+                self._disarm()
             if self._missed > _CHECKS and not self._is_armed:
                 os.write(2, f"Timeout ({self._limit_s:g} s)! The event loop is blocked.\n".encode())
                 faulthandler.dump_traceback(sys.__stderr__ or 2)
                 os._exit(1)
+
+
+def _is_in_debugger(thread: int) -> bool:
+    frames = traceback.walk_stack(sys._current_frames().get(thread))
+    return any(os.path.basename(frame.f_code.co_filename) in _DEBUGGERS for frame, _ in frames)

@@ -5,8 +5,8 @@ process. After SIGTERM or SIGINT, running jobs and turns may finish within the d
 immediately. Processes that handlers started end with the host.
 
 Exit codes: 0 after a signal or the parent's exit; 1 if a handler blocked the event loop for too long, or the parent
-exited during the import; 2 if the system can't be loaded, the node rejects the actors or the credentials, or an
-argument is invalid.
+exited during the import; 2 if the system can't be loaded, its lifespan fails, the node rejects the actors or the
+credentials, or an argument is invalid.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import json
 import logging
 import os
 import signal
@@ -37,6 +38,7 @@ from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.child_processes import STOP_SIGNALS, ChildProcesses
 from crdtmesh.sdk.host.host_session import LEAVE_TIMEOUT_S, Contradicted, HostSession
 from crdtmesh.sdk.host.job_turns import JobHandlers
+from crdtmesh.sdk.host.lifespan import lifespan_of
 from crdtmesh.sdk.host.newer_options import require_support
 from crdtmesh.sdk.host.reports import Reports
 from crdtmesh.sdk.transport.connection import Backoff, open_channel, target_of
@@ -69,6 +71,7 @@ class Host:
     Attributes:
         registered: set when the node has accepted the actors.
         contradicted: set when the node has rejected them because another host has a conflicting definition.
+        answered: set when either has happened, which shows that the actors and their lifespan have loaded.
 
     Raises:
         ValueError: the endpoint is malformed.
@@ -89,7 +92,9 @@ class Host:
         self._session: HostSession | None = None
         self.registered = asyncio.Event()
         self.contradicted = asyncio.Event()
+        self.answered = asyncio.Event()
         self._stopping = asyncio.Event()
+        self._entering: asyncio.Timeout | None = None
         self._calls = HostCalls(endpoint)
         self._handlers = JobHandlers(on_jobs)
         self._users: dict[str, object] = {}
@@ -100,23 +105,25 @@ class Host:
         """Serves turns until `stop`, and connects again whenever the stream ends.
 
         Raises:
-            DefinitionError: an actor class can't be instantiated.
+            DefinitionError: an actor class can't be instantiated, or the system's lifespan failed.
             RegistrationRefused: the node rejected the actors; retrying would not help.
             Forbidden: the node rejected the host's credentials.
         """
         self.load()
-        try:
+        async with contextlib.AsyncExitStack() as stack:
+            if not self._stopping.is_set():
+                await self._enter_lifespan(stack)
+            stack.push_async_callback(self._calls.close)
             while not self._stopping.is_set():
                 try:
                     await self._serve()
                 except (NotConnected, StreamError, grpc.RpcError, asyncio.InvalidStateError) as error:
                     if isinstance(error, Contradicted):
                         self.contradicted.set()
+                        self.answered.set()
                     self._warn(error)
                 if not self._stopping.is_set():
                     await self._pause(self._backoff.next_s())
-        finally:
-            await self._calls.close()
 
     def load(self) -> None:
         """Instantiates the actor classes, unless that is already done. `run` calls this too.
@@ -134,6 +141,8 @@ class Host:
         if self._stopping.is_set():
             return
         self._stopping.set()
+        if self._entering is not None:
+            self._entering.reschedule(0)
         session = self._session
         if session is not None:
             session.drain()
@@ -144,6 +153,19 @@ class Host:
         self.stop()
         if self._session is not None:
             _end_session(self._session, _HURRIED_S)
+
+    async def _enter_lifespan(self, stack: contextlib.AsyncExitStack) -> None:
+        """Enters the lifespan. It may wait for a database forever, so `stop` cancels it by expiring the timeout."""
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(None) as self._entering:
+                    await stack.enter_async_context(lifespan_of(self.system))
+        finally:
+            self._entering = None
+
+    def _on_registered(self) -> None:
+        self.registered.set()
+        self.answered.set()
 
     async def _serve(self) -> None:
         channel = await open_channel(self.endpoint, timeout_s=_CONNECT_TIMEOUT_S)
@@ -157,7 +179,7 @@ class Host:
                 self._users,
                 calls=self._calls,
                 handlers=self._handlers,
-                on_registered=self.registered.set,
+                on_registered=self._on_registered,
             )
             try:
                 await session.run()
@@ -248,6 +270,8 @@ def _serve(options: argparse.Namespace, on_stopped: Callable[[], None]) -> int:
         target_of(options.endpoint)
         # Make a `Client()` in an action connect to this host's node, unless the operator has set another endpoint.
         os.environ["CRDTMESH_ENDPOINT"] = os.environ.get("CRDTMESH_ENDPOINT") or options.endpoint
+        if options.search_path:
+            sys.path[:] = dict.fromkeys([sys.path[0], *options.search_path, *sys.path])
         system = _load(options.system, options.parent_pid)
         if not system.actors:
             raise DefinitionError(f"{options.system} declares no actor")  # noqa: TRY301 - one place tells the user
@@ -291,7 +315,7 @@ def _load(text: str, parent: int | None) -> System:
 
 
 async def _run(system: System, options: argparse.Namespace, output: int | None, reports: Reports | None) -> None:
-    blocking = BlockingWatch(options.blocked_timeout)
+    blocking = BlockingWatch(options.blocked_timeout, allows_debugger=options.allows_debugger)
     host = Host(system, options.endpoint, drain_timeout_s=options.drain_timeout, on_jobs=blocking.jobs_changed)
     _stop_on_signals(host)
     watches = []
@@ -416,6 +440,8 @@ def parser() -> argparse.ArgumentParser:
         help="end with a stack trace when a handler blocks all others for so long; 0: never (%(default)s)",
     )
     found.add_argument("--node-fd", type=int, help=argparse.SUPPRESS)  # socket to the node that started this host
-    found.add_argument("--reports-fd", type=int, help=argparse.SUPPRESS)  # pipe to the `reloading` process
+    found.add_argument("--reports-fd", type=int, help=argparse.SUPPRESS)  # pipe to the process that may replace it
+    found.add_argument("--search-path", type=json.loads, help=argparse.SUPPRESS)  # an embedding program's `sys.path`
+    found.add_argument("--allows-debugger", action="store_true", help=argparse.SUPPRESS)
     found.add_argument("--parent-pid", type=int, metavar="PID", help="exit when the parent is no longer this process")
     return found

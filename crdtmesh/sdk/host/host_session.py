@@ -27,6 +27,7 @@ from crdtmesh.sdk.host.actor_table import StreamError
 from crdtmesh.sdk.host.built_in_actions import state_formats
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.inbox import Inbox
+from crdtmesh.sdk.host.init_warnings import warn_of_implicit_init
 from crdtmesh.sdk.host.job_turns import JobHandlers
 from crdtmesh.sdk.host.turns import Turns
 from crdtmesh.sdk.live.base import LiveState
@@ -162,6 +163,7 @@ class HostSession:
         self._finish(None)
 
     async def _register(self) -> None:
+        warn_of_implicit_init(self._system)
         request, node_pid = registration(self._system), int(os.environ.get(NODE_PID_VARIABLE, "0"))
         schemas = action_schemas(self._system)
         await self._call.write(

@@ -14,18 +14,15 @@ Only imported files are polled, so the number of other files in the folder does 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import importlib.util
-import json
 import logging
 import os
 import signal
 import sys
 from collections.abc import Iterable, Iterator, Sequence
-from pathlib import Path
 from typing import Final, TypeAlias
 
 from crdtmesh.observability import logs
+from crdtmesh.sdk.host.reporting_host import ReportingHost, forget_bytecode
 
 log = logging.getLogger("crdtmesh.sdk.host")
 
@@ -36,46 +33,14 @@ Stamp: TypeAlias = tuple[int, int, int] | None
 """A file's modification time, size and inode; None if it is missing, for example while an editor saves it."""
 
 
-class _Worker:
-    """A host in a child process."""
-
-    def __init__(self, process: asyncio.subprocess.Process, reports: asyncio.StreamReader) -> None:
-        self.process = process
-        self.files: set[str] = set()
-        self._is_leaving = False
-        self.verdict: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        self.ending = asyncio.create_task(self._end(reports))
-        """Returns the exit code, once the process has ended and all its reports are read."""
-
-    async def _end(self, reports: asyncio.StreamReader) -> int:
-        async for line in reports:
-            report = json.loads(line)
-            if isinstance(report, str):
-                self.files.add(report)
-            elif not self.verdict.done():
-                self.verdict.set_result(report[0])
-        if not self.verdict.done():
-            self.verdict.set_result("")
-        return await self.process.wait()
-
-    def leave(self, *, is_hurried: bool = False) -> None:
-        """Sends SIGTERM, so that the host finishes its jobs and turns and exits.
-
-        The signal is repeated only if `is_hurried`, because a second signal stops the host immediately.
-        """
-        if is_hurried or not self._is_leaving:
-            self._is_leaving = True
-            with contextlib.suppress(ProcessLookupError):
-                self.process.terminate()
-
-
 class _Reloader:
     """Keeps one host running, and replaces it when its files change."""
 
     def __init__(self, arguments: Iterable[str], parent: int | None) -> None:
         self._arguments = list(arguments)
         self._parent = parent
-        self._workers: list[_Worker] = []
+        self._folder = os.path.join(os.getcwd(), "")
+        self._workers: list[ReportingHost] = []
         self._is_stopping = False
 
     async def run(self, node: int | None) -> int:
@@ -100,41 +65,35 @@ class _Reloader:
                 return 0
             if self._parent is not None and os.getppid() != self._parent:
                 self._stop()
-            files = current.files | broken
+            files = _project_files(current, self._folder) | broken
             now = _stamps(files)
             changed = [path for path, stamp in now.items() if stamp != seen.setdefault(path, stamp)]
             if not changed or self._is_stopping:
                 continue
             seen = await _settled(files)
-            _forget_bytecode(changed)
+            forget_bytecode(changed)
             logs.event(log, logging.INFO, "host.reloading", files=", ".join(map(os.path.relpath, changed))[:200])
             new = await self._start()
             if await self._is_taken(new, current):
                 current, broken = new, set()
             else:
-                broken = new.files
+                broken = _project_files(new, self._folder)
 
-    async def _start(self, node: int | None = None) -> _Worker:
-        reader, writer = os.pipe()
-        passed = [writer] if node is None else [writer, node]
+    async def _start(self, node: int | None = None) -> ReportingHost:
+        passed = [] if node is None else [node]
         held = [] if node is None else ["--node-fd", str(node)]
-        command = [sys.executable, "-m", "crdtmesh.sdk.host", *self._arguments, *held, "--reports-fd", str(writer)]
+        command = [sys.executable, "-m", "crdtmesh.sdk.host", *self._arguments, *held, "--allows-debugger"]
         try:
-            process = await asyncio.create_subprocess_exec(*command, "--parent-pid", str(os.getpid()), pass_fds=passed)
+            worker = await ReportingHost.start([*command, "--parent-pid", str(os.getpid())], passed)
         finally:
             for descriptor in passed:
                 os.close(descriptor)
-        reports = asyncio.StreamReader()
-        await asyncio.get_running_loop().connect_read_pipe(
-            lambda: asyncio.StreamReaderProtocol(reports), os.fdopen(reader, "rb")
-        )
-        worker = _Worker(process, reports)
         self._workers = [*(each for each in self._workers if each.process.returncode is None), worker]
         if self._is_stopping:
             worker.leave()
         return worker
 
-    async def _is_taken(self, new: _Worker, current: _Worker) -> bool:
+    async def _is_taken(self, new: ReportingHost, current: ReportingHost) -> bool:
         """Waits for the new host to register, then stops the current host. Returns False if the new host failed."""
         verdict = await new.verdict
         if verdict:
@@ -179,14 +138,9 @@ async def _settled(files: set[str]) -> dict[str, Stamp]:
         before = now
 
 
-def _forget_bytecode(files: Iterable[str]) -> None:
-    """Deletes the cached bytecode of changed files.
-
-    Python would reuse it if a file was edited within the same second and kept its size.
-    """
-    for path in files:
-        with contextlib.suppress(OSError, NotImplementedError):
-            Path(importlib.util.cache_from_source(path)).unlink()
+def _project_files(host: ReportingHost, folder: str) -> set[str]:
+    """Returns the host's files below a folder, without those of a virtual environment."""
+    return {path for path in host.files if path.startswith(folder) and "site-packages" not in path}
 
 
 def _without(arguments: Sequence[str], *options: str) -> Iterator[str]:

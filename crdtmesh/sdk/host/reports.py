@@ -1,12 +1,15 @@
-"""A host's reports to the process that watches its files (`reloading`)."""
+"""A host's reports to the process that replaces it when its code changes; `reporting_host` reads them."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
+import inspect
 import json
 import os
 import sys
+import time
 import traceback
 from collections.abc import Iterator
 from typing import Final, Protocol
@@ -14,58 +17,80 @@ from typing import Final, Protocol
 POLL_S: Final = 0.3
 """How often the host checks for newly imported files."""
 
-_REGISTERED: Final = "registered"
+REGISTERED: Final = "registered"
 _CONTRADICTED: Final = "contradicted"
+
+# The digest of a file that was written after the host had started. The host may have imported either version.
+_UNKNOWN: Final = "unknown"
 
 
 class Followed(Protocol):
     """The part of `Host` that shows whether the node accepted its registration."""
 
     registered: asyncio.Event
-    contradicted: asyncio.Event
+    answered: asyncio.Event
 
 
 class Reports:
-    """Reports a host's imported files and registration result for `--reload`, one JSON value per line.
+    """Reports a host's imported files and registration result, one JSON value per line.
 
     Args:
-        descriptor: the pipe to the `reloading` process.
+        descriptor: the pipe to the host's supervisor.
     """
 
     def __init__(self, descriptor: int) -> None:
         self._output = os.fdopen(descriptor, "w", buffering=1, encoding="utf-8", errors="surrogateescape")
-        self._folder = os.path.join(os.getcwd(), "")
+        self._started_ns = time.time_ns()
         self._reported: set[str] = set()
 
     def files(self, error: BaseException | None = None) -> None:
         """Reports newly imported files, and the files involved in a failed import."""
         for path in {*_imported(), *_failed(error)} - self._reported:
             self._reported.add(path)
-            if path.startswith(self._folder) and "site-packages" not in path:
-                self._write(path)
+            self._write({path: self._imported_digest(path)})
 
     async def follow(self, host: Followed) -> None:
         """Reports the node's answer to the registration of the actors, and the files that they import later."""
         self.files()
-        said = [asyncio.ensure_future(event.wait()) for event in (host.registered, host.contradicted)]
-        try:
-            await asyncio.wait(said, return_when=asyncio.FIRST_COMPLETED)
-            self._write([_REGISTERED if host.registered.is_set() else _CONTRADICTED])
-            while True:
-                await asyncio.sleep(POLL_S)
+        await host.answered.wait()
+        self.files()  # the lifespan may have imported more
+        if not host.registered.is_set():
+            self._write(_CONTRADICTED)
+            await host.registered.wait()
+        self._write(REGISTERED)
+        module_count = 0
+        while True:
+            await asyncio.sleep(POLL_S)
+            if module_count != len(sys.modules):
+                module_count = len(sys.modules)
                 self.files()
-        finally:
-            for each in said:
-                each.cancel()
+
+    def _imported_digest(self, path: str) -> str:
+        digest = digest_of(path)
+        with contextlib.suppress(OSError):
+            if self._started_ns <= os.stat(path).st_ctime_ns <= time.time_ns():
+                return _UNKNOWN
+        return digest
 
     def _write(self, what: object) -> None:
-        with contextlib.suppress(OSError):  # the `reloading` process has exited
+        with contextlib.suppress(OSError):  # the supervisor has exited
             self._output.write(json.dumps(what) + "\n")
+
+
+def digest_of(path: str) -> str:
+    """Returns a text that changes with a module's file; empty if the file cannot be read."""
+    try:
+        if not path.endswith(".py"):
+            return str(os.path.getsize(path))  # an extension module may have hundreds of megabytes
+        with open(path, "rb") as file:
+            return hashlib.sha256(file.read()).hexdigest()
+    except OSError:
+        return ""
 
 
 def _imported() -> Iterator[str]:
     for module in list(sys.modules.values()):
-        path = getattr(module, "__file__", None)
+        path = inspect.getattr_static(module, "__file__", None)  # `getattr` would load a lazy module
         if isinstance(path, str):
             yield path
 

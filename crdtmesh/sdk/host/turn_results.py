@@ -6,7 +6,7 @@ import asyncio
 import logging
 from typing import Any, Final
 
-from crdtmesh.common.call_metadata import EXISTING_METADATA, JOB_ANSWERS_METADATA
+from crdtmesh.common.call_metadata import EXISTING_METADATA, INIT_ACTIONS, JOB_ANSWERS_METADATA
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
 from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.binding import ArgumentUnreadable, BindingError
@@ -20,6 +20,7 @@ from crdtmesh.sdk.errors import Refused
 from crdtmesh.sdk.host.actor_records import ActorRecord
 from crdtmesh.sdk.host.answers import ANSWER_SIZE_BYTES_MAX, Answers
 from crdtmesh.sdk.host.calls import HostCalls
+from crdtmesh.sdk.host.init_warnings import warn_if_init_wrote
 from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, traceback_of
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.wire import payloads, values
@@ -66,6 +67,8 @@ class TurnResults:
         else:
             if record.state is not None:  # also after a read, so that the state forgets the objects that it handed out
                 record.state.commit()
+                if mutations and context.action in INIT_ACTIONS:
+                    warn_if_init_wrote(record.spec, context.action)
             if effects is not None and record.opaque is not None:
                 record.opaque.commit()
 

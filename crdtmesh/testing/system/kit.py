@@ -16,6 +16,7 @@ from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.kept_calls import KeptCall
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.host_session import HostSession
+from crdtmesh.sdk.host.lifespan import lifespan_of
 from crdtmesh.sdk.transport import in_process
 from crdtmesh.sdk.transport.times import seconds
 from crdtmesh.testing.system.node import Clock, MemoryNode
@@ -113,6 +114,7 @@ async def running(
         stack.callback(node.engine.close)
         address = stack.enter_context(in_process.listening(node.connect))
         for system in systems:
+            await stack.enter_async_context(lifespan_of(system))
             calls = HostCalls(address, lambda: _time_of(clock))
             await stack.enter_async_context(_hosting(repeating(system) if deliver_twice else system, node, calls))
         kit = await stack.enter_async_context(SystemKit(address, node, clock, timeout_s))
