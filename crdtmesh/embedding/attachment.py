@@ -13,7 +13,6 @@ import logging
 import os
 import socket
 import subprocess
-import sys
 import threading
 import time
 from pathlib import Path
@@ -21,9 +20,11 @@ from typing import Final
 
 from crdtmesh.common.operating_system import lock_file, unlock_file
 from crdtmesh.config.settings import NodeConfig
+from crdtmesh.embedding.program import Program, current_folder
 from crdtmesh.errors import ConfigError, StartError
-from crdtmesh.node.data.users_socket import PROTOCOL, Hello, read_hello, start_lock_of, users_socket_of
+from crdtmesh.node.data.users_socket import CODE_FAILED, PROTOCOL, Hello, read_hello, start_lock_of, users_socket_of
 from crdtmesh.version import __version__
+from crdtmesh.wire.tags import NODE_PID_VARIABLE
 
 log = logging.getLogger("crdtmesh.embedded")
 
@@ -58,6 +59,7 @@ class Attachment:
         self._brings_actors = brings_actors
         self._users_socket = users_socket_of(config.data_path)
         self._connection: socket.socket | None = None
+        self._hello: Hello | None = None
         self._is_closed = threading.Event()
 
     @property
@@ -74,6 +76,7 @@ class Attachment:
         """
         try:
             self._attach()
+            self._update_host()
         except BaseException:
             self._disconnect()
             raise
@@ -170,7 +173,7 @@ class Attachment:
                 return lock
 
     def _is_found(self, deadline: float) -> bool:
-        hello = self._connect(deadline)
+        hello = self._hello = self._connect(deadline)
         if hello is None:
             return self._is_served()
         self._check(hello)
@@ -216,23 +219,49 @@ class Attachment:
         if others:
             told = "; ".join(f"{key} is {hello.settings[key]!r:.64} there, {own[key]!r:.64} here" for key in others)
             raise ConfigError(f"{where} runs with other settings: {told}. Use them here too, or another name")
-        if hello.folder != _current_folder():
+        if hello.folder != current_folder():
             log.warning(
                 "embedded.shared node=%s started_in=%s; use a different name for each project",
                 own["name"],
                 hello.folder,
             )
 
+    def _update_host(self) -> None:
+        """Waits until the node's host runs this program's version of the actors, or logs why it does not."""
+        connection, hello = self._connection, self._hello
+        if connection is None or hello is None or not hello.updates_host:
+            return
+        if os.environ.get(NODE_PID_VARIABLE) == str(hello.pid):
+            return  # this process is that host, and would wait for itself
+        connection.settimeout(START_TIMEOUT_S)
+        try:
+            if self._users_socket.stat().st_uid != os.geteuid():
+                return  # another user's node must not get this environment
+            connection.sendall(json.dumps(Program.current()._asdict()).encode() + b"\n")
+            reason = self._log_tail() if connection.recv(1) == CODE_FAILED else ""
+        except TimeoutError:
+            reason = f"the new host has not taken over within {START_TIMEOUT_S:g} s"
+        except OSError:
+            return  # the node has exited, and its successor imports the current code
+        finally:
+            connection.settimeout(None)
+        if reason:
+            log.error(
+                "embedded.old_code actors=%s; the previous code is still running: %s", self._config.actors, reason
+            )
+
     def _start(self, lock: int) -> None:
+        program = Program.current()
         order = {
             "settings": {**self._config.dump(), "store": self._config.store},  # with the URL's password
             "brings_actors": self._brings_actors,
-            "folder": _current_folder(),
+            "program": program._asdict(),
             "lock": lock,
         }
         with self._log_path.open("wb") as output:
-            child = subprocess.Popen(
-                [sys.executable, "-m", "crdtmesh.embedding.node_process"],
+            child = subprocess.Popen(  # noqa: S603 - our own program
+                [program.python, "-m", "crdtmesh.embedding.node_process"],
+                env=program.environment,
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=output,
@@ -258,11 +287,3 @@ def unlock(lock: int) -> None:
     """Releases the start lock explicitly. Closing alone would not release it while a fork has the same file open."""
     unlock_file(lock)
     os.close(lock)
-
-
-def _current_folder() -> str:
-    """Returns the working directory, or an empty string if it was deleted, for example by a new deployment."""
-    try:
-        return os.getcwd()
-    except FileNotFoundError:
-        return ""

@@ -13,7 +13,6 @@ processes on this machine that use its name, and exits ten seconds after the las
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 from types import TracebackType
 from typing import Any, Final
@@ -22,13 +21,11 @@ from crdtmesh.common.operating_system import require_unix
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.config.sources import load, settings_file, settings_of
 from crdtmesh.embedding.attachment import Attachment
+from crdtmesh.embedding.local_host import LocalHost
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.client.background import run_in_background
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.host.host import Host
 from crdtmesh.sdk.sync import Client as BlockingClient
-
-log = logging.getLogger("crdtmesh.embedded")
 
 # Free ports avoid conflicts with other nodes on this machine. Discovery is off unless the settings enable it.
 _DEFAULTS: Final = {
@@ -47,6 +44,9 @@ def embedded(
         name: the node's name. It has the same data as `crdtmesh up --name NAME`, and that node is used if it is
             running.
         actors: a `System` to serve inside this process, or `MODULE:SYSTEM` to serve in a separate host process.
+            Changed code replaces the earlier host of the same actors once it has loaded: a `System` replaces a host in
+            this process, and a module that of the embedded node. If the module fails, the error is logged and the
+            earlier host stays. The host of `crdtmesh up` is never replaced.
         timeout: the default timeout of a call, in seconds.
         settings: other node settings, such as `data_dir`, `bind` or `join`. They take precedence over `crdtmesh.toml`
             and the environment.
@@ -76,15 +76,14 @@ class Embedded:
         self._timeout = timeout
         self._client: Client | None = None
         self._blocking: BlockingClient | None = None
-        self._host: Host | None = None
-        self._hosting: asyncio.Task[None] | None = None
+        self._host: LocalHost | None = None
 
     def _prepare(self) -> None:
         """Records the process that enters the handle, and replaces a closed attachment from an earlier use."""
         self._opened_by = os.getpid()
         if self._attachment.is_closed:
             self._attachment = Attachment(self._config, brings_actors=self._system is not None)
-            self._client = self._blocking = self._host = self._hosting = None
+            self._client = self._blocking = self._host = None
 
     async def __aenter__(self) -> Client:
         self._prepare()
@@ -144,25 +143,10 @@ class Embedded:
         Raises:
             DefinitionError, RegistrationRefused: the actors are invalid, or the node rejected them.
         """
-        if self._system is None:
-            return
-        self._host = Host(self._system, self._address)
-        self._hosting = asyncio.create_task(self._host.run(), name="crdtmesh-host")
-        registered = asyncio.create_task(self._host.registered.wait())
-        # If another host has conflicting definitions, the registration waits until that host has left.
-        await asyncio.wait([registered, self._hosting], timeout=self._timeout, return_when=asyncio.FIRST_COMPLETED)
-        registered.cancel()
-        if self._hosting.done():
-            self._hosting.result()
-        self._hosting.add_done_callback(_log_failure)
+        if self._system is not None:
+            self._host = LocalHost(self._system, self._address)
+            await self._host.started(self._timeout)
 
     async def _stop_serving(self) -> None:
-        if self._host is not None and self._hosting is not None:
-            self._host.stop()
-            await asyncio.wait([self._hosting])
-
-
-def _log_failure(hosting: asyncio.Task[None]) -> None:
-    """Logs the error that ended the hosting, such as a restarted node's refusal. The user's process continues."""
-    if not hosting.cancelled() and (error := hosting.exception()) is not None:
-        log.error("host.refused reason=%s", error)
+        if self._host is not None:
+            await self._host.stop()

@@ -10,6 +10,7 @@ import asyncio
 import json
 import os
 import signal
+import socket
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -18,13 +19,15 @@ from crdtmesh.cli.node.up import load_node, loop_factory, tune_interpreter
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.config.sources import restored
 from crdtmesh.embedding.attachment import unlock
+from crdtmesh.embedding.program import Program
 from crdtmesh.errors import MeshError
-from crdtmesh.node.data.users_socket import PROTOCOL, Hello, users_socket_of
+from crdtmesh.node.data.users_socket import CODE_CURRENT, CODE_FAILED, PROTOCOL, Hello, users_socket_of
 from crdtmesh.observability import logs, tracing
 from crdtmesh.persistence.errors import StoreInUse
 from crdtmesh.version import __version__
 
 if TYPE_CHECKING:
+    from crdtmesh.embedding.program_host import ProgramHost
     from crdtmesh.node.node import Node
 
 IDLE_S: Final = 10.0
@@ -33,14 +36,19 @@ IDLE_S: Final = 10.0
 # How long to wait for the store, because the previous node may still be writing its last commits.
 _WAIT_FOR_STORE_S: Final = 20.0
 _WAIT_PERIOD_S: Final = 0.1
+# The longest description of a program. Linux limits an environment to about 2 MiB, and JSON escapes expand it.
+_PROGRAM_BYTES_MAX: Final = 16 << 20
 
 
 class Users:
     """Counts the processes that use an embedded node, and asks the node to stop when it has had none for `IDLE_S`."""
 
-    def __init__(self, node: Node, folder: str) -> None:
+    def __init__(self, node: Node, folder: str, host: ProgramHost | None) -> None:
+        self._host = host
         self._node = node
-        self._hello = Hello(PROTOCOL, __version__, os.getpid(), folder, node.config.dump())
+        self._hello = Hello(
+            PROTOCOL, __version__, os.getpid(), folder, node.config.dump(), updates_host=host is not None
+        )
         self._count = 0
         self._is_leaving = False
         self._timer: asyncio.TimerHandle | None = None
@@ -48,7 +56,10 @@ class Users:
     async def start(self, path: Path) -> asyncio.Server:
         """Listens for users. The first user must connect within `IDLE_S`."""
         path.unlink(missing_ok=True)
-        server = await asyncio.start_unix_server(self._serve, path)
+        listener = socket.socket(socket.AF_UNIX)
+        listener.bind(os.fspath(path))
+        path.chmod(0o600)  # before it listens, because a user of the socket chooses the code that the host runs
+        server = await asyncio.start_unix_server(self._serve, sock=listener, limit=_PROGRAM_BYTES_MAX)
         self._wait()
         return server
 
@@ -65,9 +76,11 @@ class Users:
             self._timer.cancel()
         try:
             writer.write(self._hello.encode())
-            while await reader.read(1024):
-                pass
-        except ConnectionError:
+            async for line in reader:
+                is_current = self._host is None or await self._host.update(Program(**json.loads(line)))
+                if not writer.is_closing():
+                    writer.write(CODE_CURRENT if is_current else CODE_FAILED)
+        except (ConnectionError, json.JSONDecodeError):  # the user has exited, possibly in the middle of its line
             pass
         finally:
             writer.close()
@@ -84,14 +97,22 @@ class Users:
             self._node.request_stop()
 
 
-async def _started(config: NodeConfig, *, awaits_host: bool) -> Node:
+async def _started(config: NodeConfig, program: Program, *, awaits_host: bool) -> tuple[Node, ProgramHost | None]:
     """Starts a node, waiting up to `_WAIT_FOR_STORE_S` while another process holds its store."""
+    from crdtmesh.embedding.program_host import ProgramHost
     from crdtmesh.node.node import Node
+
+    host: ProgramHost | None = None
+
+    def make_host(actors: str, **options: Any) -> ProgramHost:
+        nonlocal host
+        host = ProgramHost(program, actors, **options)
+        return host
 
     loop = asyncio.get_running_loop()
     deadline = loop.time() + _WAIT_FOR_STORE_S
     while True:
-        node = Node(config, awaits_host=awaits_host)
+        node = Node(config, awaits_host=awaits_host, make_host=make_host)
         try:
             await node.start()
         except StoreInUse:
@@ -99,12 +120,14 @@ async def _started(config: NodeConfig, *, awaits_host: bool) -> Node:
                 raise
             await asyncio.sleep(_WAIT_PERIOD_S)
         else:
-            return node
+            return node, host
 
 
 async def _run(config: NodeConfig, order: dict[str, Any]) -> None:
-    node = await _started(config, awaits_host=order["brings_actors"])
-    users = Users(node, order["folder"])
+    # A program that was started before an upgrade of the package does not describe itself.
+    program = Program(**order["program"]) if "program" in order else Program.current()
+    node, host = await _started(config, program, awaits_host=order["brings_actors"])
+    users = Users(node, program.folder, host)
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, node.request_stop)

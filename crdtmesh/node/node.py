@@ -19,7 +19,7 @@ import random
 import secrets
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from crdtmesh.common.networks import joined
@@ -36,6 +36,7 @@ from crdtmesh.links.manager import LinkManager
 from crdtmesh.links.options import LinkIdentity, LinkOptions
 from crdtmesh.node import phases, views
 from crdtmesh.node.actors.announcer import Announcer, log_refusal
+from crdtmesh.node.actors.host_process import HostProcess
 from crdtmesh.node.actors.own_actors import OwnActors
 from crdtmesh.node.background import start_task
 from crdtmesh.node.cores import make_replica, make_runtime
@@ -108,6 +109,7 @@ class Node:
         config: the validated settings.
         awaits_host: a host is about to connect, so calls to unknown actors wait for it.
         cuts: the simulated network partitions of a node in a local trial cluster.
+        make_host: creates the supervisor of the node's own actor host.
 
     Attributes:
         start_id: 16 random bytes, new for each run.
@@ -116,7 +118,12 @@ class Node:
     """
 
     def __init__(
-        self, config: NodeConfig, *, awaits_host: bool = False, cuts: InjectedPartitions | None = None
+        self,
+        config: NodeConfig,
+        *,
+        awaits_host: bool = False,
+        cuts: InjectedPartitions | None = None,
+        make_host: Callable[..., HostProcess] = HostProcess,
     ) -> None:
         self.config = config
         self.name = config.name
@@ -129,7 +136,7 @@ class Node:
         self._phase = Phase.STARTING
         # Resolves to this node once it has joined and is serving, so that no request sees a half-built node.
         self._whole: asyncio.Future[ClusterView] = asyncio.get_running_loop().create_future()
-        self._actors = OwnActors(config, on_refused=self._host_refused)
+        self._actors = OwnActors(config, on_refused=self._host_refused, make_host=make_host)
         self._leaving = asyncio.Lock()
         self._stop_requested = asyncio.Event()
         self._grace = GracePeriod(config.drain_timeout_s)

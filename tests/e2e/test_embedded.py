@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
+import re
 import resource
 import signal
 import socket
@@ -19,6 +21,7 @@ import pytest_asyncio
 
 import crdtmesh
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.embedding.mesh import Embedded
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.node.data.users_socket import read_hello, users_socket_of
 from crdtmesh.persistence.store_files import DATABASE_NAME
@@ -26,6 +29,7 @@ from crdtmesh.sdk import Client, Context, PNCounter, System, action
 from crdtmesh.sdk.transport.unary import STREAMED_FROM
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
+from tests.e2e.machine import Machine
 
 pytestmark = pytest.mark.e2e
 
@@ -89,9 +93,13 @@ class Door:
 async def data(tmp_path: Path) -> AsyncIterator[Path]:
     """A data directory whose node is ended with the test."""
     yield tmp_path / "home"
-    if (pid := pid_of(tmp_path / "home")) is not None:
+    await end_node(tmp_path / "home")
+
+
+async def end_node(data: Path) -> None:
+    if (pid := pid_of(data)) is not None:
         os.kill(pid, signal.SIGTERM)
-        await eventually(lambda: asyncio.sleep(0, pid_of(tmp_path / "home") is None))
+        await eventually(lambda: asyncio.sleep(0, pid_of(data) is None))
 
 
 def _is_running(pid: int) -> bool:
@@ -336,3 +344,154 @@ def test_handle_that_is_entered_again_keeps_the_node_running(data: Path) -> None
 def test_forked_child_that_leaves_the_block_exits_and_leaves_its_parent_alone(data: Path) -> None:
     done = subprocess.run([sys.executable, "-c", FORKED_EXIT, data], capture_output=True, text=True, check=False)
     assert "0 ding\n" == done.stdout, done.stderr
+
+
+# --- the program's current code
+
+PRICES = """
+import contextlib, os
+from crdtmesh.sdk import System, action
+
+@contextlib.asynccontextmanager
+async def lifespan(system):
+    global price
+    from price_list import MILK as price
+    yield
+    print("closed", price)
+
+system = System("shop", lifespan=lifespan)
+
+@system.actor("prices", state=dict)
+class Prices:
+    @action
+    def milk(self, ctx):
+        return price, os.getpid()
+"""
+
+CELL = """
+from crdtmesh.sdk import System, action
+
+system = System("shop")
+
+@system.actor("prices", state={state})
+class Prices:
+    @action
+    def milk(self, ctx):
+        return {price}
+"""
+
+
+def write_release(folder: Path, price: str) -> Path:
+    folder.mkdir(exist_ok=True)
+    (folder / "prices.py").write_text(PRICES)
+    (folder / "price_list.py").write_text(f"MILK = {price}")
+    return folder
+
+
+async def test_only_a_program_with_changed_code_that_loads_replaces_the_host(
+    data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def run_program() -> tuple[int, int]:
+        async with crdtmesh.embedded("home", data_dir=data, actors="prices:system") as mesh:
+            return tuple(await mesh.invoke("shop", "prices", "milk"))
+
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "uwsgi"))
+    monkeypatch.syspath_prepend(release := write_release(tmp_path / "release-1", "95"))
+    async with crdtmesh.embedded("home", data_dir=data, actors="prices:system") as earlier:
+        first = await run_program()
+        write_release(release, "95")
+        assert first == await run_program()
+
+        write_release(release, "1 / 0")
+        assert first == await run_program()
+        assert "embedded.old_code" in caplog.text
+        assert "the lifespan of 'shop' failed to start: ZeroDivisionError" in caplog.text
+
+        write_release(release, "96")
+        workers = asyncio.gather(run_program(), run_program())
+        while not workers.done():
+            await earlier.invoke("shop", "prices", "milk")  # an error ends the test
+            await asyncio.sleep(0.01)
+        assert [96] == [price for price, _ in set(workers.result())]
+        assert "closed 95" in (data / "run" / "node.log").read_text()
+
+        monkeypatch.syspath_prepend(write_release(tmp_path / "release-2", "97"))
+        price, _ = await run_program()
+        assert 97 == price
+
+
+async def test_program_does_not_replace_the_host_of_a_node_that_up_started(
+    data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PYTHONPATH", str(write_release(tmp_path / "release", "95")), prepend=os.pathsep)
+    node = LocalNode("home", tmp_path, cluster="crdtmesh", arguments=("--actors", "prices:system"))
+    await node.start()
+    try:
+        write_release(tmp_path / "release", "120")
+        async with crdtmesh.embedded("home", data_dir=data, actors="prices:system") as mesh:
+            price, _ = await mesh.invoke("shop", "prices", "milk")
+        assert 95 == price
+    finally:
+        await node.stop()
+
+
+def test_cell_that_is_run_again_replaces_its_actors_and_no_others(data: Path) -> None:
+    def hosting(cell: object) -> Embedded:
+        names: dict = {}
+        exec(cell, names)
+        return crdtmesh.embedded("home", data_dir=data, actors=names["system"])
+
+    with contextlib.ExitStack() as handles:
+        mesh = handles.enter_context(crdtmesh.embedded("home", data_dir=data, actors=SYSTEM))
+        for price, state in [(95, "dict"), (120, "dict"), (130, "'ORSet'")]:
+            cell = compile(CELL.format(price=price, state=state), "cell", "exec")
+            handles.enter_context(hosting(cell))
+            assert price == mesh.invoke("shop", "prices", "milk")
+        with hosting(cell):  # the same code, as from a factory
+            assert 3 == mesh.status().hosts
+        assert 1 == mesh.invoke("home", "door", "open")
+
+
+# --- the guide's set-up for several machines
+
+SHARING = """
+import sys, time, crdtmesh
+
+with {line} as mesh:
+    mesh.set("shop", "items").add(sys.argv[1])
+    print(flush=True)
+    while len(items := mesh.set("shop", "items").get()) < 3:
+        time.sleep(0.05)
+    print(*sorted(items))
+"""
+
+
+async def test_guide_joins_a_second_machine_and_keeps_the_data_of_the_first(tmp_path: Path) -> None:
+    guide = (Path(__file__).parents[2] / "docs/guides/frameworks.md").read_text().partition("## Several machines")[2]
+    # Both machines are on loopback here, and get their ports and their peer from the environment.
+    line = re.sub(r', (\w+_port=\d+|discovery="mdns")', "", re.search(r"crdtmesh\.embedded\(.*\)", guide)[0])
+    (tmp_path / "program.py").write_text(SHARING.format(line=line.replace("0.0.0.0", "127.0.0.1")))
+    *certify, invite = re.findall(r"`(crdtmesh (?:certs \w+|invite))`", guide)
+    office, till = (Machine.make(tmp_path / name, cluster="crdtmesh") for name in ("office", "till"))
+    office.environment["CRDTMESH_NAME"] = re.search(r"CRDTMESH_NAME=(\w+)", guide)[1]
+    till.environment["CRDTMESH_JOIN"] = f"127.0.0.1:{office.environment['CRDTMESH_GOSSIP_PORT']}"
+
+    async with contextlib.AsyncExitStack() as cleanup:
+
+        async def start_program(machine: Machine, item: str) -> asyncio.subprocess.Process:
+            cleanup.push_async_callback(end_node, machine.folder / "crdtmesh" / machine.environment["CRDTMESH_NAME"])
+            process = await machine.start(f"{sys.executable} ../program.py {item}")
+            cleanup.callback(lambda: process.returncode is None and process.kill())
+            assert await process.stdout.readline(), (machine.folder / "log").read_text()
+            return process
+
+        async with crdtmesh.embedded("shop", data_dir=office.folder / "crdtmesh/shop") as mesh:
+            await mesh.set("shop", "items").add("bread")
+        await end_node(office.folder / "crdtmesh/shop")
+        for command in certify:
+            await office.run(command)
+        first = await start_program(office, "milk")
+        await till.run(re.search(r"crdtmesh join \S+", await office.run(invite))[0])
+        for process in (first, await start_program(till, "tea")):
+            output, _ = await asyncio.wait_for(process.communicate(), 60)
+            assert b"bread milk tea\n" == output

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import os
 import socket
 from collections.abc import Callable, Sequence
@@ -231,7 +232,8 @@ class GrpcServer:
         open_states: OpenStates | None = None,
         queue_stats: QueueStats | None = None,
     ) -> None:
-        self._server = grpc.aio.server(options=_OPTIONS)
+        # `opentelemetry-instrument` wraps this function to add an interceptor that breaks streaming coroutines.
+        self._server = inspect.unwrap(grpc.aio.server)(options=_OPTIONS)
         self._health = _Health()
         self._services = services
         self._access = access

@@ -17,9 +17,9 @@ import random
 import signal
 import socket as sockets
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from crdtmesh.node.background import end_task, start_task
 from crdtmesh.observability import logs
@@ -38,6 +38,15 @@ HEALTHY_AFTER_S: Final = 30.0
 STOP_TIMEOUT_S_MIN: Final = 1.0
 # A blocking handler stalls all actors of the child. One minute is the default timeout of a call.
 BLOCKED_TIMEOUT_S: Final = 60
+
+
+def process_options(environment: Mapping[str, str]) -> dict[str, Any]:
+    """Returns the options of `subprocess.Popen` for a host of this node."""
+    return {
+        "env": {**environment, "PYTHONUNBUFFERED": "1", NODE_PID_VARIABLE: str(os.getpid())},
+        # In its own session, the child does not get the terminal's Ctrl-C. The node stops it gracefully.
+        "start_new_session": True,
+    }
 
 
 class HostProcess:
@@ -121,10 +130,15 @@ class HostProcess:
         child = self._child
         if child is None or child.returncode is not None:
             return
-        with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS raises the latter for a group of zombies
+        with contextlib.suppress(ProcessLookupError, PermissionError):
             child.terminate()
+        await self._await_exit(child, max(STOP_TIMEOUT_S_MIN, self._stop_timeout_s - waited_s))
+
+    async def _await_exit(self, child: asyncio.subprocess.Process, timeout_s: float) -> None:
+        """Waits for a child that was asked to exit, and kills it after the timeout."""
+        with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS raises the latter for a group of zombies
             try:
-                await asyncio.wait_for(child.wait(), max(STOP_TIMEOUT_S_MIN, self._stop_timeout_s - waited_s))
+                await asyncio.wait_for(child.wait(), timeout_s)
             except TimeoutError:
                 logs.event(_LOG, logging.WARNING, "host.killed", pid=child.pid)
                 os.killpg(child.pid, signal.SIGKILL)  # with `--reload` the child only supervises the hosts
@@ -147,13 +161,7 @@ class HostProcess:
             held, theirs = sockets.socketpair()
             command, passed = [*command, "--node-fd", str(theirs.fileno())], (theirs.fileno(),)
         try:
-            # In its own session, the child does not get the terminal's Ctrl-C. The node stops it gracefully.
-            child = await asyncio.create_subprocess_exec(
-                *command,
-                env={**os.environ, "PYTHONUNBUFFERED": "1", NODE_PID_VARIABLE: str(os.getpid())},
-                start_new_session=True,
-                pass_fds=passed,
-            )
+            child = await self._spawn(command, passed)
         except BaseException:
             if held is not None:
                 held.close()
@@ -164,6 +172,16 @@ class HostProcess:
         self._close_held()
         self._held = held
         return child
+
+    async def _spawn(self, command: Sequence[str], passed: Sequence[int]) -> asyncio.subprocess.Process:
+        return await asyncio.create_subprocess_exec(*command, pass_fds=passed, **process_options(os.environ))
+
+    async def _exit_code(self) -> int:
+        """Waits until the current child has exited. A child that was replaced meanwhile does not count."""
+        assert self._child is not None
+        while self._child.returncode is None:
+            await self._child.wait()
+        return self._child.returncode
 
     async def _has_loaded(self, child: sockets.socket) -> bool:
         """Waits until a child that may not connect yet has imported its actors.
@@ -194,7 +212,7 @@ class HostProcess:
             if self._held is None or await self._has_loaded(self._held):
                 was_loaded = True
                 self._is_tried.set()
-            code = await self._child.wait()
+            code = await self._exit_code()
             is_refused = code == REFUSED_CODE and not (was_loaded and self._has_registered())
             self.failure = f"its process ended with code {code}; the node's log has the reason"
             if is_refused and self._keeps_trying is not None:

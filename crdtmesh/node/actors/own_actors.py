@@ -34,13 +34,16 @@ class OwnActors:
 
     Args:
         on_refused: called when the node should exit because its actors can't be loaded, or were rejected.
+        make_host: creates the supervisor of the host, from the arguments of `HostProcess`.
 
     Attributes:
         are_awaited: the start is still waiting for the actors to register.
         refusal: the error message for actors that can't be hosted.
     """
 
-    def __init__(self, config: NodeConfig, *, on_refused: Callable[[], None]) -> None:
+    def __init__(
+        self, config: NodeConfig, *, on_refused: Callable[[], None], make_host: Callable[..., HostProcess] = HostProcess
+    ) -> None:
         self.are_awaited = config.actors is not None
         self.refusal = f"--actors {config.actors}: the actors can't be hosted; the reason is in the log above"
         self._is_refused = False
@@ -54,7 +57,7 @@ class OwnActors:
         self._engine: Engine | None = None
         self._host: HostProcess | None = None
         if config.actors is not None:
-            self._host = HostProcess(
+            self._host = make_host(
                 config.actors,
                 socket=config.socket_path,
                 log_level=config.log_level,

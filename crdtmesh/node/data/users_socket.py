@@ -6,6 +6,9 @@ the connection however a process ends, so a crashed user needs no cleanup. The n
     {"protocol": 1, "version": "0.2.0", "pid": 4711, "folder": "/srv/shop", "settings": {"cluster": "crdtmesh", ...}}
 
 A node that is shutting down closes the connection without that line. The user then retries until the node is gone.
+
+If the greeting has `updates_host`, the user may describe itself in one line of JSON (`embedding.program`). The node
+responds with one byte, `CODE_CURRENT` or `CODE_FAILED`, once its host runs that program's code or cannot load it.
 """
 
 from __future__ import annotations
@@ -17,6 +20,9 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 PROTOCOL: Final = 1
+
+CODE_CURRENT: Final = b"1"
+CODE_FAILED: Final = b"0"
 
 # Enough for settings with a thousand rules of 256 characters.
 HELLO_BYTES_MAX: Final = 1 << 20
@@ -31,6 +37,7 @@ class Hello(NamedTuple):
         pid: the node's process id.
         folder: working directory of the process that started the node.
         settings: the node's effective settings, from `NodeConfig.dump`.
+        updates_host: the node has a host, and replaces it for a program with changed code.
     """
 
     protocol: int
@@ -38,6 +45,7 @@ class Hello(NamedTuple):
     pid: int
     folder: str
     settings: Mapping[str, Any]
+    updates_host: bool = False
 
     def encode(self) -> bytes:
         """Returns the greeting as one line of JSON."""
@@ -73,6 +81,6 @@ def read_hello(connection: socket.socket) -> Hello | None:
         return None
     told = json.loads(line)
     try:
-        return Hello(**{name: told[name] for name in Hello._fields})
-    except (KeyError, TypeError):
+        return Hello(**{name: told[name] for name in Hello._fields if name in told})
+    except TypeError:
         raise ValueError(f"expected the greeting of an embedded node, got {line!r:.64}") from None
