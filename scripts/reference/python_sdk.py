@@ -159,8 +159,8 @@ def _member_table(owner: type, members: Iterable[ast.FunctionDef | ast.AsyncFunc
     for node in members:
         member = _abridged(callable_of(node, _doc(owner, node)))
         shown = f"{member.name}: {member.returns}" if is_property(node) else member.signature(width=1_000)
-        rows.append((f"`{shown}`".replace("|", "\\|"), member.summary))
-    return table(("member", "meaning"), rows)
+        rows.append((f"`{shown}`".replace("|", "\\|"), member.summary.replace("|", "\\|")))
+    return table(("member", "meaning"), rows) if rows else ""
 
 
 def _abridged(member: Callable) -> Callable:
