@@ -180,6 +180,7 @@ async def test_dead_letters_are_selected_retried_and_dropped_in_bulk(company: Co
     assert 3 == len((await calls("drop", "--system", "office"))["dropped"])
     assert [] == await client.kept_calls()
     assert {"forgotten": "gone"} == await calls("forget", "caller/gone")
+    assert "no such site" in (await crdtmesh("calls", "forget", "gone", endpoint=local(company.shop.started[0]))).err
 
 
 async def test_state_of_a_remote_system_causes_a_warning(client: Client, caplog: pytest.LogCaptureFixture) -> None:

@@ -98,8 +98,13 @@ async def forget(client: Client, *, output: str, name: str) -> None:
 
     role, _, rest = name.strip().partition("/")
     name = rest if rest and role in ROLES else name.strip()  # lists and logs show ROLE/NAME
-    await client.unary("Actors.ForgetSite", ForgetSiteRequest(name=name), None)
-    echo(json.dumps({"forgotten": name}) if output == "json" else f"the unconfirmed calls of {name} are forgotten")
+    response = await client.unary("Actors.ForgetSite", ForgetSiteRequest(name=name), None)
+    if response.is_unknown:
+        echo(f"warning: no such site is known: no actor has unconfirmed calls of {name!r}; check the name", err=True)
+    if output == "json":
+        echo(json.dumps({"forgotten": name}))
+    elif not response.is_unknown:
+        echo(f"the unconfirmed calls of {name} are forgotten")
 
 
 @command.command(name="cancel")

@@ -15,6 +15,7 @@ from crdtmesh.edge.access import Access, current, is_operator
 from crdtmesh.edge.adapters.invocations import invocation_from
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed, answering, done
+from crdtmesh.edge.grpc_api.known_sites import is_unknown_site
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
@@ -98,8 +99,9 @@ class KeptCallsServicer:
         """Voids the receipts of another mesh's durable calls."""
         if not request.name:
             raise Failed(ErrorCode.INVALID_REQUEST, "expected the name of a site's token, got an empty text")
+        is_unknown = await is_unknown_site(self._engine.replica, request.name)
         await self._ask(lambda calls, caller, call: calls.forget_site(caller, call, request.name))
-        return kept_calls_pb2.ForgetSiteResponse()
+        return kept_calls_pb2.ForgetSiteResponse(is_unknown=is_unknown)
 
     async def CancelCall(  # noqa: N802
         self, request: kept_calls_pb2.CancelCallRequest, context: Context

@@ -148,6 +148,11 @@ def _line_of(stored: str, site: str) -> str:
     return "" if start < 0 else stored[start + 1 :].partition("\n")[0]
 
 
+def has_caller(stored: str, caller: str) -> bool:
+    """Whether a state's tag has a record of a site whose name has this hash."""
+    return f"\n{caller}-" in stored
+
+
 def without_forgotten(stored: str, generations: Mapping[str, int]) -> str:
     """Returns a state's tag without the records that were written before their caller was forgotten.
 
@@ -155,7 +160,7 @@ def without_forgotten(stored: str, generations: Mapping[str, int]) -> str:
         generations: for each forgotten caller, how often it was forgotten.
     """
     for caller, generation in generations.items():
-        if f"\n{caller}-" in stored:
+        if has_caller(stored, caller):
             for line, written in re.findall(rf"(\n{caller}-\S+ ([0-9]{{1,18}}) .*)", stored):
                 if int(written) < generation:
                     stored = stored.replace(line, "", 1)

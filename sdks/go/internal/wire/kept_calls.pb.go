@@ -459,7 +459,9 @@ func (x *ForgetSiteRequest) GetName() string {
 }
 
 type ForgetSiteResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// No state on this node has receipts of a site with that name, so it may be mistyped. It is forgotten nevertheless.
+	IsUnknown     bool `protobuf:"varint,1,opt,name=is_unknown,json=isUnknown,proto3" json:"is_unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -492,6 +494,13 @@ func (x *ForgetSiteResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ForgetSiteResponse.ProtoReflect.Descriptor instead.
 func (*ForgetSiteResponse) Descriptor() ([]byte, []int) {
 	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ForgetSiteResponse) GetIsUnknown() bool {
+	if x != nil {
+		return x.IsUnknown
+	}
+	return false
 }
 
 type CancelCallRequest struct {
@@ -755,8 +764,10 @@ const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	"\x10KeptCallsChanged\x12\x14\n" +
 	"\x05found\x18\x01 \x03(\bR\x05found\"'\n" +
 	"\x11ForgetSiteRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x14\n" +
-	"\x12ForgetSiteResponse\"D\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"3\n" +
+	"\x12ForgetSiteResponse\x12\x1d\n" +
+	"\n" +
+	"is_unknown\x18\x01 \x01(\bR\tisUnknown\"D\n" +
 	"\x11CancelCallRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x17\n" +
 	"\acall_id\x18\x02 \x01(\tR\x06callId\"2\n" +

@@ -84,8 +84,10 @@ class ForgetSiteRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ...) -> None: ...
 
 class ForgetSiteResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("is_unknown",)
+    IS_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
+    is_unknown: bool
+    def __init__(self, is_unknown: _Optional[bool] = ...) -> None: ...
 
 class CancelCallRequest(_message.Message):
     __slots__ = ("system", "call_id")

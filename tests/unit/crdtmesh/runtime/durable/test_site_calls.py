@@ -6,6 +6,7 @@ import random
 import pytest
 
 from crdtmesh.common.retry_policy import RetryPolicy
+from crdtmesh.edge.grpc_api.known_sites import is_unknown_site
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.runtime.durable import site_calls
@@ -256,13 +257,15 @@ def test_restored_site_repeats_only_its_confirmed_calls_and_goes_on() -> None:
     assert sorted([*sales, "north-0"]) == shop.office.booked()
 
 
-def test_forgotten_site_loses_its_receipts_and_gets_new_ones() -> None:
+async def test_forgotten_site_loses_its_receipts_and_gets_new_ones() -> None:
     office = Office()
     north, south = Shop(office), Shop(office, name="south")
     for shop in (north, south):
         shop.sell(2)
         shop.work(1)
 
+    assert await is_unknown_site(office["a"].replica, "nort")
+    assert not await is_unknown_site(office["a"].replica, "north")
     office.runtime("a").calls.forget_site(CALLER, 1_000, "north")
     office["a"].call(LEDGER, "add", b"local")
     office.deliver()
