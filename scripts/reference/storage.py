@@ -10,10 +10,16 @@ Finished jobs, acknowledged messages and expired keys are removed, but a new nod
 
 | What a node keeps | Limit |
 |---|---|
-| Removed entries, which `crdtmesh_replication_entries` still counts | They are dropped in batches, once all members have applied the removals. The count therefore rises and falls, by up to about 16,000 for each system. |
+| Removed entries, which `crdtmesh_replication_entries` still counts | They are dropped in batches, once all members have applied the removals. The count therefore rises and falls, by up to about 16,000 for each system, at about 1 kB each. |
 | The log, and SQLite's write-ahead log | A checkpoint starts at 1 MiB or 5,000 rows. SQLite reuses free pages, and does not shrink its file. |
 | Recent changes for `crdtmesh state explain` | About 8 MiB of memory |
+| Decoded entries; the others are kept in a compact format | 32,768 entries, about 40 MB |
+| Recent pushes, to detect two processes with one replica id | 1,024 messages or 4 MiB, and their index |
+| The names of called actors, even after their deletion | 65,535 for each connection of a client or host, about 15 MB |
+| Operation ids | Ten minutes, and 1,024 for each key and source |
 | A voter's ballot promise for each linearizable register, lock, single-writer actor and job with your own id, even after its removal | 262,144 promises, which take about 50 MB of memory and one small row each |
+
+Promises and names fill last: an application that creates and deletes 25 single-writer actors a second gains up to 1 MB a minute, and levels off after three hours.
 
 ## Pods with random names
 

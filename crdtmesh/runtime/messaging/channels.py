@@ -352,6 +352,6 @@ class Channels:
             ReplicationError: the node is read-only.
         """
         self._former.end(actor, topic)
-        if self._hosts.has_host(actor):
+        if not actor.parent and self._hosts.has_host(actor):  # an instance subscribes again when it is next activated
             self._unsettled.setdefault(actor, False)
         return self._of_instances.end(actor, topic) | self.durable.end(actor, topic)
