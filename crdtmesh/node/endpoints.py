@@ -76,7 +76,7 @@ class Endpoints:
             read_definitions=definitions_from if self.contracts is None else self.contracts.definitions,
             large=large,
         )
-        self._page = OwnPage(config.name, services)
+        self._page = OwnPage(config.name, services, engine.runtime.instances)
         self.grpc = GrpcServer(
             services,
             on_rejected=engine.client_rejected,

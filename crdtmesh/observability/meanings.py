@@ -365,6 +365,10 @@ client.rejected
     A client sent a request that cannot be parsed.
   > Check the client's version.
 
+http.input_ignored
+    A request to the JSON API had a parameter, a field or an `Idempotency-Key` that had no effect. It was served anyway.
+  > Check its spelling against the [routes](reference/http.md). A stateless actor cannot deduplicate retries.
+
 identity.not_reloaded
     A certificate, key, token or policy file is invalid. The previous version stays in force.
   > Fix the file that `reason` names.

@@ -14,11 +14,15 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, TypeAlias, TypeVar
 from urllib.parse import unquote
 
+from crdtmesh.common.entry_keys import split_entry_key
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.edge.http_api.request import Fields, Reply, Request
 from crdtmesh.edge.http_api.routes import Route, Unusable
+from crdtmesh.observability.call_fields import trace_id_of
+from crdtmesh.observability.tracing import TRACEPARENT
 from crdtmesh.sdk.actors.effects import invocation
 from crdtmesh.sdk.client.cluster import actors_of, calls_of, explanation_of, members_of, status_of
 from crdtmesh.sdk.entries.entry_changes import changes_of
@@ -29,8 +33,10 @@ from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.ui import files, openapi, views, work
 from crdtmesh.ui.feed import Feed, Source
+from crdtmesh.ui.inputs import IgnoredInputs, Inputs
 from crdtmesh.ui.rates import rates
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import KeptCallIds
+from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import InvocationRequest
 from crdtmesh.wire.payloads import PayloadError, decode
 
 PREFIX: Final = "/mesh/v1/"
@@ -66,9 +72,12 @@ _STATUSES: Final[Mapping[str, int]] = {
     "timeout": 504,
 }
 
+# How a node of any version refuses an operation id for a stateless actor. The refusal has no code of its own.
+_KEEPS_NO_IDS: Final = "has no state, so it keeps no operation ids; call without one"
+
 T = TypeVar("T")
 
-Serve: TypeAlias = Callable[[Request], Awaitable[Reply]]
+Serve: TypeAlias = Callable[[Inputs], Awaitable[Reply]]
 
 
 def json_reply(value: object, status: int = 200) -> Reply:
@@ -102,6 +111,7 @@ class MeshApi:
         self._feed = feed
         self._trial = trial or {}
         self._streams = 0
+        self._ignored = IgnoredInputs()
         changed = {name: functools.partial(self._change_call, f"{name}Calls") for name in ("Retry", "Drop")}
         self._served: Mapping[str, Mapping[str, tuple[str, Callable[..., Awaitable[Reply]]]]] = {
             "": {"GET": ("crdtmesh.v1.Cluster/Status", self._index)},
@@ -147,12 +157,19 @@ class MeshApi:
                 names = [*map(unquote, match.groups())]
                 found = {}
                 for http_method, (method, serve) in self._served[template].items():
-                    answer = functools.partial(_served, functools.partial(serve, *names))
+                    route = f"{http_method} {PREFIX}{template}"
+                    answer = functools.partial(self._serve, route, functools.partial(serve, *names))
                     found[http_method] = Route(f"{PREFIX}{template}", answer, method=method, tell=tell)
                 return found
         return {}
 
-    def _source(self, request: Request) -> Source:
+    async def _serve(self, route: str, serve: Serve, request: Request) -> Reply:
+        inputs = Inputs(request)
+        reply = await _served(serve, inputs)
+        # An invalid request may be refused before all of its inputs are read.
+        return reply if reply.status == 400 else self._ignored.report(route, inputs, reply)
+
+    def _source(self, request: Inputs) -> Source:
         """Returns the node that a request selects.
 
         Raises:
@@ -165,21 +182,21 @@ class MeshApi:
 
     # --- the mesh
 
-    async def _index(self, _: Request) -> Reply:
+    async def _index(self, _: Inputs) -> Reply:
         return json_reply({"nodes": [*self._sources], "trial": [*self._trial]})
 
-    async def _status(self, request: Request) -> Reply:
+    async def _status(self, request: Inputs) -> Reply:
         is_compared = "digests" in request.query
         return json_reply(views.status(await status_of(self._source(request).unary, is_compared, None)))
 
-    async def _members(self, request: Request) -> Reply:
+    async def _members(self, request: Inputs) -> Reply:
         return json_reply({"members": [*map(views.member, await members_of(self._source(request).unary, None))]})
 
-    async def _actors(self, request: Request) -> Reply:
+    async def _actors(self, request: Inputs) -> Reply:
         found = await actors_of(self._source(request).unary, request.query.get("system", ""), None)
         return json_reply({"actors": [*map(views.actor, found)]})
 
-    async def _calls(self, request: Request) -> Reply:
+    async def _calls(self, request: Inputs) -> Reply:
         text = request.query.get("seconds", "1")
         if not re.fullmatch(r"\d{1,2}(\.\d{1,3})?", text, re.ASCII) or float(text) > MEASURED_S_MAX:
             raise Unusable(400, f"seconds: 0 to {MEASURED_S_MAX} expected, got {text[:64]!r}")
@@ -188,44 +205,45 @@ class MeshApi:
         in_flight = [dataclasses.asdict(call) for call in await calls_of(unary, 0, None)]
         return json_reply({"actions": actions, "under_way": in_flight})
 
-    async def _kept_calls(self, request: Request) -> Reply:
+    async def _kept_calls(self, request: Inputs) -> Reply:
         limit = _number(request.query.get("limit", "1000"))
         return json_reply(await work.calls(self._source(request).unary, request.query, limit))
 
-    async def _retry_calls(self, request: Request) -> Reply:
-        return json_reply(await work.retry(self._source(request).unary, await _read(request)))
+    async def _retry_calls(self, request: Inputs) -> Reply:
+        return json_reply(await work.retry(self._source(request).unary, request.tracked(await request.body())))
 
-    async def _job(self, name: str, request: Request) -> Reply:
+    async def _job(self, name: str, request: Inputs) -> Reply:
         return json_reply(await work.job(self._source(request).unary, name))
 
-    async def _history(self, system: str, name: str, request: Request) -> Reply:
+    async def _history(self, system: str, name: str, request: Inputs) -> Reply:
         query = request.query
         actor = ActorRef(system, query.get("key", name), query.get("parent", ""))
         after = work.whole_number(query, "after") if "after" in query else None
         limit = _number(query.get("limit", str(CHANGES)))
         return json_reply(await work.history(self._source(request).unary, actor, after, limit))
 
-    async def _change_call(self, method: str, name: str, request: Request) -> Reply:
-        await _read(request)
+    async def _change_call(self, method: str, name: str, request: Inputs) -> Reply:
+        request.tracked(await request.body())
         response = await self._source(request).unary(f"Actors.{method}", KeptCallIds(ids=[name]), None)
         return json_reply({"is_found": response.found[0]})
 
-    async def _openapi(self, request: Request) -> Reply:
+    async def _openapi(self, request: Inputs) -> Reply:
         return json_reply(openapi.document(await actors_of(self._source(request).unary, "", None)))
 
-    async def _types(self, _: Request) -> Reply:
+    async def _types(self, _: Inputs) -> Reply:
         return json_reply({"types": {name: {**registry.get(name).operations} for name in registry.names()}})
 
-    async def _events(self, request: Request) -> Reply:
+    async def _events(self, request: Inputs) -> Reply:
+        systems = [*dict.fromkeys(request.repeated("system"))]
+        last_id = request.headers.get("Last-Event-ID", request.query.get("after", ""))
+        in_batches = "batch" in request.query
         if request.method == "HEAD":
             return Reply(200, _EVENTS, b"")
-        systems = [*dict.fromkeys(request.query.getall("system", []))]
         if len(systems) > SYSTEMS_MAX:
             raise Unusable(400, f"at most {SYSTEMS_MAX} systems expected, got {len(systems)}")
         if self._streams >= STREAMS_MAX:
             raise Unusable(429, f"{STREAMS_MAX} streams are open; close a page", reason="streams_full")
-        last_id = request.headers.get("Last-Event-ID", request.query.get("after", ""))
-        return Reply(200, _EVENTS, b"", self._stream(systems, last_id, in_batches="batch" in request.query))
+        return Reply(200, _EVENTS, b"", self._stream(systems, last_id, in_batches=in_batches))
 
     async def _stream(self, systems: list[str], last_id: str, *, in_batches: bool) -> Any:
         self._streams += 1
@@ -237,70 +255,74 @@ class MeshApi:
 
     # --- state
 
-    async def _get(self, system: str, key: str, request: Request) -> Reply:
+    async def _get(self, system: str, key: str, request: Inputs) -> Reply:
         state, query = StateClient(self._source(request).unary), request.query
-        key = query.get("key", key)
+        key = request.key(key)
         if key:
             entry = await state.get(system, key, query.get("type", ""), read=query.get("read"))
-            return tell(404, f"no state under {system}/{key}") if entry is None else json_reply(views.entry(entry))
+            return tell(404, _no_state(system, key)) if entry is None else json_reply(views.entry(entry))
         limit = _number(query.get("limit", str(PAGE_SIZE)))
         after, read = query.get("after", ""), query.get("read")
-        entries, after = await state.page(system, query.get("prefix", ""), size=limit, token=after, read=read)
+        prefix = request.stored_key(query.get("prefix", ""))
+        entries, after = await state.page(system, prefix, size=limit, token=after, read=read)
         return json_reply({"entries": [*map(views.entry, entries)], "next": after})
 
-    async def _update(self, system: str, key: str, request: Request) -> Reply:
-        fields = await _read(request)
-        if not isinstance(fields, dict):
+    async def _update(self, system: str, key: str, request: Inputs) -> Reply:
+        fields = request.tracked(await request.body())
+        if not isinstance(fields, Mapping):
             raise Unusable(400, 'an object with "type" and "operations" expected')
         try:
-            operations = [_operation(each) for each in fields["operations"]]
+            operations = [_operation(request.tracked(each, "operations.")) for each in fields["operations"]]
         except (KeyError, TypeError, AttributeError):
             raise Unusable(400, 'operations: [{"name": "add", "arguments": ["milk"]}] expected') from None
         try:
             changed, value = await StateClient(self._source(request).unary).update(
                 system,
-                request.query.get("key", key),
+                request.key(key),
                 str(fields.get("type", "")),
                 operations,
                 ttl=fields.get("ttl"),
                 write=fields.get("write"),
+                operation_id=request.operation_id(),
             )
         except TypeError as error:  # its message names the field
             raise Unusable(400, str(error)) from None
         return json_reply({"is_changed": changed, "value": plain_json(value)})
 
-    async def _delete(self, system: str, key: str, request: Request) -> Reply:
+    async def _delete(self, system: str, key: str, request: Inputs) -> Reply:
         state, query = StateClient(self._source(request).unary), request.query
-        found = await state.delete(system, query.get("key", key), query.get("type", ""), write=query.get("write"))
+        found = await state.delete(system, request.key(key), query.get("type", ""), write=query.get("write"))
         return json_reply({"is_found": found})
 
-    async def _explain(self, system: str, key: str, request: Request) -> Reply:
+    async def _explain(self, system: str, key: str, request: Inputs) -> Reply:
         query, unary = request.query, self._source(request).unary
-        name = system, query.get("key", key), query.get("type", "")
+        name = system, request.key(key), query.get("type", "")
         found = await _told_of(unary, name, explanation_of(unary, name, query.get("peer", ""), None))
         return json_reply(views.explanation(found))
 
-    async def _changes(self, system: str, key: str, request: Request) -> Reply:
+    async def _changes(self, system: str, key: str, request: Inputs) -> Reply:
         query, unary = request.query, self._source(request).unary
-        name, count = (system, query.get("key", key), query.get("type", "")), _number(query.get("limit", str(CHANGES)))
+        name, count = (system, request.key(key), query.get("type", "")), _number(query.get("limit", str(CHANGES)))
         return json_reply(views.changes(await _told_of(unary, name, changes_of(unary, name, count, None))))
 
     # --- actors
 
-    async def _invoke(self, system: str, actor: str, action: str, request: Request) -> Reply:
-        argument = await _read(request)
+    async def _invoke(self, system: str, actor: str, action: str, request: Inputs) -> Reply:
+        argument = await request.body()
         target = ActorRef(system, actor, request.query.get("parent", ""))
         message = invocation(target, action, argument, at=None, delay=None, metadata=None)
         message.ClearField("async")
-        response = await self._source(request).unary("Actors.Invoke", message, None)
+        if trace_id_of(request.headers.get(TRACEPARENT, "")):
+            message.metadata[TRACEPARENT] = request.headers[TRACEPARENT]
+        response = await _invoke_once(self._source(request), target, message, request)
         try:
             answer = payload_json(decode(response.value.type_url, response.value.value))
         except PayloadError as error:
             raise CallError(f"the call was made, and its answer can't be read: {error}", outcome="unknown") from None
         return json_reply({"answer": answer})
 
-    async def _change_trial(self, name: str, request: Request) -> Reply:
-        fields = await _read(request)
+    async def _change_trial(self, name: str, request: Inputs) -> Reply:
+        fields = await request.body()
         if not isinstance(fields, dict | None):
             raise Unusable(400, "an object expected")
         return json_reply(await self._trial[name](fields or {}))
@@ -318,7 +340,7 @@ def _pattern(path: str) -> str:
     return re.sub(r"{\w+}", "([^/]*)", path.replace(".", r"\.").replace("/{key}", "/?(.*)"))
 
 
-async def _served(serve: Serve, request: Request) -> Reply:
+async def _served(serve: Serve, request: Inputs) -> Reply:
     """Runs a handler, and converts its errors to JSON responses."""
     try:
         return await serve(request)
@@ -333,6 +355,26 @@ async def _served(serve: Serve, request: Request) -> Reply:
         return tell(400, str(error))
 
 
+async def _invoke_once(source: Source, target: ActorRef, message: InvocationRequest, request: Inputs) -> Any:
+    """Makes a call under the request's idempotency key. A stateless actor, which cannot store one, gets none."""
+    operation_id = request.operation_id()
+    if operation_id and not source.is_stateless(target):
+        message.metadata[OPERATION_METADATA] = operation_id
+        try:
+            return await source.unary("Actors.Invoke", message, None)
+        except InvalidRequest as error:
+            if error.outcome != "not_applied" or _KEEPS_NO_IDS not in str(error):
+                raise
+        del message.metadata[OPERATION_METADATA]
+    request.is_key_used = False
+    return await source.unary("Actors.Invoke", message, None)
+
+
+def _no_state(system: str, key: str) -> str:
+    name, template = split_entry_key(key)
+    return f"no state under {system}/{name}" + (f" ({template})" if template else "")
+
+
 async def _told_of(unary: Unary, name: tuple[str, str, str], asked: Awaitable[T]) -> T:
     """Awaits a node's response about the entry `name`, which is a system, a key and a type.
 
@@ -343,30 +385,11 @@ async def _told_of(unary: Unary, name: tuple[str, str, str], asked: Awaitable[T]
         return await asked
     except InvalidRequest:
         if await StateClient(unary).get(*name) is None:
-            raise Unusable(404, f"no state under {name[0]}/{name[1]}") from None
+            raise Unusable(404, _no_state(*name[:2])) from None
         raise
 
 
-async def _read(request: Request) -> Any:
-    """Parses the JSON body. Returns None if it is empty.
-
-    The JSON content type is required, because a page of another site can send a form or plain text without a CORS
-    preflight, but not JSON.
-
-    Raises:
-        Unusable: the content type or the body is not JSON.
-    """
-    content_type = request.headers.get("Content-Type", "").partition(";")[0].strip().lower()
-    if content_type != "application/json":
-        raise Unusable(415, f"content type application/json expected, got {content_type[:64]!r}")
-    body = await request.read()
-    try:
-        return json.loads(body) if body.strip() else None
-    except (ValueError, RecursionError) as error:
-        raise Unusable(400, f"JSON expected: {error!s:.128}") from None
-
-
-def _operation(asked: dict[str, Any]) -> Operation:
+def _operation(asked: Mapping[str, Any]) -> Operation:
     arguments = asked.get("arguments", [])
     # A misspelt key such as `args` would increment a counter by one, and a string would be split into letters.
     if not isinstance(arguments, list) or ("arguments" not in asked and len(asked) > 1):

@@ -26,6 +26,7 @@ from crdtmesh.sdk.client.watch import WatchEvent
 from crdtmesh.sdk.entries.json_values import plain_json
 from crdtmesh.sdk.errors import CallError, InvalidRequest
 from crdtmesh.sdk.state import StateClient
+from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.ui import views
 
@@ -53,10 +54,12 @@ class Source:
     Attributes:
         unary: calls one of its gRPC methods.
         watch: watches its state.
+        is_stateless: whether an actor is known to have no state. Only the node of this process can say so.
     """
 
     unary: Unary
     watch: Watch
+    is_stateless: Callable[[ActorRef], bool] = lambda _: False
 
 
 Queue = asyncio.Queue[tuple[str, dict[str, Any], str]]

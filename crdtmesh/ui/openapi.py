@@ -6,6 +6,13 @@ method](grpc.md). If one of your own services declares the same path, that servi
 Names are percent-encoded as usual. Slashes in a key need no encoding, and `?key=` accepts any key. An error is
 `{"error": {"code", "message", "outcome"}}`, with the same codes as on other endpoints, or `not_found` (404) if the
 path, node or entry does not exist.
+
+A call or an update with the header `Idempotency-Key` can be retried safely. The key is its operation id, with the [same
+guarantees](../guides/errors.md#idempotent-retries); a key of more than 128 characters is hashed. A call passes its
+header `traceparent` on.
+
+The response header `Crdtmesh-Ignored` names the parameters and fields that the request has, but that had no effect. It
+also names `Idempotency-Key` if the actor is stateless, because a retry then runs again. The node logs each name once.
 """
 
 from __future__ import annotations
@@ -18,6 +25,7 @@ from crdtmesh.sdk.actors.json_schema import Definitions
 from crdtmesh.sdk.client.cluster import ActorInfo, Explanation, Member, NodeStatus, OpenCall
 from crdtmesh.sdk.client.kept_calls import KeptCall
 from crdtmesh.ui import views
+from crdtmesh.ui.inputs import KEY_HEADER
 from crdtmesh.version import __version__
 
 Schema: TypeAlias = dict[str, Any]
@@ -115,6 +123,10 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "offset": {**_INTEGER, "minimum": 0, "description": "the number of matching rows to skip"},
     "batch": {**_TEXT, "description": "if present, queued events are sent as one message: [[name, content], ...]"},
 }
+_HEADERS: Final[Mapping[str, Schema]] = {
+    KEY_HEADER: {**_TEXT, "description": "a header: a retry with the same key is not applied again"},
+    "traceparent": {**_TEXT, "description": "a header: the caller's W3C trace context"},
+}
 
 
 def document(actors: Iterable[ActorInfo]) -> Schema:
@@ -154,25 +166,37 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
         "events": _events(),
         "openapi.json": _get("This document", {"type": "object"}),
         "state/{system}": _get(
-            "Entries, in pages", _object(entries=_list(_ENTRY), next=_TEXT), "prefix", "after", "limit", "read"
+            "Entries, in pages",
+            _object(entries=_list(_ENTRY), next=_TEXT),
+            "prefix",
+            "parent",
+            "after",
+            "limit",
+            "read",
         ),
         "state/{system}/{key}": {
-            **_get("An entry", _ENTRY, "key", "type", "read"),
+            **_get("An entry", _ENTRY, "key", "parent", "type", "read"),
             "post": _operation(
-                "Applies operations to an entry", _object(is_changed=_FLAG, value={}), ("key",), _UPDATE
+                "Applies operations to an entry",
+                _object(is_changed=_FLAG, value={}),
+                ("key", "parent", KEY_HEADER),
+                _UPDATE,
             ),
-            "delete": _operation("Removes an entry", _object(is_found=_FLAG), ("key", "type", "write")),
+            "delete": _operation("Removes an entry", _object(is_found=_FLAG), ("key", "parent", "type", "write")),
         },
-        "explain/{system}/{key}": _get("The writers of an entry", definitions.of(Explanation), "key", "type", "peer"),
+        "explain/{system}/{key}": _get(
+            "The writers of an entry", definitions.of(Explanation), "key", "parent", "type", "peer"
+        ),
         "changes/{system}/{key}": _get(
             "Recent changes of an entry; a node keeps up to 8 MiB of changes for all entries together",
             {**_object(changes=_list(_CHANGE)), "properties": {"changes": _list(_CHANGE), "revisions": _REVISION}},
             "key",
+            "parent",
             "type",
             "limit",
         ),
         "actors/{system}/{actor}/{action}": {
-            "post": _operation("Calls an action", _object(answer={}), ("parent",), {}),
+            "post": _operation("Calls an action", _object(answer={}), ("parent", *_HEADERS), {}),
         },
     }
     for path, operations in paths.items():
@@ -199,7 +223,7 @@ def _get(summary: str, answer: Schema, *queries: str) -> Schema:
 def _operation(summary: str, answer: Schema, queries: Iterable[str] = (), body: Schema | None = None) -> Schema:
     operation: Schema = {
         "summary": summary,
-        "parameters": [{"name": name, "in": "query", "schema": _QUERIES[name]} for name in (*queries, "node")],
+        "parameters": [_parameter(name) for name in (*queries, "node")],
         "responses": {
             "200": {"description": "done", "content": {_JSON: {"schema": answer}}},
             "default": {
@@ -209,6 +233,12 @@ def _operation(summary: str, answer: Schema, queries: Iterable[str] = (), body: 
         },
     }
     return operation if body is None else operation | {"requestBody": {"content": {_JSON: {"schema": body}}}}
+
+
+def _parameter(name: str) -> Schema:
+    if name in _HEADERS:
+        return {"name": name, "in": "header", "schema": _HEADERS[name]}
+    return {"name": name, "in": "query", "schema": _QUERIES[name]}
 
 
 def _events() -> Schema:
@@ -232,7 +262,7 @@ def _actions(actor: ActorInfo, schemas: dict[str, Schema]) -> dict[str, Schema]:
             return moved
 
         summary = told["summary"] or f"Calls {action} of {actor.name}"
-        operation = _operation(summary, _object(answer=placed(told["answer"])), (), placed(told["argument"]))
+        operation = _operation(summary, _object(answer=placed(told["answer"])), _HEADERS, placed(told["argument"]))
         paths[f"actors/{'/'.join(names)}"] = {"post": operation}
     return paths
 

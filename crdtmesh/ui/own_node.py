@@ -14,6 +14,9 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from crdtmesh.edge.grpc_api.server import Service
 from crdtmesh.edge.http_api.routes import Route
+from crdtmesh.runtime.address import ActorAddress, declared_as
+from crdtmesh.runtime.definition import StateKind
+from crdtmesh.runtime.registry.instances import Instances
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.watch import WatchEvent
@@ -26,7 +29,8 @@ TIMEOUT_S: Final = 10.0
 class OwnPage:
     """The routes under `/mesh/` for one node, and the redirect from `/`."""
 
-    def __init__(self, name: str, services: Iterable[Service]) -> None:
+    def __init__(self, name: str, services: Iterable[Service], instances: Instances) -> None:
+        self._instances = instances
         self._name = name
         self._methods = _Methods()
         for service in services:
@@ -41,8 +45,13 @@ class OwnPage:
         from crdtmesh.ui.api import MeshApi
         from crdtmesh.ui.feed import Feed, Source
 
-        sources = {self._name: Source(self._unary, self._watch)}
+        sources = {self._name: Source(self._unary, self._watch, self._is_stateless)}
         return MeshApi(sources, Feed(sources))
+
+    def _is_stateless(self, actor: tuple[str, str, str]) -> bool:
+        instances = self._instances
+        declared = instances.described(declared_as(instances.aliases.actor(ActorAddress(*actor))))
+        return declared is not None and declared.state is StateKind.NONE
 
     async def _unary(
         self, method: str, request: Any, timeout: float | None = None, *, metadata: Sequence[tuple[str, str]] = ()

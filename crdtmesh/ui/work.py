@@ -45,7 +45,7 @@ async def retry(unary: Unary, body: Any) -> dict[str, Any]:
     Raises:
         Unusable: the body is not `{"ids": [...]}`.
     """
-    ids = body.get("ids") if isinstance(body, dict) else None
+    ids = body.get("ids") if isinstance(body, Mapping) else None
     if not isinstance(ids, list) or not all(isinstance(each, str) for each in ids):
         raise Unusable(400, '{"ids": ["ID", ...]} expected')
     response = await unary("Actors.RetryCalls", kept_calls_pb2.KeptCallIds(ids=ids), None)

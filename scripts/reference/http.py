@@ -31,7 +31,7 @@ def http() -> str:
     return "\n".join(
         (
             f"{about}\n",
-            table(("request", "parameters of the query", "does"), rows),
+            table(("request", "parameters", "does"), rows),
             "## Parameters\n",
             table(("name", "means"), ((f"`{name}`", text) for name, text in meanings.items() if text)),
             "## Fields\n",
