@@ -6,8 +6,8 @@ stock of 10 and stops. Without the transfer, the other nodes read 10 but reject 
 
 If every node did that, the last node to stop in the evening would hold all rights, and the others could sell nothing
 without it in the morning. A voter therefore keeps its rights if the voters that are off could form a majority. Every
-majority then has a node that kept its rights. A voter that does transfer them evens out the other voters' shares,
-because any of them may be the one that stays off.
+majority then has a node that kept its rights. A node that does transfer them evens out the shares of all running
+voters, including those that have never sold, because any of them may be the one that stays off.
 """
 
 import asyncio
@@ -60,7 +60,7 @@ async def transfer_rights(engine: Engine, peers: Collection[str], *, wall_ms: in
         return 0
     try:
         async with asyncio.timeout(TRANSFER_TIMEOUT_S):
-            listed = engine.replica.voter_list().voters if will_return else ()
+            listed = engine.replica.voter_list().voters
             # The voters are asked, because gossip lags. Of two that stop at once, at least one finds the other silent.
             voters = await replica_ids_of(engine, [peer for peer in peers if peer in listed])
             if will_return and _is_majority_off(engine, voters):
@@ -92,20 +92,22 @@ async def replica_ids_of(engine: Engine, peers: Sequence[str]) -> dict[str, str]
 async def _transfer_all(
     engine: Engine, peers: Iterable[str], voters: Mapping[str, str], counters: Sequence[EntryKey], wall_ms: int
 ) -> list[str]:
-    """Transfers each counter's rights to the `voters` that hold some, or else to the first peer that responds.
+    """Spreads each counter's rights over the `voters`. Without any, the first peer that responds gets them.
 
     Returns the receivers if all of them confirm.
     """
-    first = await first_answer(engine, peers, counters[0])
-    if first is None:
-        return []
-    first_peer, first_id = first
-    names = {bytes.fromhex(run): voter for voter, run in voters.items()} | {first_id: first_peer}
+    names = {bytes.fromhex(run): voter for voter, run in voters.items()}
+    if not names:
+        first = await first_answer(engine, peers, counters[0])
+        if first is None:
+            return []
+        first_peer, first_id = first
+        names[first_id] = first_peer
     heirs: set[str] = set()
     for number, counter in enumerate(counters, 1):
         rights = rights_in(engine.replica, counter)
-        shares = {run: rights[run] for run, name in names.items() if name in voters and rights.get(run, 0) > 0}
-        amounts = _even_out(shares or {first_id: 0}, own_rights(engine.replica, counter))
+        shares = {run: max(0, rights.get(run, 0)) for run in names}
+        amounts = _even_out(shares, own_rights(engine.replica, counter))
         _transfer(engine, counter, amounts, wall_ms)
         heirs.update(names[run] for run in amounts)
         if number % AT_ONCE == 0:

@@ -112,6 +112,7 @@ async def test_rights_stay_where_they_are_without_an_heir(caplog: pytest.LogCapt
     change(alone, KEY, "decrement", 10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("stopped", "will_return", "kept"),
     [((), True, 0), (("b",), True, 10), (("b",), False, 0)],
@@ -120,7 +121,7 @@ async def test_rights_stay_where_they_are_without_an_heir(caplog: pytest.LogCapt
 async def test_voter_keeps_its_rights_if_the_voters_that_are_off_could_form_a_majority(
     monkeypatch: pytest.MonkeyPatch, stopped: tuple[str, ...], will_return: bool, kept: int
 ) -> None:
-    monkeypatch.setattr(counter_rights, "_ASK_TIMEOUT_NS", 50_000_000 if kept else 30_000_000_000)
+    monkeypatch.setattr(counter_rights, "_ASK_TIMEOUT_NS", 500_000_000 if stopped else 30_000_000_000)
     three = engines("a", "b", "c")
     voters = [Operation("add", (name,)) for name in three]
     three["a"].replica.update(voters_key(MESH_SYSTEM), voters, ticket=None, wall_ms=1_000)
@@ -147,10 +148,11 @@ async def test_stopping_node_scans_its_counters_in_bounded_steps(monkeypatch: py
 
 @pytest.mark.parametrize(
     ("before", "after"),
-    [((43, 22, 22), (0, 43, 44)), ((20, 50, 15), (0, 50, 35)), ((20, 0, 15), (0, 0, 35)), ((20, 0, 0), (0, 20, 0))],
+    [((43, 22, 22), (0, 43, 44)), ((20, 50, 15), (0, 50, 35)), ((20, 0, 15), (0, 18, 17)), ((20, 0, 0), (0, 10, 10))],
     ids=["equal shares", "unequal shares", "one peer sells", "no peer sells"],
 )
-async def test_stopping_voter_evens_out_the_shares_of_the_voters_that_sell(before, after) -> None:
+@pytest.mark.parametrize("will_return", [True, False])
+async def test_stopping_node_evens_out_the_shares_of_all_running_voters(before, after, will_return: bool) -> None:
     three = engines("a", "b", "c")
     voters = [Operation("add", (name,)) for name in three]
     three["a"].replica.update(voters_key(MESH_SYSTEM), voters, ticket=None, wall_ms=1_000)
@@ -159,6 +161,6 @@ async def test_stopping_voter_evens_out_the_shares_of_the_voters_that_sell(befor
         transfer = Operation("transfer", (three[name].replica.replica_id.hex(), amount))
         three["a"].replica.update(KEY, [transfer], ticket=None, wall_ms=1_000)
 
-    assert 1 == await counter_rights.transfer_rights(three["a"], ["b", "c"], wall_ms=1_000, will_return=True)
+    assert 1 == await counter_rights.transfer_rights(three["a"], ["b", "c"], wall_ms=1_000, will_return=will_return)
 
     assert after == tuple(own_rights(engine.replica, KEY) for engine in three.values())
