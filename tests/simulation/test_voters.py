@@ -109,7 +109,7 @@ def test_restarts_switch_the_limit_on_and_off_in_a_running_mesh() -> None:
         restart("n1", 3)
         wait_for(run, lambda: 3 == len(voters_of(run)))
         assert list(voters_of(run)) == run.cluster.nodes["n3"].replica.voters(SYSTEM)
-        assert [] == [*run.cluster.nodes["n3"].chooser.hints(), *run.cluster.nodes["n3"].chooser.warnings()]
+        assert [] == list(run.cluster.nodes["n3"].chooser.warnings())
 
         other = restart("n2", 4)
         run.advance(2)
@@ -122,6 +122,18 @@ def test_restarts_switch_the_limit_on_and_off_in_a_running_mesh() -> None:
         restart("n2", 0)
         wait_for(run, lambda: 6 == len(voters_of(run)))
         assert [] == run.cluster.breakages
+
+
+@pytest.mark.parametrize(
+    ("voters_max", "preferred", "remedies"),
+    [(3, 0, ["remove voters_max"]), (3, 1, ["set voters_max = 1"]), (3, 2, []), (1, 1, []), (5, 0, [])],
+)
+def test_status_has_a_hint_if_votes_can_move_and_the_preferred_nodes_are_no_majority(
+    voters_max: int, preferred: int, remedies: list[str]
+) -> None:
+    with open_mesh(voters_max=voters_max, preferred=preferred) as run:
+        run.start()
+        assert remedies == [hint.rpartition(", or ")[2] for hint in run.cluster.nodes["n1"].chooser.hints()]
 
 
 @pytest.mark.parametrize("seed", [300754, 303049], ids=["voters", "non-voters"])

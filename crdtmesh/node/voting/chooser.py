@@ -126,12 +126,23 @@ class Chooser:
             yield Condition.VOTERS_MAX_BELOW_EXPECTED.says(limit=limit, expected=own.expected_nodes)
 
     def hints(self) -> Iterator[str]:
-        """Yields a recommendation of the setting if the mesh has many voters."""
+        """Yields advice if the mesh has many voters, or too few preferred nodes for a majority of `voters_max`."""
         count = len(self._voters.of(MESH_SYSTEM))
-        if count > _HINT_ABOVE and not (self._own.voters_max or self._candidates.limit):
+        limit, members = self._candidates.limit, self._candidates.by_name
+        if count > _HINT_ABOVE and not (self._own.voters_max or limit):
             yield (
-                f"{count} nodes vote, so {count // 2 + 1} must be running for a majority; with voters_max = "
-                f"{_HINT_ABOVE}, the cluster moves its votes to the nodes that are running, and sends fewer messages"
+                f"{count} nodes vote, so {count // 2 + 1} must be running for a majority. If {_HINT_ABOVE // 2 + 1} "
+                f"machines are always on, set voter_preferred on them and voters_max = {_HINT_ABOVE} on all nodes: "
+                "those machines are then a majority, and the cluster sends fewer messages"
+            )
+        preferred = sum(each.rank is Rank.PREFERRED for each in members.values())
+        majority = limit // 2 + 1
+        if 0 < limit < len(members) and preferred < majority:
+            remedy = f"set voters_max = {2 * preferred - 1}" if preferred else "remove voters_max"
+            yield (
+                f"a majority of voters_max = {limit} is {majority}, but voter_preferred is set on {preferred} of the "
+                "running nodes. After machines are switched off, a majority needs those that stopped last. Set "
+                f"voter_preferred on machines that are always on, or {remedy}"
             )
 
     # --- deciding
