@@ -10,6 +10,8 @@ rules are:
 - *All members* confirm, including non-voters, because any of them may have the newest total.
 - *Lag.* A run is folded only `LAG_STARTS` starts after it ended. A snapshot of a running node looks like a power cut,
   and the original may still return with a newer total.
+- *Seals first.* A run is folded only after all members have its seal. The heir claims the run again as settled, and a
+  member confirms that only with the seal. Otherwise a member could admit the original, and then receive the fold.
 - *No unsent folds.* A node with other members folds only while it has a link, and not if it lacks a fold that a recent
   predecessor has recorded. Otherwise the original and its snapshot could both fold an old run.
 
@@ -295,7 +297,7 @@ class Succession:
         if stored is None and not ended and not self._earlier:
             return
         own = stored or self._empty_claim()
-        if stored is None or ended:
+        if stored is None or ended or any(run in self.ledger.seals for run in own.recent):
             self._seal_unlagged(ended, claims, confirmations)
             own = self._extended(own, ended, claims, confirmations)
         for each in ended:
@@ -314,7 +316,7 @@ class Succession:
         self._permit()
 
     def _inherit(self, own: Claim, runs: frozenset[bytes], *, is_early: bool) -> None:
-        """Seals the uncontested runs of a confirmed claim that are beyond the lag, and makes them foldable."""
+        """Seals the uncontested runs of a confirmed claim that are beyond the lag. Settled runs become foldable."""
         ledger = self.ledger
         adopted = set(self._within_lag(own.recent)).difference(self._earlier)
         self._recent = runs.intersection([*self._within_lag(self._earlier), *adopted])
@@ -325,7 +327,9 @@ class Succession:
         # A peer that was linked but has not joined may have a newer total. It may never return, so the wait is limited.
         if not self._quorum.recovery.unlisted or len(due) >= self._lag:
             self._seal(due)
-        self._foldable = frozenset() if self._lacks_a_fold() else frozenset([run for run in old if run in ledger.seals])
+        known_to_all = old if self._is_alone() else old.intersection(own.settled)
+        sealed = frozenset([run for run in known_to_all if run in ledger.seals])
+        self._foldable = frozenset() if self._lacks_a_fold() else sealed
         self.is_confirmed = True
 
     def _within_lag(self, runs: Sequence[bytes]) -> Sequence[bytes]:
@@ -340,6 +344,7 @@ class Succession:
         if runs:
             self._write(self.ledger.open_page(), [sealing(run, self.systems) for run in runs])
             self.ledger.refresh()
+            self.wake()  # to claim them as settled
 
     def _seal_unlagged(
         self, ended: Collection[Claim], claims: Mapping[bytes, Claim], confirmations: _Confirmations
@@ -392,12 +397,19 @@ class Succession:
         for _ in range(min(len(pending), _DIGESTS_PER_CHECK_MAX)):
             self._digests_computed += 1  # rotates, so that claims which never match do not starve the others
             claim = pending[self._digests_computed % len(pending)]
-            if claim.digest == records.digest_of(claim, claims, members, self.systems):
+            if claim.digest == records.digest_of(claim, claims, members, self.systems) and self._has_seals(claim, claims):
                 digests.append(claim.digest)
         self._is_waiting |= len(digests) < len(others)
         if not set(digests).issubset(before):
             former = [Operation("remove", (name,)) for name in confirmations if name not in members]
             self._write(CONFIRMATIONS_KEY, [Operation("put", (node, b"".join(digests))), *former])
+
+    def _has_seals(self, claim: Claim, claims: Mapping[bytes, Claim]) -> bool:
+        """Returns whether this node has the seals of the runs that a claim's heir may fold."""
+        if LAGGING not in claim.settled:
+            return True  # version 0.3.0 seals nothing
+        foldable = records.uncontested(claim, claims).intersection(claim.settled)
+        return all(run in self.ledger.seals for run in foldable if run != LAGGING)
 
     def _empty_claim(self) -> Claim:
         return Claim(self.systems.clock.replica_id, self.node, (LAGGING,), (), self._kernel.wall_ms, b"")

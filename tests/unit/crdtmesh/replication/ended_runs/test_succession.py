@@ -115,7 +115,7 @@ def aged_mesh(starts: int, members: str = "ab") -> RestartingMesh:
     for _ in range(starts):
         mesh.start("a")
         mesh.link("a")
-        mesh.wait(100, 200, 200)
+        mesh.wait(*[100, 200, 200] * 2)  # the members confirm the claim, and then the seals
         mesh.update("a", STOCK, increment())
         mesh.drain()
     return mesh
