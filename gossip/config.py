@@ -83,6 +83,12 @@ class SwimConfig:
     """The suspicion timeout in probe intervals, once other members confirm it. Scaled by log10 of the cluster size."""
     suspicion_max_multiplier: int = 6
     """Factor by which the suspicion timeout is longer if no other member confirms the suspicion."""
+    refutation_grace_s: float = 0.0
+    """How long a member must have been suspect here before another node's dead claim is believed.
+
+    A node that returns from a short partition declares healthy members dead, whose suspicion nobody else has received.
+    The grace lets them refute that. With 0, as in memberlist, the claim is believed at once.
+    """
     local_health_max: int = 8
     """Exclusive upper bound of the local health score. A probe round waits score + 1 intervals for an ack."""
 
@@ -151,7 +157,7 @@ class SwimConfig:
             _require(self, name, above=0)
         for name in ("push_pull_interval_s", "reconnect_interval_s", "reconnect_timeout_s", "gossip_to_the_dead_s"):
             _require(self, name, at_least=0)
-        for name in ("indirect_probes", "gossip_nodes"):
+        for name in ("indirect_probes", "gossip_nodes", "refutation_grace_s"):
             _require(self, name, at_least=0)
         for name in (
             "retransmit_multiplier",

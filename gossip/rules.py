@@ -158,6 +158,10 @@ class Rules:
         transition = TRANSITIONS.get((known.state, kind))
         if transition is None:
             return
+        if kind is Claim.DEAD and claim.accuser != self._name and self._kernel.now_ns < self._grace_end_ns(known):
+            self.on_accusation(Suspect(claim.incarnation, claim.node, claim.accuser), source)
+            self._timers.arm_by((TimerKind.SUSPICION, known.name), self._grace_end_ns(known))
+            return
         if kind is Claim.SUSPECT and known.name in self._suspicions:
             self._confirm(known, claim)
             return
@@ -166,6 +170,12 @@ class Rules:
         if kind is Claim.SUSPECT:
             self._start_suspicion(new, claim.accuser)
         self._disseminator.spread(claim)
+
+    def _grace_end_ns(self, member: Member) -> int:
+        """Returns until when a member may refute another node's claim that it is dead."""
+        suspicion = self._suspicions.get(member.name)
+        since_ns = self._kernel.now_ns if suspicion is None else suspicion.started_ns
+        return since_ns + to_ns(self._config.refutation_grace_s)
 
     def _set(self, new: Member, old: Member | None, change: MemberChange | None) -> None:
         """Stores another node's new entry, cancels any running suspicion of it, and emits the change."""

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from crdtmesh.common.durations import SYNC_MS
+from crdtmesh.node.members.membership import REFUTATION_GRACE_S
 from crdtmesh.persistence.errors import StorageError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.key_rules import KeyRules
@@ -105,7 +106,7 @@ class Cluster:
         self.workload = plan.workload
         self.workloads: list[Workload] = []
         self.readers: Sequence[Reader] = ()
-        self.swim_config = SwimConfig()
+        self.swim_config = SwimConfig(refutation_grace_s=REFUTATION_GRACE_S)
         self.runtime_options = RuntimeOptions(mailbox_max=plan.mailbox_max, window_max=plan.window_max)
         self.replication_options = plan.replication
         self._rules = KeyRules(plan.replication.durability_rules)

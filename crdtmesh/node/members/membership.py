@@ -48,6 +48,9 @@ ADDRESS_CHECK_S: Final = 1.0
 # Interval at which it checks whether it counts toward quorum and which certificates expire, and retries mDNS.
 OWN_CHECK_S: Final = 5.0
 
+# Ten rounds of gossip, and less than the shortest suspicion, so that a real death is not noticed any later.
+REFUTATION_GRACE_S: Final = 2.0
+
 # Limit on the failed joins that wait for `take_failed_joins`. Discovery offers at most this many addresses.
 _FAILED_JOINS_MAX: Final = 256
 
@@ -494,6 +497,7 @@ def _agent_config(
             # The label is authenticated with each packet, so two clusters that share a key by mistake don't merge.
             swim=dataclasses.replace(
                 timing,
+                refutation_grace_s=REFUTATION_GRACE_S,
                 keyring=keyring,
                 label=_label(config) if keyring is not None else "",
                 networks_allowed=config.gossip_allow,

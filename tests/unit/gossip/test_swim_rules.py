@@ -236,6 +236,26 @@ def test_single_accuser_needs_the_full_suspicion_timeout() -> None:
     assert MemberState.SUSPECT is node.peer_state
 
 
+@pytest.mark.parametrize(("refutes", "state"), [(True, MemberState.ALIVE), (False, MemberState.DEAD)])
+def test_member_can_refute_a_dead_claim_within_the_grace(refutes: bool, state: MemberState) -> None:
+    node = Node(replace(LAN, refutation_grace_s=0.5))
+    node.feed(Dead(5, PEER, ACCUSER))
+    node.advance(0.4)
+    assert MemberState.SUSPECT is node.peer_state
+
+    if refutes:
+        node.feed(alive(6))
+    node.advance(0.2)
+    assert state is node.peer_state
+
+
+def test_grace_does_not_delay_the_death_of_a_member_that_was_suspect_already() -> None:
+    node = Node(replace(LAN, refutation_grace_s=0.5), peer_state=MemberState.SUSPECT)
+    node.advance(0.6)
+    node.feed(Dead(5, PEER, ACCUSER))
+    assert MemberState.DEAD is node.peer_state
+
+
 # --- claims about this node
 
 
