@@ -135,7 +135,8 @@ class Turns:
         is_plain = turn.kind is TurnKind.HANDLER and not (turn.operation_id or turn.is_one_way or turn.is_existing_only)
         is_starting = activation.needs_init or activation.deferred_init is not None
         is_special = activation.resolves or activation.runs_concurrently or is_starting
-        if mailbox or not is_plain or is_special or not self._has_capacity(activation, now_ns):
+        is_late = turn.deadline_ns <= now_ns  # it is routed again after a stall, and `pump` fails it
+        if mailbox or not is_plain or is_special or is_late or not self._has_capacity(activation, now_ns):
             mailbox.append(turn)
             self.pump(activation, now_ns=now_ns)
         elif activation.key is None or self._prepare(activation, turn):
@@ -419,7 +420,7 @@ class Turns:
             timeout_ns = self._one_way_ns if turn.is_one_way else turn.timeout_ms * MS_NS
             turn.deadline_ns = now_ns + timeout_ns * len(activation.in_flight)
             self.deadlines.add(turn.deadline_ns, turn.number)
-        out.timeouts_ms.append((turn.deadline_ns - now_ns) // MS_NS or 1)
+        out.timeouts_ms.append(max(1, (turn.deadline_ns - now_ns) // MS_NS))
         if extra is not None:
             out.extras.append((turn.number, extra))
         if activation.key is None and not host.keeps_state:
