@@ -34,7 +34,7 @@ def restart(mesh: RestartingMesh, times: int = 1, *, counts: bool = True, links:
         mesh.start("a")
         if links:
             mesh.link("a")
-        mesh.wait(100, 1_000, 1_000)
+        mesh.wait(*[100, 1_000, 1_000] * 2)  # the members confirm the claim, and then the seals
         if counts:
             mesh.update("a", STOCK, increment())
         mesh.drain()
