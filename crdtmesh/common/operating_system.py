@@ -46,6 +46,16 @@ _KEEPALIVE_PROBES: Final = 4
 _IP_FREEBIND: Final = 15
 
 
+def uptime_ns() -> int:
+    """Returns a monotonic time that, unlike `time.monotonic_ns`, advances while the machine is suspended."""
+    if sys.platform == "linux":
+        return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+    elif sys.platform == "darwin":  # noqa: RET505 - mypy checks only the branch of its platform
+        return time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW)
+    else:
+        return time.monotonic_ns()
+
+
 def require_unix(feature: str) -> None:
     """Refuses a feature that needs a node, or a node's files, on this machine if it runs Windows.
 

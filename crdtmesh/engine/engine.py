@@ -30,6 +30,7 @@ from crdtmesh.engine.ports import CallerSink, Counters, Hooks, HostSink, Subscri
 from crdtmesh.engine.replica_requests import ReplicaRequests
 from crdtmesh.engine.reports import Reports
 from crdtmesh.engine.sinks import Sinks
+from crdtmesh.engine.sleep_watch import SleepWatch
 from crdtmesh.engine.timer import DeadlineTimer
 from crdtmesh.engine.watch_streams import WatchStreams
 from crdtmesh.links.frames import Channel
@@ -135,6 +136,7 @@ class Engine:
         self._is_awake = self._is_closed = self._is_dispatching = False
         self._timer = DeadlineTimer(self._loop, self.wake)
         self._batching_timer: asyncio.TimerHandle | None = None
+        self._sleep: SleepWatch | None = None
         self.single_calls = 0
         self.ignores_replication = False
         self.caller_names = CallerNames()
@@ -156,6 +158,7 @@ class Engine:
         Send commands through this method. Use `engine.runtime` directly only for reads.
         """
         self.wake()
+        self._check_sleep()
         now_ns = self._clock_ns()
         self.replica.at(now_ns)
         runtime = self.runtime.at(now_ns, self._wall_ms())
@@ -170,7 +173,20 @@ class Engine:
 
         Use this time to compute the due time of a delayed call, because the same clock decides when the call runs.
         """
+        self._check_sleep()
         return self.replica.lease.clock.median_ms(self._clock_ns(), self._wall_ms())
+
+    def watch_sleep(self, uptime_ns: Callable[[], int]) -> None:
+        """Makes the node catch up after each sleep. `uptime_ns` is a monotonic clock that runs during a suspend."""
+        self._sleep = SleepWatch(clock_ns=self._clock_ns, uptime_ns=uptime_ns, on_wake=self._slept)
+
+    def _check_sleep(self) -> None:
+        if self._sleep is not None:
+            self._sleep.check()
+
+    def _slept(self, suspended_ns: int) -> None:
+        self.runtime.at(self._clock_ns(), self._wall_ms()).slept(suspended_ns)
+        self.wake()
 
     # --- callers and hosts
 
@@ -276,6 +292,7 @@ class Engine:
         if channel is Channel.INVOKE:
             self.woken().peer_message(peer, payload)
         elif not self.ignores_replication:
+            self._check_sleep()
             self.replica.receive(payload, peer, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
             self.wake()
 
@@ -411,6 +428,8 @@ class Engine:
         self._is_awake = self._is_closed = True
         self._worker.shutdown(wait=False, cancel_futures=True)
         self._timer.cancel()
+        if self._sleep is not None:
+            self._sleep.close()
         if self._batching_timer is not None:
             self._batching_timer.cancel()
 
@@ -437,6 +456,7 @@ class Engine:
             self.persisted(seq, None)
 
     def _work(self) -> None:
+        self._check_sleep()
         self._collect_commits()
         self._is_awake = False
         self.counters.turns += 1

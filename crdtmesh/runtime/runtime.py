@@ -709,6 +709,10 @@ class Runtime:
         if activation is not None and state_access.loaded(activation, ballot, now_ns=self._kernel.now_ns):
             self._lifecycle.loaded(activation, problem, now_ns=self._kernel.now_ns)
 
+    def slept(self, suspended_ns: int) -> None:
+        """Handles the end of a sleep, during which the monotonic clock stood still for `suspended_ns`."""
+        self._kernel.slept(suspended_ns)
+
     def prepare_to_join(self) -> None:
         """Prepares this node to leave its single-node mesh and join another mesh, which may have other states.
 

@@ -172,6 +172,14 @@ class Lease:
             self._lost_ns = self._unlinked_ns = self._kernel.now_ns
             self._needed_round = self.begin_catch_up()
 
+    def slept(self, suspended_ns: int, *, now_ns: int) -> None:
+        """Discards the voters' answers, which seem recent if the monotonic clock stood still for `suspended_ns`."""
+        self._kernel.now_ns = now_ns
+        self._requests.clear()
+        self._answered.clear()
+        self.clock.advance(suspended_ns)
+        self._count_answers()
+
     def begin_catch_up(self) -> int:
         """Starts to fetch the events that the linked peers have now. Returns the round to pass to `has_caught_up`.
 

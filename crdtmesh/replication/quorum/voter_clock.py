@@ -40,6 +40,14 @@ class VoterClock:
         self._readings[voter] = wall_ms - now_ns // _MS_NS, now_ns
         self._until_ns = now_ns + READING_NS
 
+    def advance(self, suspended_ns: int) -> None:
+        """Advances all readings by a time in which this node's monotonic clock stood still."""
+        step_ms = suspended_ns // _MS_NS
+        self._readings = {voter: (offset + step_ms, at_ns) for voter, (offset, at_ns) in self._readings.items()}
+        self._offsets = [offset + step_ms for offset in self._offsets]
+        if self._previous is not None:
+            self._previous += step_ms
+
     def follow(self, voters: Collection[str], *, is_voter: bool, now_ns: int) -> None:
         """Drops expired readings and the readings of former voters. The median then uses all remaining readings."""
         self._is_voter = is_voter

@@ -109,7 +109,7 @@ class Kernel:
         self.unreadable: Final = UnreadableWork()
         self.diverged: Final = DivergedCalls()
         self.crashes: Final = CrashBlame()
-        self._started_ns: Final = now_ns
+        self._awake_since_ns = now_ns
         self.takes_tasks = True
         self.earlier_runs: set[bytes] = set()
         self.lease: Final = LeaseView(replica.lease, placement.node, lambda: self.now_ns)
@@ -122,13 +122,18 @@ class Kernel:
 
     @property
     def is_uninformed(self) -> bool:
-        """Whether a majority may have acted while this node was down, and this node has not caught up with it."""
+        """Whether a majority may have acted while this node was down or asleep, and this node has not caught up."""
         return not (self.lease.has_been_current or self.lease.is_current or self.lease.is_indispensable)
 
     def came_due_unseen(self, due_ms: int) -> bool:
-        """Whether a delayed task came due before this node started, so that a majority may have run it unnoticed."""
-        started_ms = self.agreed_ms - (self.now_ns - self._started_ns) // 1_000_000
-        return 0 < due_ms <= started_ms and self.is_uninformed
+        """Whether a delayed task came due before this node started or woke, so that a majority may have run it."""
+        awake_since_ms = self.agreed_ms - (self.now_ns - self._awake_since_ns) // 1_000_000
+        return 0 < due_ms <= awake_since_ms and self.is_uninformed
+
+    def slept(self, suspended_ns: int) -> None:
+        """Makes the shared tasks that came due during a sleep wait for a majority, as they do after a start."""
+        self._awake_since_ns = self.now_ns
+        self.lease.slept(suspended_ns)
 
     def awaits_rights(self, address: ActorAddress) -> bool:
         """Whether an actor's state is a bounded counter whose share this node has yet to reclaim after a restart."""

@@ -25,7 +25,7 @@ class LeaseView:
 
     Attributes:
         listeners: called when `state` has changed, or this node has made progress in fetching its peers' writes.
-        has_been_current: this node has caught up with a majority since it started.
+        has_been_current: this node has caught up with a majority since it started or last slept.
     """
 
     def __init__(self, lease: Lease, node: str, now_ns: Callable[[], int]) -> None:
@@ -108,6 +108,11 @@ class LeaseView:
         The runtime asks for continuous renewal while a host is connected.
         """
         self._lease.hold(is_held=is_held, now_ns=self._now_ns())
+
+    def slept(self, suspended_ns: int) -> None:
+        """Ends the lease after a sleep, unless this node is a majority by itself."""
+        self._lease.slept(suspended_ns, now_ns=self._now_ns())
+        self.has_been_current = self._lease.state is LeaseState.CURRENT
 
     def begin_catch_up(self) -> int:
         """Starts a catch-up round, which fetches all writes that the linked peers have now.
