@@ -462,6 +462,10 @@ class Replica:
         """
         self._quorum.prepare(ticket, key, ballot, above=above, timeout_ns=timeout_ns, now_ns=now_ns)
 
+    def withdraw_prepares(self, tickets: set[Hashable]) -> None:
+        """Ends calls of `prepare`, so that they try no higher ballot. Their events may still follow."""
+        self._quorum.coordinator.withdraw(tickets)
+
     def promised(self, key: EntryKey) -> Ballot:
         """Returns the highest ballot that this node has promised for an entry; NO_BALLOT for none."""
         return self._quorum.promises.of(key)

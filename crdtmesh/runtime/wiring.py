@@ -187,7 +187,8 @@ class Parts:
             requests=self.requests,
             liveness=self.liveness,
             in_doubt=self.in_doubt_writes,
-            take_ballot=self.turns.state_access.ask,
+            state_access=self.turns.state_access,
+            lifecycle=self.lifecycle,
         )
         self.commands = Commands(
             workflows=self.workflows,

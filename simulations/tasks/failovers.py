@@ -18,6 +18,7 @@ from simulations.flows.job_stories import job_verdict, open_job_story
 from simulations.runs.run import Run
 from simulations.runs.stories import play
 from simulations.tasks.actors import TALLY, VAULT, address_of
+from simulations.tasks.history import Task
 from simulations.tasks.stories import Story, open_story
 from simulations.world.partitions import around, between
 from simulations.world.scheduler import SECOND_NS
@@ -95,6 +96,17 @@ def actor_returns_after_a_stall(seed: int) -> list[str]:
 def actor_returns_during_a_slow_call(seed: int) -> list[str]:
     """A slow call starts elsewhere while an idle node stalls. The node returns, and gets an ordinary call at once."""
     return _check_stall(seed, work_ms=(20_000, 22_000), stall_s=(4, 14), is_idle=True)
+
+
+def actor_returns_after_a_short_partition(seed: int) -> list[str]:
+    """An actor's node loses its cable during a backlog. Only the calls that it had begun may run again."""
+    rng = random.Random(seed)
+    with open_story(seed, VAULT) as story:
+        tasks = [story.submit(story.others[0], work_ms=1_500) for _ in range(11)]
+        story.advance(rng.uniform(0.5, 2))
+        with story.isolating(story.owner):
+            story.advance(rng.uniform(2.5, 7))
+        return _check_return(story, tasks)
 
 
 def job_restarts_after_a_crash(seed: int) -> list[str]:
@@ -205,14 +217,19 @@ def _check_stall(seed: int, *, work_ms: tuple[int, int], stall_s: tuple[float, f
             story.cluster.pause(story.owner, round(pause_s * SECOND_NS))
         story.advance(pause_s)
         play(story.run, read)
-        story.wait_for(lambda: all(task.has_succeeded for task in tasks), 100)
-        story.advance(3)
-        nodes = {task.number: [run.node for run in task.runs] for task in tasks}
-        wrong = [f"call {number} ran on {each}" for number, each in nodes.items() if set(each[:-1]) - {story.owner}]
-        last = max((run for task in tasks for run in task.runs), key=lambda run: run.began_ns)
-        if last.node != story.owner:
-            wrong.append("the actor did not move back")
-        return [*wrong, *story.verdict()]
+        return _check_return(story, tasks)
+
+
+def _check_return(story: Story, tasks: list[Task]) -> list[str]:
+    """Waits for the calls. The actor must move back, without repeating a call that began on another node."""
+    story.wait_for(lambda: all(task.has_succeeded for task in tasks), 100)
+    story.advance(3)
+    nodes = {task.number: [run.node for run in task.runs] for task in tasks}
+    wrong = [f"call {number} ran on {each}" for number, each in nodes.items() if set(each[:-1]) - {story.owner}]
+    last = max((run for task in tasks for run in task.runs), key=lambda run: run.began_ns)
+    if last.node != story.owner:
+        wrong.append("the actor did not move back")
+    return [*wrong, *story.verdict()]
 
 
 def _check_job_stays(seed: int, fault: Callable[[Run, str], object]) -> list[str]:

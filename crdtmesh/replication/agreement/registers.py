@@ -100,6 +100,14 @@ def by_rank(store: RegisterStore) -> list[Cell]:
     return sorted(store.values(), key=lambda cell: (_stamp(decoded(cell)), cell), reverse=True)
 
 
+def have_same_winner(one: RegisterStore, other: RegisterStore) -> bool:
+    """Returns whether the same write wins in two stores of a register, and has a ballot."""
+    if not (one and other):
+        return False
+    winner = by_rank(one)[0]
+    return winner == by_rank(other)[0] and bool(_stamp(decoded(winner)))
+
+
 def write_without_ballot(store: RegisterStore) -> Cell | None:
     """Returns the latest plain write that is concurrent with a register's linearizable value, or None.
 

@@ -22,7 +22,7 @@ disk. If the list changes, all requests are sent again, because responses under 
 majority.
 """
 
-from collections.abc import Hashable
+from collections.abc import Collection, Hashable
 from random import Random
 from typing import Final
 
@@ -149,6 +149,12 @@ class Coordinator:
         self._register(read)
         self._ask_for_entry(read)
         self._check_responses(read)
+
+    def withdraw(self, tickets: Collection[Hashable]) -> None:
+        """Ends the open reads with these tickets, without an event. Complexity: O(open reads)."""
+        for read in [read for read in self._reads.values() if read.ticket in tickets]:
+            del self._reads[read.number]
+            self._kernel.timers.cancel((Timer.LEVEL, read.number))
 
     def next_number(self) -> int:
         """Returns an unused request number. It embeds the hash of the current voter list, which voters check."""

@@ -8,33 +8,41 @@ the mailbox. The rule covers every new ballot, because a stalled node still has 
     n3    stalls in task 1                          resumes, polls n1 ... polls n1    takes a ballot, runs task 3
     n1                      takes a ballot, runs task 1, runs task 2 ........ ends it
 
-Safety does not depend on this. A peer that has failed, or does not know the request, counts as idle.
+Safety does not depend on this. A peer that has failed, or does not know the request, counts as idle. A node without
+a majority takes no ballot, because its request would wait in the link, and preempt a task when the partition heals.
 """
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Hashable
 from functools import partial
 from typing import Final
 
-from crdtmesh.replication.quorum.lease import FRESH_NS
+from crdtmesh.replication.quorum.lease import FRESH_NS, LeaseState
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.dispatcher import Dispatcher
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TimedTask
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.routing.peers import MS_NS
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.in_doubt_writes import InDoubtWrites
-from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS
+from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS, StateAccess
+from gossip.timers import NEVER_NS
 
 MOVING_NS: Final = 60_000_000_000
 """For how long after a node gains a host or a majority its actors may still run elsewhere. Later it asks nobody."""
 
 LINK_WAIT_NS: Final = 1_000_000_000
 """How long after it gains a majority a node waits for a missing link, because links come up one by one."""
+
+# The same wait for a peer that gossip lists as alive. After a partition that is too short for gossip's verdict, TCP's
+# backoff delays each link by up to 3.2 s.
+_RETRANSMIT_WAIT_NS: Final = 4_000_000_000
 
 POLL_NS: Final = 100_000_000
 
@@ -49,24 +57,28 @@ _BUSY: Final = "busy"
 
 
 class _Wait:
-    """An activation that waits for `peers`. `since_ns` is when it began to wait, or when a peer was last busy."""
+    """An activation that waits for `peers`.
 
-    __slots__ = ("activation", "peers", "since_ns")
+    Attributes:
+        since_ns: when it began to wait, or when a peer was last busy.
+        until_ns: when it fails without a majority at the latest, if it continues a load that was withdrawn.
+        is_unanswered: it has stopped waiting for a peer that did not respond.
+    """
 
-    def __init__(self, activation: Activation, peers: set[str], since_ns: int) -> None:
+    __slots__ = ("activation", "is_unanswered", "peers", "since_ns", "until_ns")
+
+    def __init__(self, activation: Activation, peers: set[str], since_ns: int, until_ns: int) -> None:
         self.activation = activation
         self.peers = peers
         self.since_ns = since_ns
+        self.until_ns = until_ns
+        self.is_unanswered = False
 
 
 class Handoffs:
-    """Delays the ballots of activations whose actor may still be running a task on another node.
+    """Delays the ballots of activations whose actor may still be running a task on another node."""
 
-    Args:
-        take_ballot: continues loading an activation.
-    """
-
-    def __init__(
+    def __init__(  # noqa: PLR0913 - components by name
         self,
         kernel: Kernel,
         *,
@@ -76,7 +88,8 @@ class Handoffs:
         requests: PeerRequests,
         liveness: Liveness,
         in_doubt: InDoubtWrites,
-        take_ballot: Callable[..., None],
+        state_access: StateAccess,
+        lifecycle: Lifecycle,
     ) -> None:
         self._kernel = kernel
         self._lease = kernel.lease
@@ -86,11 +99,14 @@ class Handoffs:
         self._requests = requests
         self._liveness = liveness
         self._in_doubt = in_doubt
-        self._take_ballot = take_ballot
+        self._state_access = state_access
+        self._lifecycle = lifecycle
         self._moving_until_ns = 0
         self._linking_until_ns = 0
         self._waits: dict[ActorAddress, _Wait] = {}
         self._polls: deque[tuple[int, _Wait, str]] = deque()
+        self._was_current = False
+        kernel.lease.listeners.append(self._lease_changed)
 
     def host_connected(self) -> None:
         """Records that actors may be about to move to this node."""
@@ -98,13 +114,31 @@ class Handoffs:
 
     def begin(self, activation: Activation, now_ns: int) -> None:
         """Requests a ballot for an activation, as soon as no other node runs a task of its actor."""
+        if not self._await_peers(activation, now_ns, NEVER_NS):
+            self._state_access.ask(activation, now_ns=now_ns)
+
+    def _await_peers(self, activation: Activation, now_ns: int, until_ns: int) -> bool:
+        """Begins to poll the nodes that may run an activation's actor. Returns False if there are none."""
         peers = [peer for peer in self._possible_owners(activation) if not self._has_failed(peer)]
-        if not peers:
-            self._take_ballot(activation, now_ns=now_ns)
+        if peers:
+            wait = self._waits[activation.definition.address] = _Wait(activation, set(peers), now_ns, until_ns)
+            for peer in peers:
+                self._poll(wait, peer)
+        return bool(peers)
+
+    def _lease_changed(self) -> None:
+        """Withdraws the open requests for ballots when the lease ends, because their actors may move now."""
+        was_current, self._was_current = self._was_current, self._kernel.replica.lease.state is LeaseState.CURRENT
+        if self._was_current or not was_current:
             return
-        wait = self._waits[activation.definition.address] = _Wait(activation, set(peers), now_ns)
-        for peer in peers:
-            self._poll(wait, peer)
+        loads = self._state_access.loads
+        withdrawn: set[Hashable] = set()
+        for ticket, activation in list(loads.items()):
+            until_ns = activation.claim.asked_ns + LOAD_TIMEOUT_NS
+            if _needs_ballot(activation) and self._await_peers(activation, self._kernel.now_ns, until_ns):
+                withdrawn.add(ticket)
+                del loads[ticket]
+        self._kernel.replica.withdraw_prepares(withdrawn)
 
     def _possible_owners(self, activation: Activation) -> list[str]:
         """Returns the nodes from which an activation's actor may be moving here."""
@@ -148,35 +182,45 @@ class Handoffs:
 
     def _poll(self, wait: _Wait, peer: str) -> None:
         request = Request(RequestKind.HANDOFF, actor=wait.activation.definition.address)
-        self._requests.ask(peer, request, partial(self._answered, wait, peer), _TIMEOUT_MS)
+        timeout_ms = min(_TIMEOUT_MS, max(POLL_NS, self._time_left_ns(wait)) // MS_NS)
+        self._requests.ask(peer, request, partial(self._answered, wait, peer), timeout_ms)
 
     def _answered(self, wait: _Wait, peer: str, response: Response) -> None:
         now_ns = self._kernel.now_ns
         if response.type_url == _BUSY:
             wait.since_ns = now_ns
+            wait.until_ns = NEVER_NS
             # The activation may be replaced during a long task, and its successor must wait too.
             self._moving_until_ns = now_ns + MOVING_NS
             self._poll_later(wait, peer)
-        elif response.failure is not None and self._awaits_links(wait) and self._time_left_ns(wait) > _BALLOT_NS_MIN:
+        elif response.failure is not None and self._awaits_link(wait, peer):
             self._poll_later(wait, peer)
         else:
+            wait.is_unanswered |= response.failure is not None
             self._cleared(wait, peer)
 
-    def _awaits_links(self, wait: _Wait) -> bool:
-        """Whether a failed poll says nothing about the peer, because this node has no majority or has just got one."""
-        now_ns = self._kernel.now_ns
-        if self._lease.lacks_majority:
+    def _awaits_link(self, wait: _Wait, peer: str) -> bool:
+        """Whether to repeat a failed poll, because this node has no majority or has just got one."""
+        now_ns, lease = self._kernel.now_ns, self._lease
+        if lease.lacks_majority:
             self._linking_until_ns = now_ns + LINK_WAIT_NS
+            return self._time_left_ns(wait) > 0
+        if self._time_left_ns(wait) <= _BALLOT_NS_MIN:
+            return False
         if now_ns < self._linking_until_ns:
             return True
-        if self._lease.is_current and now_ns >= self._lease.since_ns + LINK_WAIT_NS:
+        patience_ns = _RETRANSMIT_WAIT_NS if self._offers.is_live(peer) else LINK_WAIT_NS
+        if lease.is_current and now_ns >= lease.since_ns + patience_ns:
             return False
         # Other activations go ahead, or a voter that is switched off would delay the first calls after each start.
         return _is_eager(wait.activation) or self._dispatcher.has_due_tasks(wait.activation.definition.address)
 
     def _time_left_ns(self, wait: _Wait) -> int:
         # The time restarts with each change of the lease, because this node may have stalled again during the wait.
-        return max(wait.since_ns, self._lease.since_ns) + LOAD_TIMEOUT_NS - self._kernel.now_ns
+        until_ns = max(wait.since_ns, self._lease.since_ns) + LOAD_TIMEOUT_NS
+        if self._lease.lacks_majority:
+            until_ns = min(until_ns, wait.until_ns)
+        return until_ns - self._kernel.now_ns
 
     def _poll_later(self, wait: _Wait, peer: str) -> None:
         due_ns = self._kernel.now_ns + POLL_NS
@@ -190,9 +234,15 @@ class Handoffs:
         actor = wait.activation.definition.address
         if self._waits.get(actor) is wait:
             del self._waits[actor]
-        if _needs_ballot(wait.activation):
+        if not _needs_ballot(wait.activation):
+            return
+        if wait.is_unanswered and self._lease.lacks_majority:
+            needed = self._kernel.replica.lease.majority
+            message = f"loading the actor's state needs {needed} voters, and fewer answered; call later"
+            self._lifecycle.loaded(wait.activation, (ErrorCode.TIMEOUT, message), now_ns=self._kernel.now_ns)
+        else:
             timeout_ns = max(self._time_left_ns(wait), _BALLOT_NS_MIN)
-            self._take_ballot(wait.activation, now_ns=self._kernel.now_ns, timeout_ns=timeout_ns)
+            self._state_access.ask(wait.activation, now_ns=self._kernel.now_ns, timeout_ns=timeout_ns)
 
 
 def _is_eager(activation: Activation) -> bool:

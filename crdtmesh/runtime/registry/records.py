@@ -16,6 +16,7 @@ from crdtmesh.common.levels import OPERATION_METADATA, level_in
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.replication.agreement.ballots import Ballot
+from crdtmesh.replication.agreement.registers import have_same_winner
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.entry import Snapshot
@@ -402,8 +403,14 @@ class Activation:
 
     @property
     def is_preempted(self) -> bool:
-        """Whether another writer has changed the opaque state since the turns in flight started."""
-        return self.claim.has_ballot and self.view is not None and self.view.is_detached
+        """Whether another writer has changed the opaque state since the turns in flight started.
+
+        A write that loses to the turns' state is no change. It comes from a node that returns with an older ballot.
+        """
+        view = self.view
+        if view is None or not (self.claim.has_ballot and view.is_detached):
+            return False
+        return not have_same_winner(view.store, view.entry.store)
 
     def is_ready(self, now_ns: int) -> bool:
         """Whether the activation has loaded its state and can start a turn without asking a majority first."""

@@ -190,7 +190,8 @@ class Results:
         has_resolved = bool(losers) and turn.kind is TurnKind.OWN and turn.action == RESOLVE_ACTION
         if after == before and not (is_noted or has_resolved or turn.outbox_calls or emitted or beginning):
             return True
-        if activation.asks_majority and view.is_detached:
+        is_overwritten = activation.is_preempted if activation.claim.has_ballot else view.is_detached
+        if activation.asks_majority and is_overwritten:
             self.refuse_preempted(activation, turn)
             return False
         has_events = bool(emitted) or (definition.records_calls and after != before and not is_rewrite)
