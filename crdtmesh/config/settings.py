@@ -99,6 +99,7 @@ class NodeConfig:
         store_password_file: a file with the database's password. Default: the variable `CRDTMESH_STORE_PASSWORD`.
         disk_never_copied: the operator's promise that the node's store is never copied or set back, so that the node
             can sell its share of a bounded counter after a restart without a majority.
+        keep_stock: keep this node's share of bounded counters when it stops. No other node can sell it meanwhile.
         store_claim: for pods with random names: take over a store that no running node holds, with its node's name.
         store_pool: nodes claim only stores of the same pool. Default: `system`.
         storage_key_file: keys that encrypt the store, one per line in base64; the first key encrypts. Default: the
@@ -178,6 +179,7 @@ class NodeConfig:
     store: str | None = field(default=None, repr=False)
     store_password_file: Path | None = None
     disk_never_copied: bool = False
+    keep_stock: bool = False
     store_claim: bool = False
     store_pool: str | None = None
     storage_key_file: Path | None = None

@@ -23,6 +23,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from crdtmesh.common.networks import joined
+from crdtmesh.common.operating_system import uptime_ns
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.grpc_api.cluster import ClusterView
 from crdtmesh.edge.grpc_api.entry_changes import ChangesView
@@ -190,7 +191,7 @@ class Node:
         non-voter transfers its state to a peer at every stop, because nothing guarantees that it is ever started again.
         """
         async with self._leaving:
-            await self.drain(will_return=self.config.votes and not self._storage.goes_with_node)
+            await self.drain(will_return=not self._storage.goes_with_node)
         if self._phase is Phase.DRAINING and not self.failure:
             peers, lacking = self._membership.peers(), self._membership.lacking
             is_standby = self._voters.is_limited and self.name not in self._voters.of(MESH_SYSTEM)
@@ -207,7 +208,7 @@ class Node:
         """Lets running jobs finish, then refuses new calls and waits for those in flight; see `GracePeriod`.
 
         Afterwards it hands over its vote (`voters_max`) and the rights of bounded counters, unless the node has failed.
-        A voter that `will_return` with its store may keep the rights.
+        A voter that `will_return` with its store may keep the rights. With `keep_stock`, any such node does.
         """
         self._chooser.begin_stop()
         await self._endpoints.grpc.set_serving(serving=False)
@@ -221,9 +222,11 @@ class Node:
             self._endpoints.pending.give_up()
         if not self.failure:
             await self._chooser.hand_over()  # first, because the voters that stay decide where the rights go
+            if will_return and self.config.keep_stock:
+                return
             staying = heirs(self._voters, self._membership.peers())
             await counter_rights.transfer_rights(
-                self._engine, staying, wall_ms=wall_clock_ms(), will_return=will_return
+                self._engine, staying, wall_ms=wall_clock_ms(), will_return=will_return and self.config.votes
             )
 
     # --- addresses, for the code that starts the node
@@ -485,6 +488,7 @@ class Node:
         return own_rights
 
     def _set_hooks(self) -> None:
+        self._engine.watch_sleep(uptime_ns)
         self._engine.hooks.changed = self._entry_changed
         self._engine.hooks.rights_wanted = self._rights.ask
         self._engine.hooks.caught_up = lambda system: self._bootstrapper.register(self._voters.caught_up, system)

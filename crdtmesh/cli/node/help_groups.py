@@ -22,7 +22,8 @@ GROUPS: Final[Mapping[str, tuple[str, ...]]] = {
         *("insecure", "api_auth", "api_rate_max", "identity_dir", "authority", "certificate", "certificate_key"),
         *("certificate_renewal", "gossip_keys", "gossip_label", "gossip_allow"),
     ),
-    "Storage": ("store", "store_password_file", "store_claim", "store_pool", "storage_key_file", "disk_never_copied"),
+    "Storage": ("store", "store_password_file", "store_claim", "store_pool", "storage_key_file"),
+    "Stock in bounded counters": ("disk_never_copied", "keep_stock"),
     "State": (
         *("durability", "ttl", "ttl_wait_s", "document_write", "document_mb_max", "document_gc", "push_interval_ms"),
     ),

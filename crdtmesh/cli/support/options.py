@@ -39,6 +39,10 @@ _SETTINGS: Final[Mapping[str, str]] = {
         "Promise that this node's store is never copied or set back. The node then sells its share of a "
         "BoundedCounter after a restart even without a majority."
     ),
+    "keep_stock": (
+        "Keep this node's share of a BoundedCounter when it stops, so that it can open alone with "
+        "--disk-never-copied. No other node can sell that share meanwhile."
+    ),
     "store_claim": "For pods with random names: take over a store that no running node holds, with its node's name.",
     "store_pool": "Claim only stores of this pool. Default: --system.",
     "storage_key_file": "Encrypt the store with the first key of this file; see crdtmesh keys generate --storage.",

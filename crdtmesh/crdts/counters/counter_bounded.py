@@ -96,9 +96,9 @@ class BoundedCounter(DotFunType[Sums]):
     relies on, the value reads 0 instead of a negative number.
 
     **Restarts.** Rights belong to a replica id, and a node gets a new id at each start. A node that stops gracefully
-    transfers its rights to running peers. It keeps them if the voters that are off, itself included, could form a
+    spreads its rights over the running voters. It keeps them if the voters that are off, itself included, could form a
     majority, so that any majority can sell after all nodes were stopped. `crdtmesh leave`, non-voters and nodes whose
-    storage is lost with them always transfer. A node that kept its rights, or crashed, reclaims them after its restart,
+    storage is lost with them do transfer. A node that kept its rights, or crashed, reclaims them after its restart,
     once a majority of the voters responds. An update or actor call that needs those rights waits for them,
     within its deadline and for at most five seconds after the node has joined. If a data directory was copied, at most
     one copy gets the rights, and neither does if both try at the same moment (`rights.claimed_elsewhere` in the log). A
@@ -107,7 +107,9 @@ class BoundedCounter(DotFunType[Sums]):
 
     **Restarts without a majority.** With the setting `disk_never_copied`, a node that finds no majority within three
     seconds reclaims its rights alone. If you then start a copy or a snapshot of its disk, stock is sold twice. Rights
-    that came with a backup, and counters with a relaxed `durability`, still wait for a majority.
+    that came with a backup, and counters with a relaxed `durability`, still wait for a majority. With the setting
+    `keep_stock`, a voter or non-voter keeps its rights at every stop, so that it has some to reclaim. Its peers cannot
+    spend them while it is off. It still transfers them if it leaves, or if its storage is lost with it.
 
     Nodes [fetch and spread rights](../../guides/state.md#selling-offline-without-overselling) automatically.
 

@@ -397,7 +397,8 @@ class Succession:
         for _ in range(min(len(pending), _DIGESTS_PER_CHECK_MAX)):
             self._digests_computed += 1  # rotates, so that claims which never match do not starve the others
             claim = pending[self._digests_computed % len(pending)]
-            if claim.digest == records.digest_of(claim, claims, members, self.systems) and self._has_seals(claim, claims):
+            is_equal = claim.digest == records.digest_of(claim, claims, members, self.systems)
+            if is_equal and self._has_seals(claim, claims):
                 digests.append(claim.digest)
         self._is_waiting |= len(digests) < len(others)
         if not set(digests).issubset(before):
