@@ -1,10 +1,12 @@
 /** Actor definitions for hosts. */
 
 import type { ActionTypes } from './action-types.js'
+import { warn } from './logging.js'
 import { Opaque } from './opaque.js'
 import { type Retry, retryTag } from './retry.js'
 import { Replicated } from './states.js'
 import type { Turn } from './turn.js'
+import { jsonSchemaOf } from './validation.js'
 
 /** The state of a stateless actor. */
 export class Stateless {}
@@ -14,7 +16,11 @@ export type AnyState = Replicated | Opaque<unknown> | Stateless
 // biome-ignore lint/suspicious/noExplicitAny: the argument is what the handler says; what comes is the caller's JSON
 type Handler<S> = (state: S, argument: any, turn: Turn) => unknown
 
-export interface Hosted {
+/**
+ * An actor's definition. The type parameter tells a `TestActor` the type of the state. No member uses it, so that actors
+ * with different states can be assigned to one variable.
+ */
+export interface Hosted<_State extends AnyState = AnyState> {
   readonly name: string
   readonly State: new () => AnyState
   readonly handlers: Readonly<Record<string, Handler<never>>>
@@ -24,6 +30,11 @@ export interface Hosted {
 export interface ActorOptions {
   /** Makes it a template, whose instances have names and states of their own. */
   template?: boolean
+  /**
+   * The consistency level that a turn's changes reach before its caller gets the reply: `local`, `to(n)`, `majority` or
+   * `all`. The default is `majority` for an opaque state, and `local` for a CRDT.
+   */
+  write?: string
   /**
    * Earlier names of the actor. It keeps its state, instances, timers and queued work, and callers may use any of its
    * names, even after a rollback.
@@ -64,17 +75,19 @@ const PERIOD_MS_MAX = 2 ** 31 - 1 // the protocol's limit
  * Defines an actor: `actor('visits', PNCounter, { count(state, n = 1) { state.increment(n); return state.value } })`.
  *
  * On each node, the turns of one actor run one at a time, even if a handler is async. If a handler throws, its turn is
- * rolled back, and the caller gets the error's message.
+ * rolled back, and the caller gets the error's message. The error is also logged, unless it is a `Refused`.
  *
- * @param State `PNCounter`, `GCounter`, `ORSet`, `LWWRegister`, `LWWMap`, `EWFlag`, `opaque(...)` or `Stateless`, with
- *   its element type if it has one: `ORSet<string>`.
+ * The node runs an action named `init`, `Init`, `setup` or `Setup` by itself, each time it activates the actor.
+ *
+ * @param State `PNCounter`, `GCounter`, `BoundedCounter`, `ORSet`, `LWWRegister`, `LWWMap`, `EWFlag`, `opaque(...)` or
+ *   `Stateless`, with its element type if it has one: `ORSet<string>`.
  */
 export function actor<S extends AnyState>(
   name: string,
   State: new () => S,
   handlers: Record<string, Handler<S>>,
   options: ActorOptions = {},
-): Hosted {
+): Hosted<S> {
   const { timers = {}, crons = {}, listens = {}, schemas = {}, retries = {}, limits = {} } = options
   retryTag(retries)
   for (const action of [
@@ -108,10 +121,19 @@ export function actor<S extends AnyState>(
   for (const [action, [times, zone]] of Object.entries(crons)) {
     if (zone === 'localtime' || times.includes('TZ=localtime')) {
       const advice = "the zone 'localtime' can differ between nodes; name a zone such as Europe/Berlin"
-      process.emitWarning(`actor ${name}, action ${action}: ${advice}`, 'crdtmesh')
+      warn(`actor ${name}, action ${action}: ${advice}`)
     }
   }
-  return { name, State, handlers, options }
+  return { name, State, handlers, options: withValidatorSchemas(handlers, options) }
+}
+
+/** Gives each action the JSON Schema of its validator, unless the options declare another. */
+function withValidatorSchemas(handlers: Record<string, object>, options: ActorOptions): ActorOptions {
+  const derived = Object.entries(handlers).flatMap(([action, handler]) => {
+    const argument = jsonSchemaOf(handler)
+    return argument ? [[action, { argument, ...options.schemas?.[action] }]] : []
+  })
+  return derived.length ? { ...options, schemas: { ...options.schemas, ...Object.fromEntries(derived) } } : options
 }
 
 /** Returns the value of the tag `crdtmesh.was`; empty if the actor renames nothing. */

@@ -31,7 +31,7 @@ export class Answers {
   #started = 0
   #busyMs = 0
 
-  constructor(readonly stream: Stream<typeof HostBatchSchema>) {}
+  constructor(readonly stream: Pick<Stream<typeof HostBatchSchema>, 'send' | 'endSending' | 'cancel'>) {}
 
   /** Queues an answer. Throws if it is too large. */
   add(

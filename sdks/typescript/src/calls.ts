@@ -2,11 +2,13 @@
  * A client's queued calls and its calls in flight. If the stream breaks, calls in flight fail with an unknown outcome,
  * and queued calls are sent on the next stream.
  */
+
 import { setMaxListeners } from 'node:events'
 import { create } from '@bufbuild/protobuf'
 import { TIMER_MS_MAX } from './durations.js'
 import { failureOf, MeshError, notApplied } from './errors.js'
 import { type ActorName, Handles } from './handles.js'
+import { decodePayload, encodePayload } from './payloads.js'
 import { type CallBatch, CallBatchSchema, CallExtraSchema, type ReplyBatch } from './wire/crdtmesh/v1/actors_pb.js'
 import { ErrorCode, Outcome } from './wire/crdtmesh/v1/values_pb.js'
 
@@ -27,6 +29,8 @@ export interface Call {
   typeUrl: string
   payload: Uint8Array
   metadata: Record<string, string>
+  /** Set for a nested call, which always has metadata. */
+  caller?: ActorName
   timeoutMs: number
   signal?: AbortSignal | undefined
 }
@@ -135,7 +139,7 @@ export class Calls {
       batch.payload.push(call.payload)
       batch.timeoutMs.push(Math.max(1, Math.floor(call.deadline - now)))
       if (Object.keys(call.metadata).length)
-        batch.extras.push(create(CallExtraSchema, { id: call.id, metadata: call.metadata }))
+        batch.extras.push(create(CallExtraSchema, { id: call.id, metadata: call.metadata, caller: call.caller }))
     }
     batch.bindings = this.#names.take()
     return batch
@@ -218,4 +222,23 @@ export class Calls {
 function settle({ timer, signal, abort }: Pending): void {
   clearTimeout(timer)
   if (abort) signal?.removeEventListener('abort', abort)
+}
+
+/** Encodes the argument of a call. Throws a MeshError. */
+export function encodeArgument(action: string, argument: unknown): [typeUrl: string, payload: Uint8Array] {
+  try {
+    return encodePayload(argument)
+  } catch (reason) {
+    throw notApplied('invalid_request', `the argument of ${action}: ${(reason as Error).message}`)
+  }
+}
+
+/** Decodes the reply to a call. Throws a MeshError. */
+export function decodeResult(action: string, typeUrl: string, payload: Uint8Array): unknown {
+  try {
+    return decodePayload(typeUrl, payload)
+  } catch (reason) {
+    const message = `${action} was done, but its answer can't be read: ${(reason as Error).message}`
+    throw new MeshError('unreadable_answer', 'unknown', message)
+  }
 }

@@ -2,34 +2,28 @@
 
 import type { AnyState, Hosted } from './actors.js'
 import type { Answers } from './answers.js'
+import { argumentOf, deferInvalid, type Input } from './arguments.js'
 import { BLOCKED_MS, catchUp } from './blocked.js'
 import { codeNamesOf } from './code-names.js'
 import { Refused } from './errors.js'
+import { logFailure, NotStarted } from './failure-log.js'
 import type { ActorName } from './handles.js'
+import { warnOfInitWrite } from './init-action.js'
+import { describe, stackOf, warn } from './logging.js'
 import { builtIn, Opaque } from './opaque.js'
-import { decodePayload, encodePayload } from './payloads.js'
+import { encodePayload } from './payloads.js'
 import type { Progress } from './progress.js'
 import { own, Unreadable } from './releases.js'
 import { isExcluded } from './retry.js'
-import { refuseUnknown, Shape } from './shapes.js'
 import { Replicated } from './states.js'
-import type { Turn } from './turn.js'
+import { inTrace } from './tracing.js'
 import { fromData } from './values.js'
 import type { StateUpdate } from './wire/crdtmesh/v1/actors_pb.js'
 
-/** The most causes in an error's stack trace, because causes may form a cycle. */
-const CAUSES_MAX = 8
-
-export interface Task {
+export interface Task extends Input {
   turn: bigint
-  action: string
-  typeUrl: string
-  payload: Uint8Array
-  context: Turn
   /** Set if the turn is a job. */
   progress?: Progress | undefined
-  /** Whether the turn can wait for another release: a durable call, a durable message or a job. */
-  isQueued?: boolean
   isCancelled?: boolean
   /** When its caller stops waiting, by `performance.now()`; undefined if no caller waits. */
   deadline?: number | undefined
@@ -50,8 +44,10 @@ export class Cell {
     readonly actor: ActorName,
     readonly hosted: Hosted | undefined,
     readonly answers: Answers,
+    private readonly onFailure = logFailure,
+    state = hosted && new hosted.State(),
   ) {
-    this.#state = hosted && new hosted.State()
+    this.#state = state
   }
 
   add(task: Task | StateUpdate): void {
@@ -116,12 +112,12 @@ export class Cell {
     }
     try {
       const isExpired = task.deadline !== undefined && task.deadline <= performance.now()
-      if (task.isCancelled || isExpired) throw new Error('the caller stopped waiting before the turn started')
+      if (task.isCancelled || isExpired) throw new NotStarted('the caller stopped waiting before the turn started')
       if (this.#fault) throw this.#fault
       if (this.#state instanceof Opaque) this.#begin(this.#state)
       else if (this.#state instanceof Replicated && this.#state.done.length) this.#undoStray(this.#state)
-      const argument = this.#argumentOf(task)
-      const result = handler(this.#state as never, argument, task.context)
+      const argument = argumentOf(task, this.hosted, handler)
+      const result = inTrace(task.context.metadata, () => handler(this.#state as never, argument, task.context))
       if (isAwaited(result)) {
         return Promise.resolve(result)
           .then(
@@ -146,21 +142,10 @@ export class Cell {
     }
   }
 
-  #argumentOf(task: Task): unknown {
-    try {
-      const argument = decodePayload(task.typeUrl, task.payload)
-      const schema = task.isQueued && this.hosted?.options.schemas?.[task.action]?.argument
-      if (schema) refuseUnknown(argument, Shape.of(argument, schema), codeNamesOf(this.hosted))
-      return argument
-    } catch (cause) {
-      throw new Unreadable(`the argument of ${task.action}: ${describe(cause)}`, { cause })
-    }
-  }
-
   /** Undoes changes made after a turn had ended, for example by the rest of a rejected `Promise.all`. */
   #undoStray(state: Replicated): void {
     state.rollBack()
-    process.emitWarning(`state of ${this.actor.name} was changed outside of a turn, which has no effect`, 'crdtmesh')
+    warn(`state of ${this.actor.name} was changed outside of a turn, which has no effect`)
   }
 
   #answer(task: Task, result: unknown): void {
@@ -172,12 +157,14 @@ export class Cell {
       this.answers.add(task.turn, encodePayload(result), operations, left, task.context.workflow, task.context.kept)
       if (!(state instanceof Replicated) && !(state instanceof Opaque)) return
       if (left || operations.length) state.commit()
+      if (operations.length && this.hosted) warnOfInitWrite(this.actor.system, this.hosted, task.action)
     } catch (reason) {
       this.#fail(task, reason)
     }
   }
 
-  #fail(task: Task, reason: unknown): void {
+  #fail(task: Task, thrown: unknown): void {
+    const reason = deferInvalid(thrown, task, this.hosted)
     task.progress?.end()
     if (this.#state instanceof Replicated || this.#state instanceof Opaque) this.#state.rollBack()
     if (reason instanceof Refused) this.answers.fail(task.turn, reason.message, false, reason.refusal)
@@ -187,27 +174,7 @@ export class Cell {
     }
     if (reason instanceof Unreadable) this.answers.markUnreadable()
     if (task.progress) this.answers.trace(stackOf(reason))
-  }
-}
-
-/** Returns the error message for anything that a handler threw. Never throws. */
-function describe(reason: unknown): string {
-  try {
-    if (reason instanceof Error) return reason.name === 'Error' && reason.message ? `${reason.message}` : String(reason)
-    return `the handler threw ${typeof reason === 'object' ? JSON.stringify(reason) : String(reason)}`
-  } catch {
-    return 'the handler threw something that has no text'
-  }
-}
-
-/** Returns the stack of an error and those of its causes: the error of `fetch`, for example, says little by itself. */
-function stackOf(reason: unknown, causes = CAUSES_MAX): string {
-  try {
-    if (!(reason instanceof Error) || typeof reason.stack !== 'string') return ''
-    const cause = causes ? stackOf(reason.cause, causes - 1) : ''
-    return cause ? `${reason.stack}\nCaused by: ${cause}` : reason.stack
-  } catch {
-    return ''
+    this.onFailure(task.context, reason)
   }
 }
 

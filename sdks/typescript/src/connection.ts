@@ -19,6 +19,7 @@ import { Batching } from './batching.js'
 import { afterStall } from './blocked.js'
 import { type Channel, SENT_BYTES_MAX } from './channel.js'
 import type { Credentials } from './credentials.js'
+import { credentialsFor } from './environment.js'
 import { MeshError, markUntrusted, notApplied, statusError, trailerError } from './errors.js'
 import { Slots } from './slots.js'
 import { isOlder, NODE_VERSION_MIN, VERSION } from './version.js'
@@ -55,7 +56,8 @@ class Session extends Http2SessionManager {
 
 export class Connection implements Channel {
   transport!: Transport
-  readonly headers: Record<string, string>
+  /** The given credentials, completed from the environment. */
+  credentials: Credentials
   /** Whether the host is a name, which may resolve to several nodes, as a Kubernetes Service does. */
   readonly isName: boolean
   /** Whether the node lacks the features of version 0.3.0. */
@@ -72,18 +74,31 @@ export class Connection implements Channel {
   /** Throws if the address is not `HOST:PORT`, `tls:HOST:PORT`, `unix:PATH` or an absolute path. */
   constructor(
     readonly address: string,
-    readonly credentials: Credentials,
+    private readonly given: Credentials,
   ) {
     const isSecure = address.startsWith('tls:')
     const target = targetOf(address)
     this.isName = 'host' in target && !isIP(target.host) && target.host !== 'localhost'
-    this.headers = credentials.token ? { authorization: `Bearer ${credentials.token}` } : {}
+    this.credentials = credentialsFor(address, given)
     const baseUrl = `${isSecure ? 'https' : 'http'}://${SERVER_NAME}`
     // Pings detect a node that vanished without closing its connection. Nodes allow one every five seconds.
     const pings = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 }
-    const createConnection = () => (isSecure ? connectSecurely(address, credentials) : connectTcp(target))
+    const createConnection = () => (isSecure ? connectSecurely(address, this.credentials) : connectTcp(target))
     this.#open = () => new Session(() => this.activity.responses++, baseUrl, pings, { createConnection })
     this.renew()
+  }
+
+  get headers(): Record<string, string> {
+    const { token } = this.credentials
+    return token ? { authorization: `Bearer ${token}` } : {}
+  }
+
+  /** Precedes each stream of calls or turns. It loads renewed credentials, and checks the node's version. */
+  async prepare(timeoutMs: number): Promise<void> {
+    const { authority, certificate } = this.credentials
+    this.credentials = credentialsFor(this.address, this.given)
+    if (authority !== this.credentials.authority || certificate !== this.credentials.certificate) this.renew()
+    await this.checkVersion(timeoutMs)
   }
 
   /** Makes further calls use a new connection, which may reach another node with this name. */
@@ -188,8 +203,9 @@ export class Connection implements Channel {
 }
 
 /** Opens a TLS connection. If the node's certificate is rejected, the calls on it fail with `Untrusted`. */
-function connectSecurely(address: string, { authority }: Credentials): TLSSocket {
-  const socket = connectTls({ ...targetOf(address), servername: SERVER_NAME, ca: authority, ALPNProtocols: ['h2'] })
+function connectSecurely(address: string, { authority, certificate }: Credentials): TLSSocket {
+  const pem = { ca: authority, cert: certificate, key: certificate }
+  const socket = connectTls({ ...targetOf(address), servername: SERVER_NAME, ...pem, ALPNProtocols: ['h2'] })
   return socket.once('error', (error) => {
     if (socket.authorizationError) markUntrusted(error, address)
   })

@@ -4,6 +4,7 @@ import { create } from '@bufbuild/protobuf'
 import { follow } from './follow.js'
 import { decodePayload } from './payloads.js'
 import type { StateOptions, TypeName } from './state.js'
+import { opaqueParts } from './stored-state.js'
 import type { Transport } from './transport.js'
 import { fromData, type Value } from './values.js'
 import { warnOnce } from './warnings.js'
@@ -94,10 +95,10 @@ function nameOf(stored: StateKey | undefined): EntryName {
 /** Returns a value. A single-writer state is stored as type URL, bytes and tags, and is parsed if it is JSON. */
 function decoded(data: Data | undefined): unknown {
   const value = fromData(data)
-  const [typeUrl, payload] = Array.isArray(value) && value.length === 3 ? value : []
-  if (typeof typeUrl !== 'string' || !typeUrl.endsWith('JSONType') || !(payload instanceof Uint8Array)) return value
+  const parts = opaqueParts(value)
+  if (!parts?.[0].endsWith('JSONType')) return value
   try {
-    return decodePayload(typeUrl, payload)
+    return decodePayload(...parts)
   } catch {
     return value // one damaged state must not hide the other entries
   }

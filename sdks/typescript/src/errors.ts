@@ -37,7 +37,7 @@ export class UnknownJob extends MeshError {
 /** The client rejected the node's certificate, so nothing was sent. */
 export class Untrusted extends MeshError {
   constructor(address: string, reason: string) {
-    const advice = "`authority` must be the certificate of the cluster's authority"
+    const advice = "`authority` or CRDTMESH_AUTHORITY must be the certificate of the cluster's authority"
     const message = `the certificate of the node at ${address} is not trusted: ${reason}; ${advice}`
     super('not_connected', 'not_applied', message)
   }
@@ -49,6 +49,11 @@ const untrusted = new WeakMap<Error, Untrusted>()
 /** Makes `statusError` return `Untrusted` for the calls that this socket error fails. */
 export function markUntrusted(error: Error, address: string): void {
   untrusted.set(error, new Untrusted(address, error.message))
+}
+
+/** Replaces the characters of JSON text that are not ASCII with escapes. */
+export function inAscii(json: string): string {
+  return json.replace(/[\u007f-\uffff]/g, (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
 
 const REFUSAL_CHARS_MAX = 1_024 // the longest refusal that a node forwards
@@ -75,10 +80,7 @@ export class Refused extends MeshError {
   ) {
     super(told.code, told.outcome, message || reason)
     // Trailers must be ASCII.
-    this.refusal = JSON.stringify({ reason, values }).replace(
-      /[\u007f-\uffff]/g,
-      (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`,
-    )
+    this.refusal = inAscii(JSON.stringify({ reason, values }))
     if (this.refusal.length > REFUSAL_CHARS_MAX) {
       throw new RangeError(`${reason}: reason and values of at most ${REFUSAL_CHARS_MAX} characters expected`)
     }

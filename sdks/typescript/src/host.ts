@@ -1,10 +1,13 @@
 /** The actor host: a stream on which a node sends turns, and which is reopened if it breaks. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { create, toBinary } from '@bufbuild/protobuf'
 import { type Hosted, stateType, wasTag } from './actors.js'
 import { Backoff } from './backoff.js'
 import type { Connection } from './connection.js'
 import { type MeshError, notApplied } from './errors.js'
+import { warnOfInitName } from './init-action.js'
+import { warn } from './logging.js'
 import { stateFormats } from './opaque.js'
 import { retryTag } from './retry.js'
 import { schemasOf } from './schemas.js'
@@ -48,6 +51,7 @@ export class Host {
       this.#accept = resolve
       this.#refuse = reject
     })
+    for (const actor of actors) warnOfInitName(system, actor)
     this.ended = this.#run()
   }
 
@@ -97,7 +101,7 @@ export class Host {
       } catch (error) {
         if ((error as MeshError).code === 'refused') {
           // `accepted` has resolved, and `ended` never rejects, so no promise would report this.
-          if (this.#wasAccepted) process.emitWarning(`the host has ended: ${(error as MeshError).message}`, 'crdtmesh')
+          if (this.#wasAccepted) warn(`the host has ended: ${(error as MeshError).message}`)
           this.#refuse(error as MeshError)
           return
         }
@@ -114,7 +118,7 @@ export class Host {
     const now = performance.now()
     if (this.#isLeaving || this.mesh.refusal || now - this.#warnedAt < WARNING_PERIOD_MS) return
     this.#warnedAt = now
-    process.emitWarning(`the host of ${this.system} has no node, and tries again: ${message}`, 'crdtmesh')
+    warn(`the host of ${this.system} has no node, and tries again: ${message}`)
   }
 
   /**
@@ -133,7 +137,7 @@ export class Host {
   async #serve(node: Connection): Promise<void> {
     let refusal: MeshError | undefined
     let isTaken = false
-    await node.checkVersion(this.mesh.timeoutMs)
+    await node.prepare(this.mesh.timeoutMs)
     if (node.isOlder) this.#refuseNewerOptions()
     // A node whose store does not work sends a movable host away.
     const isMovable = this.mesh.nodes.length > 1 || node.isName
@@ -156,7 +160,7 @@ export class Host {
       },
       { isThreaded: true, ownHeaders: isMovable ? { 'crdtmesh-movable': 'true' } : {} },
     )
-    const turns = new Turns(this.actors, stream)
+    const turns = new Turns(this.actors, stream, this.mesh)
     this.#turns = turns
     const closing = setInterval(() => this.mesh.refusal && stream.cancel(), 1_000)
     const schemas = schemasOf(this.actors)
@@ -172,7 +176,7 @@ export class Host {
 
   #registration() {
     const actors = this.actors.map(({ name, State, handlers, options }) => {
-      const { template = false, timers = {}, listens = {} } = options
+      const { template = false, timers = {}, listens = {}, write } = options
       const was = wasTag(options)
       const kind = template ? Kind.UNNAMED : Kind.NAMED
       const type = stateType(new State())
@@ -185,7 +189,13 @@ export class Host {
           seconds: Math.round(period * 1_000), // milliseconds, despite the name in Spawn's protocol
         })),
         // The node activates an actor with metadata at registration, so that its timers run.
-        ...((options.timers || options.crons || options.listens || options.retries || options.limits || was) && {
+        ...((options.timers ||
+          options.crons ||
+          options.listens ||
+          options.retries ||
+          options.limits ||
+          write ||
+          was) && {
           metadata: {
             channelGroup: Object.entries(listens).map(channel),
             tags: {
@@ -194,6 +204,7 @@ export class Host {
               ...(options.retries && { 'crdtmesh.retry': retryTag(options.retries) }),
               ...(options.limits && { 'crdtmesh.limits': JSON.stringify(Object.entries(options.limits)) }),
               ...(options.crons && { 'crdtmesh.cron': cronTag(options.crons) }),
+              ...(write && { 'crdtmesh.write': write }),
               ...(was && { 'crdtmesh.was': was }),
             },
           },

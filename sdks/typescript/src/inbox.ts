@@ -4,8 +4,10 @@
  * A turn's timeout counts from its arrival, and its cancellation comes after it on the stream. A host that ran each
  * batch where it is read would notice neither, and would run a backlog of expired calls.
  */
+
 import type { Answers } from './answers.js'
 import { BLOCKED_MS } from './blocked.js'
+import { warn } from './logging.js'
 import type { TurnBatch, TurnExtra } from './wire/crdtmesh/v1/actors_pb.js'
 
 /** A batch that has been read. */
@@ -63,7 +65,7 @@ export class Inbox {
         if (this.#since > pausesAt) break
       }
     } catch (reason) {
-      process.emitWarning(`the host ends its stream: ${(reason as Error).message}`, 'crdtmesh')
+      warn(`the host ends its stream: ${(reason as Error).message}`)
       this.close()
       this.answers.stream.cancel()
     }

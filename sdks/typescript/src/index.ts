@@ -1,5 +1,6 @@
 export type { ActionTypes } from './action-types.js'
 export { type ActorOptions, actor, type Hosted, Stateless } from './actors.js'
+export { BoundedCounter } from './bounded.js'
 export { LWWMap, ORSet } from './collections.js'
 export type { Entries, EntryName, NamedEntry, WatchEvent } from './entries.js'
 export {
@@ -15,13 +16,15 @@ export {
 export type { HistoryEvent, HistoryOptions } from './history.js'
 export type { Host, LeaveOptions } from './host.js'
 export type { SendTerms } from './invocations.js'
-export type { Job, JobOptions, Step } from './jobs.js'
+export type { Job, JobOptions, JobStatus, Step } from './jobs.js'
 export type { KeptCall, ScheduleOptions } from './kept.js'
 export type { Lock, LockOptions } from './locks.js'
+export { type LogFields, type Logger, setLogger } from './logging.js'
 export {
   type CallOptions,
   type ConnectOptions,
   connect,
+  type LifecycleOptions,
   type Mesh,
   type Remote,
   type SendOptions,
@@ -34,6 +37,8 @@ export { Session } from './session.js'
 export type { Operation, StateEntry, StateOptions, SwapOptions, Swapped, TypeName, UpdateOptions } from './state.js'
 export { EWFlag, GCounter, LWWRegister, PNCounter } from './states.js'
 export type { KeptMessage, Message } from './subscribe.js'
-export type { BroadcastOptions, Turn } from './turn.js'
+export { TestActor, type TestActorOptions, type TestCall, type TestCallOptions, type TestTurn } from './testing.js'
+export type { BroadcastOptions, NestedCallOptions, Turn } from './turn.js'
+export { type Validator, validated } from './validation.js'
 export { Float, type Value } from './values.js'
 export { VERSION } from './version.js'

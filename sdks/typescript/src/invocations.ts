@@ -7,7 +7,7 @@ import { type InvocationRequest, InvocationRequestSchema } from './wire/spawn/ac
 
 /** On the wire a number below 10^11 milliseconds is a delay, and a greater one a time. */
 const DELAY_S_MAX = 366 * 24 * 3_600
-const TIME_MS_MIN = 10 ** 11
+export const TIME_MS_MIN = 10 ** 11
 
 /** The metadata of a call that asks for an existing instance. */
 export const EXISTING = { 'crdtmesh.existing': 'true' }

@@ -1,9 +1,11 @@
 /** Jobs: durable calls whose results are stored. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { create } from '@bufbuild/protobuf'
 import { Backoff } from './backoff.js'
 import { milliseconds } from './durations.js'
 import { failureOf, MeshError, mayHaveHappened, UnknownJob } from './errors.js'
+import { fullName } from './handles.js'
 import type { SendTerms } from './invocations.js'
 import { decodePayload } from './payloads.js'
 import type { Transport } from './transport.js'
@@ -41,6 +43,25 @@ export interface Step {
   /** From 0 to 1. */
   readonly fraction: number
   readonly text: string
+}
+
+/** The current state of a job. */
+export interface JobStatus {
+  /** A job is `waiting` for its due time, a retry or a free slot. */
+  readonly phase: 'waiting' | 'running' | 'done' | 'failed'
+  /** The last progress that the handler reported. */
+  readonly step: Step
+  /** The node that owns the job. */
+  readonly node: string
+  /** Such as `media/render`. */
+  readonly actor: string
+  readonly action: string
+  /** The number of attempts that have started. */
+  readonly attempt: number
+  /** The error of a failed job. */
+  readonly error: MeshError | undefined
+  /** The stack trace of a failed job. Only operators get it. */
+  readonly traceback: string
 }
 
 /** The metadata of a job. */
@@ -116,6 +137,17 @@ export class Job<T = unknown> {
         yield before
       }
     }
+  }
+
+  /** Resolves to the state of the job without waiting for its end. Rejects with `UnknownJob` for an unknown id. */
+  async status({ signal }: { signal?: AbortSignal } = {}): Promise<JobStatus> {
+    const state = await this.#ask(create(JobRequestSchema, { id: this.id }), signal)
+    const { fraction, text, node, action, attempt, traceback } = state
+    const phase = state.phase as JobStatus['phase']
+    const actor = state.actor ? fullName(state.actor) : ''
+    const failure = phase === 'failed' ? state.failure : undefined
+    const error = failure && failureOf(failure.code, failure.outcome, failure.message, failure.refusal)
+    return { phase, step: { fraction, text }, node, actor, action, attempt, error, traceback }
   }
 
   /** Cancels the job. A job that has already ended keeps its outcome. */

@@ -1,7 +1,9 @@
 /** Lists and schedules durable calls. */
+
 import { create } from '@bufbuild/protobuf'
 import { fullName } from './handles.js'
 import { invocation } from './invocations.js'
+import { warn } from './logging.js'
 import type { Transport } from './transport.js'
 import { Actors } from './wire/crdtmesh/v1/actors_pb.js'
 import { ScheduleRequestSchema } from './wire/crdtmesh/v1/kept_calls_pb.js'
@@ -56,6 +58,6 @@ export async function schedule(
   const call = invocation({ system, name, parent: template }, action, argument, {})
   const request = create(ScheduleRequestSchema, { call, cron, zone })
   const { nextMs, warnings } = await mesh.ask(Actors.method.schedule, request)
-  for (const warning of warnings) process.emitWarning(warning, 'CrdtmeshWarning')
+  for (const warning of warnings) warn(warning, { type: 'CrdtmeshWarning' })
   return new Date(Number(nextMs))
 }

@@ -1,4 +1,4 @@
-/** The client: calls of actors, state, and hosts. */
+/** The client: calls of actors, state, and hosts. It is long because `Mesh` is the facade of the whole API. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import {
@@ -12,11 +12,12 @@ import { NodeSilent } from './activity.js'
 import type { Hosted } from './actors.js'
 import { Backoff } from './backoff.js'
 import { afterStall } from './blocked.js'
-import { Calls } from './calls.js'
+import { type Call, Calls, decodeResult, encodeArgument } from './calls.js'
 import { Connection } from './connection.js'
 import type { Credentials } from './credentials.js'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
 import { Entries } from './entries.js'
+import { defaultAddress } from './environment.js'
 import { MeshError as Failure, type MeshError, needsNewerNode, notApplied, Untrusted } from './errors.js'
 import type { ActorName } from './handles.js'
 import { type HistoryEvent, type HistoryOptions, history } from './history.js'
@@ -25,11 +26,11 @@ import { anyOf, EXISTING, invocation, type SendTerms } from './invocations.js'
 import { JOB_METADATA, JOB_NEW_METADATA, Job, type JobOptions, jobMetadata, patiently } from './jobs.js'
 import { type KeptCall, keptCalls, type ScheduleOptions, schedule } from './kept.js'
 import { type Lock, type LockOptions, withLock } from './locks.js'
-import { decodePayload, encodePayload } from './payloads.js'
 import { waitForReplacement } from './silence.js'
 import { StateEntry } from './state.js'
 import { openStream, type Stream } from './stream.js'
 import { type ConsumeOptions, consume, type KeptMessage, type Message, subscribe } from './subscribe.js'
+import { withTrace } from './tracing.js'
 import type { Transport } from './transport.js'
 import type { Value } from './values.js'
 import { Actors, type CallBatchSchema, PublishRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
@@ -60,6 +61,8 @@ export interface ConnectOptions extends Credentials {
    * `HOST:PORT`, `tls:HOST:PORT` or `unix:PATH` of the nodes. The client fails over to the next if it loses its node.
    */
   addresses?: string | readonly string[]
+  /** Without `addresses`, connects to `CRDTMESH_ENDPOINT` if that is set, and not to `127.0.0.1:9980`. */
+  fromEnvironment?: boolean
   /** The default timeout of a call, in seconds; 10 if not set. */
   timeout?: number
 }
@@ -83,6 +86,8 @@ export interface CallOptions {
   /** Metadata for the handler or the node, such as `{ 'crdtmesh.write': 'majority' }`. */
   metadata?: Record<string, string>
 }
+
+export type LifecycleOptions = Pick<CallOptions, 'template' | 'timeout' | 'signal'>
 
 export interface StoreOptions {
   /**
@@ -117,7 +122,7 @@ export type Remote<T> = {
 // biome-ignore lint/suspicious/noExplicitAny: an actor of which no type is known answers with anything
 type Untyped = Record<string, (argument?: unknown) => any>
 
-/** Starts to connect, by default to the local node. Throws if an address or the timeout is invalid. */
+/** Starts to connect, by default to the local node. Throws if an address, a credential file or the timeout is invalid. */
 export function connect(options: ConnectOptions = {}): Mesh {
   return new Mesh(options)
 }
@@ -135,7 +140,12 @@ export class Mesh implements Transport {
   #refusal: MeshError | undefined
   #absence = ''
 
-  constructor({ addresses = '127.0.0.1:9980', timeout = 10, ...credentials }: ConnectOptions) {
+  constructor({
+    fromEnvironment,
+    addresses = defaultAddress(fromEnvironment),
+    timeout = 10,
+    ...credentials
+  }: ConnectOptions) {
     this.timeoutMs = milliseconds('timeout', timeout)
     this.nodes = [addresses].flat().map((address) => new Connection(address, credentials))
     if (!this.nodes.length) throw notApplied('not_connected', 'expected the address of a node, got none')
@@ -146,8 +156,7 @@ export class Mesh implements Transport {
 
   /** Returns a proxy for an actor, such as `home/shopping`. Its actions are methods with one argument. */
   actor<T = Untyped>(path: string, options: CallOptions = {}): Remote<T> {
-    const [system, name] = split(path)
-    const actor = { system, name, parent: options.template ?? '' }
+    const actor = actorAt(path, options)
     const call = (action: string) => (argument?: unknown) => this.#call(actor, action, argument, options)
     // A proxy with a method `then` would be taken for a promise.
     return new Proxy(
@@ -209,7 +218,7 @@ export class Mesh implements Transport {
     argument?: unknown,
     options: JobOptions & StoreOptions = {},
   ): Promise<Job<T>> {
-    const metadata = jobMetadata(options)
+    const metadata = withTrace(jobMetadata(options))
     if (options.write) metadata[STORE_METADATA] = options.write
     const { template, at, delay = at ? undefined : 0 } = options
     const request = requestOf(path, action, argument, {
@@ -226,6 +235,31 @@ export class Mesh implements Transport {
     })
     requireStored(options.write, response.status?.message)
     return this.job<T>(id)
+  }
+
+  /** Creates an instance, so that later calls may leave out its template. It is idempotent. */
+  async spawn(path: string, options: LifecycleOptions & { template: string }): Promise<void> {
+    if (!options?.template)
+      throw notApplied('invalid_request', `${path}: only an instance can be spawned; set template`)
+    await this.ask(Actors.method.spawn, { actors: [actorAt(path, options)] }, options)
+  }
+
+  /**
+   * Passivates an actor after its queued calls have run, and resolves to whether it was active on some node. Its state
+   * stays, and its timers pause until its next call. It is idempotent. For operators.
+   */
+  async stop(path: string, options: LifecycleOptions = {}): Promise<boolean> {
+    const { stopped } = await this.ask(Actors.method.stop, { actors: [actorAt(path, options)] }, options)
+    return stopped[0] === true
+  }
+
+  /**
+   * Deletes an actor's state and the record that it was spawned, and resolves to whether there was either. Concurrent
+   * changes may survive, and delayed calls remain. It is idempotent. For operators.
+   */
+  async delete(path: string, options: LifecycleOptions = {}): Promise<boolean> {
+    const { found } = await this.ask(Actors.method.delete, { actors: [actorAt(path, options)] }, options)
+    return found[0] === true
   }
 
   /** Returns a handle for a job that any program has submitted. */
@@ -447,28 +481,24 @@ export class Mesh implements Transport {
 
   async #call(actor: ActorName, action: string, argument: unknown, options: CallOptions): Promise<unknown> {
     if (this.#refusal) throw this.#refusal
-    let encoded: [string, Uint8Array]
-    try {
-      encoded = encodePayload(argument)
-    } catch (reason) {
-      throw notApplied('invalid_request', `the argument of ${action}: ${(reason as Error).message}`)
-    }
-    const stall = afterStall()
-    if (stall) await stall
+    const [typeUrl, payload] = encodeArgument(action, argument)
     const { operationId, node, existing, signal } = options
     if (existing) await this.#requireExistingSupport(options)
-    const metadata = { ...options.metadata, ...(existing && EXISTING), ...(node && { 'crdtmesh.node': node }) }
-    const [typeUrl, payload] = await this.#calls.do({
-      ...{ actor, action, typeUrl: encoded[0], payload: encoded[1], signal },
-      metadata: operationId ? { ...metadata, 'crdtmesh.operation': operationId } : metadata,
-      timeoutMs: this.timeoutOf(options),
-    })
-    try {
-      return decodePayload(typeUrl, payload)
-    } catch (reason) {
-      const message = `${action} was done, but its answer can't be read: ${(reason as Error).message}`
-      throw new Failure('unreadable_answer', 'unknown', message)
+    const metadata = {
+      ...withTrace(options.metadata),
+      ...(existing && EXISTING),
+      ...(node && { 'crdtmesh.node': node }),
+      ...(operationId && { 'crdtmesh.operation': operationId }),
     }
+    const timeoutMs = this.timeoutOf(options)
+    const reply = await this.invoke({ actor, action, typeUrl, payload, metadata, timeoutMs, signal })
+    return decodeResult(action, ...reply)
+  }
+
+  /** For the SDK: makes an encoded call. */
+  invoke(call: Call): Promise<[string, Uint8Array]> {
+    const send = () => (this.#refusal ? Promise.reject(this.#refusal) : this.#calls.do(call))
+    return afterStall()?.then(send) ?? send()
   }
 
   /** Schedules a write for the next tick, so that calls that are made together share one message. */
@@ -526,7 +556,7 @@ export class Mesh implements Transport {
    */
   async #serve(node: Connection): Promise<boolean> {
     let hasServed = false
-    await node.checkVersion(this.timeoutMs)
+    await node.prepare(this.timeoutMs)
     const stream = await openStream(node, Actors.method.invokeStream, (batch) => {
       node.activity.responses++
       hasServed = !this.#calls.receive(batch)
@@ -557,12 +587,18 @@ export class Mesh implements Transport {
 }
 
 function requestOf(path: string, action: string, argument: unknown, options: SendTerms): InvocationRequest {
-  const [system, name] = split(path)
+  const actor = actorAt(path, options)
+  const metadata = withTrace(options.metadata)
   try {
-    return invocation({ system, name, parent: options.template ?? '' }, action, argument, options)
+    return invocation(actor, action, argument, { ...options, metadata })
   } catch (reason) {
     throw notApplied('invalid_request', `the call of ${action}: ${(reason as Error).message}`)
   }
+}
+
+function actorAt(path: string, { template }: { template?: string }): ActorName {
+  const [system, name] = split(path)
+  return { system, name, parent: template ?? '' }
 }
 
 function split(path: string): [system: string, name: string] {

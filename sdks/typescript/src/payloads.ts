@@ -1,6 +1,8 @@
 /** Arguments and answers: JSON text, bytes, or nothing. */
+
 import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
 import { checkFaithful } from './faithful.js'
+import { warn } from './logging.js'
 
 const JSON_TYPE = 'type.googleapis.com/spawn.JSONType'
 const BYTES_TYPE = 'type.googleapis.com/google.protobuf.BytesValue'
@@ -116,7 +118,7 @@ function fromJSON(text: string): unknown {
   if (rounded) {
     hasWarnedOfRounding = true
     const advice = 'send and store integers beyond 2^53 as text'
-    process.emitWarning(`the JSON integer ${rounded} was rounded to ${Number(rounded)}; ${advice}`, 'crdtmesh')
+    warn(`the JSON integer ${rounded} was rounded to ${Number(rounded)}; ${advice}`)
   }
   return value
 }

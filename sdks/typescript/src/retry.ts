@@ -17,6 +17,11 @@ export interface Retry {
   maxBackoff?: number
   /** Whether an error is worth retrying; all errors are if left out. */
   on?: (error: unknown) => boolean
+  /**
+   * If true, the attempt after an error applies each `turn.call` again, which suits a job that undoes its calls before
+   * it throws. After a crash they are still deduplicated. If left out, a skipped write causes a warning.
+   */
+  repeatCalls?: boolean
 }
 
 /** Returns the value of the tag `crdtmesh.retry`. Throws a RangeError for a policy that is out of range. */

@@ -105,7 +105,7 @@ function objectOr(value: unknown): JsonObject {
   return isObject(value) ? value : {}
 }
 
-function listOr(value: unknown): unknown[] {
+export function listOr(value: unknown): unknown[] {
   return Array.isArray(value) ? value : []
 }
 
@@ -113,7 +113,7 @@ function furtherFields(schema: JsonObject): unknown {
   return schema.additionalProperties ?? schema.unevaluatedProperties
 }
 
-function schemaAt(schema: JsonObject, step: Step): unknown {
+export function schemaAt(schema: JsonObject, step: Step): unknown {
   if (typeof step === 'number') {
     // Before draft 2020-12, a tuple was a list under `items`.
     if (Array.isArray(schema.items)) return schema.items[step] ?? schema.additionalItems
@@ -132,7 +132,7 @@ function matches(pattern: string, name: string): boolean {
 }
 
 /** Whether a value agrees with a schema's `type`, `const` and `enum`. */
-function allows(schema: JsonObject, value: unknown): boolean {
+export function allows(schema: JsonObject, value: unknown): boolean {
   const choices = 'const' in schema ? [schema.const] : schema.enum
   if (Array.isArray(choices) && !choices.includes(value)) return false
   if (schema.type === undefined) return true
@@ -143,7 +143,7 @@ function allows(schema: JsonObject, value: unknown): boolean {
 }
 
 /** Returns the part of a schema that a JSON pointer, an `$id` or an `$anchor` names, or `undefined`. */
-function referenced(root: unknown, reference: string): unknown {
+export function referenced(root: unknown, reference: string): unknown {
   if (reference !== '#' && !reference.startsWith('#/')) {
     return objectsIn(root).find((each) => each.$id === reference || `#${each.$anchor}` === reference)
   }

@@ -1,4 +1,5 @@
 /** Replicated state by key, without an actor. */
+
 import {
   create,
   type DescMessage,
@@ -10,6 +11,7 @@ import type { Connection } from './connection.js'
 import { milliseconds } from './durations.js'
 import { MeshError, notApplied } from './errors.js'
 import type { Session } from './session.js'
+import { stateIn } from './stored-state.js'
 import type { Transport } from './transport.js'
 import { fromData, toData, type Value } from './values.js'
 import { watch } from './watch.js'
@@ -101,12 +103,21 @@ export class StateEntry {
     return new StateEntry(this.mesh, this.system, `${template}\u001f${this.key}`)
   }
 
-  /** Resolves to the entry's value, or `undefined` if it does not exist. */
+  /** Resolves to the entry's value, or `undefined` if it does not exist. For a single-writer state, use `getAs`. */
   async get(options: StateOptions = {}): Promise<Value | undefined> {
     const after = options.session?.tokens(this.system) ?? []
     const found = await this.#ask(State.method.get, { ...this.#terms(options), after }, options)
     options.session?.saw(this.system, found.token, after, true)
     return found.found ? fromData(found.value?.data) : undefined
+  }
+
+  /**
+   * Reads the state of a single-writer actor without calling it: `mesh.state('shop/ann').of('cart').getAs<Cart>()`.
+   * Resolves to `undefined` if no state is stored. `T` is not checked, and upcasters do not run.
+   */
+  async getAs<T>(options: StateOptions = {}): Promise<T | undefined> {
+    // A quorum read needs the type that stores the state.
+    return stateIn<T>(await this.get(options.level ? { type: 'LWWRegister', ...options } : options))
   }
 
   /** Applies operations atomically, and resolves to the entry's new value. */
@@ -156,6 +167,11 @@ export class StateEntry {
    */
   watch(options: Pick<StateOptions, 'type' | 'signal'> = {}): AsyncGenerator<Value | undefined, void> {
     return watch(this, options)
+  }
+
+  /** Like `watch`, but yields the states of a single-writer actor as `getAs` returns them. */
+  async *watchAs<T>(options: Pick<StateOptions, 'type' | 'signal'> = {}): AsyncGenerator<T | undefined, void> {
+    for await (const value of this.watch(options)) yield stateIn<T>(value)
   }
 
   async #swap<I extends DescMessage>(

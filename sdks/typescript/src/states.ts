@@ -37,7 +37,7 @@ export abstract class Replicated {
   }
 }
 
-abstract class Scalar<T> extends Replicated {
+export abstract class Scalar<T> extends Replicated {
   protected now: T
   #before: T
 

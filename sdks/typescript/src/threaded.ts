@@ -4,6 +4,7 @@
  * A node closes a connection that does not answer its pings. The thread answers them while a handler blocks the event
  * loop, so the handler's work is not repeated elsewhere. A process that is frozen as a whole is still detected.
  */
+
 import { on, once } from 'node:events'
 import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads'
 import {
@@ -16,6 +17,7 @@ import {
 import type { Channel } from './channel.js'
 import type { Credentials } from './credentials.js'
 import { MeshError } from './errors.js'
+import { warn } from './logging.js'
 
 /** Asks the thread for a call. `port` carries the serialized messages; `null` ends the requests. */
 export interface Opening {
@@ -44,7 +46,7 @@ async function start(): Promise<Worker | undefined> {
     return worker
   } catch (reason) {
     const effect = 'a handler that blocks for over five seconds may run twice'
-    process.emitWarning(`no worker thread, so ${effect}: ${(reason as Error).message}`, 'crdtmesh')
+    warn(`no worker thread, so ${effect}: ${(reason as Error).message}`)
     return undefined
   }
 }

@@ -1,6 +1,7 @@
 /** What the parts of the SDK need from a client: a connected node, and unary calls. `Mesh` implements it. */
 
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf'
+import type { Call } from './calls.js'
 import type { Connection } from './connection.js'
 import type { MeshError } from './errors.js'
 
@@ -17,6 +18,8 @@ export interface Transport {
   node(timeoutMs?: number, signal?: AbortSignal): Promise<Connection>
   /** Returns the node whose address follows that of `node`, which defaults to the connected node. */
   after(node?: Connection): Connection
+  /** Calls an actor, and resolves to the type URL and payload of the reply. */
+  invoke(call: Call): Promise<[string, Uint8Array]>
   /** Makes a unary call. If a draining node refuses the call, the next node gets it. */
   ask<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,

@@ -1,10 +1,12 @@
 /** The context of a turn, and the effects that its handler requests, as Spawn's messages. */
+
 import { create } from '@bufbuild/protobuf'
 import { failureOf, type MeshError, needsNewerNode } from './errors.js'
 import { type ActorName, fullName } from './handles.js'
 import { anyOf, invocation, type SendTerms } from './invocations.js'
 import { checkJobLimits, JOB_METADATA, type JobOptions, jobMetadata } from './jobs.js'
-import type { ActorId } from './wire/spawn/actors/actor_pb.js'
+import type { LogFields } from './logging.js'
+import { traceIdOf } from './tracing.js'
 import { BroadcastSchema, SideEffectSchema, type Workflow, WorkflowSchema } from './wire/spawn/actors/protocol_pb.js'
 
 /** The capacity of a mailbox, because each effect becomes a call. */
@@ -19,10 +21,25 @@ export interface BroadcastOptions {
   messageId?: string
 }
 
+export interface NestedCallOptions extends Pick<SendTerms, 'template' | 'existing' | 'metadata'> {
+  /** The target's system, if it is not this actor's. */
+  system?: string
+  /** In seconds. By default the call has the time that this turn's caller has left, or else the client's timeout. */
+  timeout?: number
+  /** Names the call within this turn, so that a retry recognizes it even with another argument, such as a timestamp. */
+  operationId?: string
+}
+
+/** What a host provides to one turn. */
+export interface TurnHost {
+  readonly action: string
+  call(turn: Turn, actor: ActorName, action: string, argument: unknown, options: NestedCallOptions): Promise<unknown>
+}
+
 /**
  * One run of a handler. The effects that it requests start when the turn is on disk, and never if the handler throws.
  *
- * To wait for another actor's result, call it as any client does: `await mesh.actor('shop/stock').sell(3)`.
+ * To wait for another actor's result, use `call`. In a unit test, a `TestActor` creates the turns.
  */
 export class Turn {
   /** The metadata that the caller sent. */
@@ -36,10 +53,11 @@ export class Turn {
 
   constructor(
     private readonly self: ActorName,
-    extra?: { metadata: Record<string, string>; caller?: ActorId | undefined },
+    extra?: { metadata: Record<string, string>; caller?: ActorName | undefined },
     private readonly tell?: (fraction: number, text: string) => void,
     private readonly shutdown?: AbortSignal,
     private readonly isNodeOlder = false,
+    private readonly host?: TurnHost,
   ) {
     this.metadata = extra?.metadata ?? {}
     this.caller = extra?.caller?.name ? fullName(extra.caller) : undefined
@@ -94,6 +112,27 @@ export class Turn {
     return failureOf(code, outcome, message, refusal)
   }
 
+  /** The call's W3C trace context; empty if it is not traced. The handler's calls and effects pass it on. */
+  get traceparent(): string {
+    return this.metadata.traceparent ?? ''
+  }
+
+  /** The fields that name this call in the log, for the handler's own lines: `logger.child(turn.logFields)`. */
+  get logFields(): LogFields {
+    const { system, name, parent } = this.self
+    const fields = {
+      system,
+      actor: parent || name,
+      instance: parent && name,
+      action: this.host?.action,
+      attempt: this.attempt,
+      operation_id: this.operationId,
+      job_id: this.jobId,
+      trace_id: traceIdOf(this.traceparent),
+    }
+    return Object.fromEntries(Object.entries(fields).filter(([, value]) => value))
+  }
+
   /** Aborted when the caller stops waiting. */
   get signal(): AbortSignal {
     this.#aborter ??= new AbortController()
@@ -127,6 +166,26 @@ export class Turn {
   /** For the host: the effects that the turn requested. */
   get workflow(): Workflow | undefined {
     return this.#workflow
+  }
+
+  /**
+   * Makes a nested call: calls another actor, and resolves to its result. The target sees this actor as its caller, and
+   * a call that would deadlock is refused.
+   *
+   * If this turn has an operation id, as jobs and durable calls do, a retry of the turn does not apply the call's write
+   * again, and gets its first result. If that was too large to be stored, the error has the code `unreadable_answer`.
+   * A job recognizes its calls by their arguments, or by the option `operationId`.
+   */
+  async call<T = unknown>(
+    actor: string,
+    action: string,
+    argument?: unknown,
+    options: NestedCallOptions = {},
+  ): Promise<T> {
+    const target = { ...this.#target(actor, action, options.template), system: options.system || this.self.system }
+    if (options.existing && this.isNodeOlder) throw needsNewerNode('existing')
+    if (!this.host) throw new TypeError('this turn has no host; run the handler with a TestActor')
+    return (await this.host.call(this, target, action, argument, options)) as T
   }
 
   /**

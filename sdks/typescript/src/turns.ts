@@ -1,4 +1,5 @@
 /** Runs the turns of one host stream, sequentially per actor and concurrently across actors. */
+
 import { setMaxListeners } from 'node:events'
 import { type Hosted, Stateless } from './actors.js'
 import { Answers } from './answers.js'
@@ -6,6 +7,8 @@ import { Cell, type Task } from './cell.js'
 import { type ActorName, actorKey } from './handles.js'
 import { type Arrival, Inbox } from './inbox.js'
 import { JOB_METADATA } from './jobs.js'
+import { warn } from './logging.js'
+import { NestedCalls, type NodeLink } from './nested.js'
 import { Progress } from './progress.js'
 import type { Stream } from './stream.js'
 import { Turn } from './turn.js'
@@ -17,6 +20,7 @@ const RETURN_MS = 1_000
 export class Turns {
   readonly answers: Answers
   readonly #inbox: Inbox
+  readonly #link: NodeLink
   readonly #actors: Map<string, Hosted>
   readonly #open = new Map<bigint, Task>()
   /** The turns of jobs that are running and not cancelled. */
@@ -38,7 +42,8 @@ export class Turns {
    */
   readonly #active = new Map<string, Cell>()
 
-  constructor(actors: readonly Hosted[], stream: Stream<typeof HostBatchSchema>) {
+  constructor(actors: readonly Hosted[], stream: Stream<typeof HostBatchSchema>, mesh: NodeLink['mesh']) {
+    this.#link = { mesh, run: '', aliases: {} }
     this.#actors = new Map(actors.map((actor) => [actor.name, actor]))
     this.answers = new Answers(stream)
     this.#inbox = new Inbox(this.answers, {
@@ -100,9 +105,13 @@ export class Turns {
 
   /** Applies the parts of a batch that precede its turns: bindings, releases and states. */
   #begin(batch: TurnBatch): void {
-    if (batch.registered) this.#isNodeOlder = !batch.knowsRenames
+    if (batch.registered) {
+      this.#isNodeOlder = !batch.knowsRenames
+      this.#link.run = batch.node
+      this.#link.aliases = batch.aliases
+    }
     if (batch.shuttingDown) this.#shutdown.abort()
-    for (const notice of batch.notices) process.emitWarning(notice, 'crdtmesh')
+    for (const notice of batch.notices) warn(notice)
     for (const { handle, target } of batch.bindings) {
       if (target.case === 'actor') this.#bind(handle, target.value)
       else if (target.case === 'action') this.#actions.set(handle, target.value)
@@ -125,18 +134,23 @@ export class Turns {
     if (isJob) cell = new Cell(cell.actor, cell.hosted, this.answers)
     if (isJob) this.#jobs.add(turn)
     const progress = isJob ? new Progress((...step) => this.answers.step(turn, ...step)) : undefined
-    const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal, this.#isNodeOlder)
+    const action = this.#actions.get(batch.action[index] ?? 0) ?? ''
     const timeoutMs = batch.timeoutMs[index]
+    const deadline = timeoutMs && !extra?.isQueued ? at + timeoutMs : undefined
+    const repeatCalls = cell.hosted?.options.retries?.[action]?.repeatCalls
+    const terms = { number: isJob ? undefined : turn, deadline, repeatCalls }
+    const calls = new NestedCalls(this.#link, cell.actor, action, terms)
+    const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal, this.#isNodeOlder, calls)
     const task: Task = {
       turn,
-      action: this.#actions.get(batch.action[index] ?? 0) ?? '',
+      action,
       typeUrl: this.#types.get(batch.typeUrl[index] ?? 0) ?? '',
       payload: batch.payload[index] ?? new Uint8Array(),
       context,
       progress,
       isQueued: extra?.isQueued ?? false,
       isCancelled: this.#inbox.isCancelled(turn),
-      deadline: timeoutMs && !extra?.isQueued ? at + timeoutMs : undefined,
+      deadline,
       onEnd: () => {
         this.#open.delete(turn)
         if (isJob) this.#jobEnded(turn)

@@ -1,5 +1,7 @@
 /** Puts the fields that only other releases know back into the objects that a handler has rebuilt without them. */
+
 import { flattened, type Item, matchItems } from './items.js'
+import { warn } from './logging.js'
 import { type Fields, isObject, type JsonObject, own } from './releases.js'
 import { partsOf, Shape, type Step } from './shapes.js'
 
@@ -154,7 +156,7 @@ function warnOfGuesses(old: Item, name: string): void {
   for (const warning of warnings) {
     if (!warning || warned.has(warning) || warned.size >= WARNINGS_MAX) continue
     warned.add(warning)
-    process.emitWarning(warning, 'crdtmesh')
+    warn(warning)
   }
 }
 

@@ -1,14 +1,17 @@
-/** Shows the warnings that a node sends with its responses. */
+/** Warnings that would repeat, such as those that a node sends with every response. */
+import { type LogFields, warn } from './logging.js'
 
 /** The trailer in which a node warns about a request that has succeeded. */
 export const WARNING_TRAILER = 'crdtmesh-warning'
 
-// A node has one warning for each remote system.
+// There are a few warnings for each remote system and each declared action.
 const warned = new Set<string>()
 
-/** Emits a node's warning, unless it is empty or was emitted before. The node repeats it with every response. */
-export function warnOnce(warning: string | null | undefined): void {
-  if (!warning || warned.has(warning)) return
-  warned.add(warning)
-  process.emitWarning(warning, 'crdtmesh')
+/** Logs a warning, unless it is empty or was logged before. With the fields of a call, it is logged once per action. */
+export function warnOnce(warning: string | null | undefined, fields: LogFields = {}): void {
+  if (!warning) return
+  const key = [fields.system, fields.actor, fields.action, warning].join('\n')
+  if (warned.has(key)) return
+  warned.add(key)
+  warn(warning, fields)
 }

@@ -11,6 +11,7 @@ test('a bundled SDK makes its calls without a thread, and does not start a worke
   t.after(() => rm(folder, { recursive: true }))
   await copyFile(new URL('../dist/threaded.js', import.meta.url), join(folder, 'bundle.mjs'))
   await symlink(new URL('../dist/errors.js', import.meta.url), join(folder, 'errors.js'))
+  await symlink(new URL('../dist/logging.js', import.meta.url), join(folder, 'logging.js'))
   await symlink(new URL('../node_modules', import.meta.url), join(folder, 'node_modules'))
   await writeFile(join(folder, 'worker.js'), 'throw new Error("the program was started")')
   const { threadedCall } = await import(pathToFileURL(join(folder, 'bundle.mjs')))

@@ -1,0 +1,48 @@
+/** Decodes the argument of a turn, and compares it with the action's JSON Schema. */
+import type { Hosted } from './actors.js'
+import { codeNamesOf } from './code-names.js'
+import { describe } from './logging.js'
+import { hasOtherType, mismatchOf, pathText } from './mismatch.js'
+import { decodePayload } from './payloads.js'
+import { Unreadable } from './releases.js'
+import { refuseUnknown, Shape } from './shapes.js'
+import type { Turn } from './turn.js'
+import { InvalidArgument, isValidated } from './validation.js'
+import { warnOnce } from './warnings.js'
+
+const MISMATCH = 'an argument does not match its schema, and the handler runs anyway; use validated() to refuse it'
+
+export interface Input {
+  action: string
+  typeUrl: string
+  payload: Uint8Array
+  context: Turn
+  /** Whether the turn can wait for another release: a durable call, a durable message or a job. */
+  isQueued?: boolean
+}
+
+/** Returns the argument for a handler. Throws `Unreadable`. */
+export function argumentOf(input: Input, hosted: Hosted | undefined, handler: object): unknown {
+  try {
+    const argument = decodePayload(input.typeUrl, input.payload)
+    const schema = hosted?.options.schemas?.[input.action]?.argument
+    if (!schema) return argument
+    if (input.isQueued) refuseUnknown(argument, Shape.of(argument, schema), codeNamesOf(hosted))
+    const found = isValidated(handler) ? undefined : mismatchOf(argument, schema)
+    if (found) warnOnce(MISMATCH, { ...input.context.logFields, path: pathText(found.path), expected: found.expected })
+    return argument
+  } catch (cause) {
+    throw new Unreadable(`the argument of ${input.action}: ${describe(cause)}`, { cause })
+  }
+}
+
+/**
+ * Converts a validator's refusal of queued work to `Unreadable`, so that the work waits for the release that has sent
+ * it. The refusal stays if the schema shows that the argument has the right types and fields. So do all other errors.
+ */
+export function deferInvalid(reason: unknown, input: Input, hosted: Hosted | undefined): unknown {
+  if (!(reason instanceof InvalidArgument) || !input.isQueued) return reason
+  const schema = hosted?.options.schemas?.[input.action]?.argument
+  if (schema && !hasOtherType(decodePayload(input.typeUrl, input.payload), schema)) return reason
+  return new Unreadable(`${input.action}: ${reason.message}`)
+}

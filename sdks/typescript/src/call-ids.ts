@@ -1,0 +1,99 @@
+/**
+ * Derives the operation ids of nested calls, as "Nested calls" in sdks/wire.md specifies. The derivation must never
+ * change, because another release may make the retry.
+ */
+import { createHash } from 'node:crypto'
+import { inAscii } from './errors.js'
+import type { ActorName } from './handles.js'
+import { decodePayload } from './payloads.js'
+import { isObject } from './releases.js'
+
+/** Changes whenever a task's handler has thrown, but not after a crash. */
+export const RAISED_METADATA = 'crdtmesh.raised'
+
+const SEPARATOR = '\x1f'
+/** The length of the prefix that the ids of one task's calls of one action share. */
+const FAMILY_CHARS = 12
+
+type Strings = Readonly<Record<string, string>>
+type Payload = [typeUrl: string, payload: Uint8Array]
+
+/** The ids of the nested calls of one attempt. */
+export class CallIds {
+  readonly #turn: string[]
+  /** Set for a task of a stateless actor. It may resume from a checkpoint, so a position does not identify a call. */
+  readonly #scope: string | undefined
+  readonly #isOfJob: boolean
+  readonly #isRetry: boolean
+  readonly #counts = new Map<string, number>()
+
+  /** @param aliases The stored names of renamed actors and actions; see `TurnBatch.aliases`. */
+  constructor(
+    self: ActorName,
+    { operationId, attempt, metadata }: { operationId: string; attempt: number; metadata: Strings },
+    repeatsCalls: boolean,
+    private readonly aliases: Strings,
+  ) {
+    const { system, name, parent } = this.#stored(self)
+    this.#turn = [operationId, system, name, parent]
+    const raised = metadata[RAISED_METADATA]
+    if (repeatsCalls && raised !== undefined) this.#turn.push(raised)
+    this.#scope = metadata['crdtmesh.scope']
+    const [ownId, , , , isOfJob] = metadata['crdtmesh.nested']?.split(',') ?? []
+    this.#isOfJob = Boolean(this.#scope) || (ownId === operationId && isOfJob === '1')
+    this.#isRetry = attempt > 1
+  }
+
+  /** Returns the metadata of the next call. A name that the handler has chosen takes the place of the argument. */
+  next(target: ActorName, action: string, argument: Payload, callName = ''): Strings {
+    const { system, name, parent } = this.#stored(target)
+    const prefix = [...this.#turn, system, name, parent, this.#storedName(system, parent || name, action)]
+    const family = digest(...prefix, this.#scope ?? '')
+    const position = this.#count(family)
+    const byPosition = digest(...prefix, position)
+    if (this.#scope === undefined && !callName) return this.#metadata(byPosition, '', 0)
+    const same = callName ? digest(family, 'name', callName) : digest(family, fingerprint(argument))
+    const id = family.slice(0, FAMILY_CHARS) + digest(same, this.#count(same)).slice(FAMILY_CHARS)
+    return this.#metadata(id, byPosition, this.#isRetry && !callName ? position : 0)
+  }
+
+  #metadata(id: string, earlierId: string, position: number): Strings {
+    return { 'crdtmesh.operation': id, 'crdtmesh.nested': `${id},${earlierId},${position},0,${Number(this.#isOfJob)}` }
+  }
+
+  #stored({ system, name, parent }: ActorName): ActorName {
+    if (parent) return { system, name, parent: this.#storedName(system, '', parent) }
+    return { system, name: this.#storedName(system, '', name), parent }
+  }
+
+  #storedName(system: string, actor: string, name: string): string {
+    return this.aliases[[system, actor, name].join(SEPARATOR)] ?? name
+  }
+
+  #count(key: string): number {
+    const count = (this.#counts.get(key) ?? 0) + 1
+    this.#counts.set(key, count)
+    return count
+  }
+}
+
+function sha256(data: string | Uint8Array): string {
+  return createHash('sha256').update(data).digest('hex')
+}
+
+function digest(...parts: (string | number)[]): string {
+  return sha256(parts.join(SEPARATOR)).slice(0, 32)
+}
+
+/** Hashes an argument, ignoring the order of its keys. */
+function fingerprint([typeUrl, payload]: Payload): string {
+  return sha256(typeUrl.endsWith('JSONType') ? canonicalJson(decodePayload(typeUrl, payload)) : payload)
+}
+
+/** Formats a value as Python's `json.dumps` does with sorted keys. */
+function canonicalJson(value: unknown): string {
+  if (Array.isArray(value)) return `[${value.map(canonicalJson).join(', ')}]`
+  if (!isObject(value)) return inAscii(JSON.stringify(value))
+  const keys = Object.keys(value).sort()
+  return `{${keys.map((key) => `${canonicalJson(key)}: ${canonicalJson(value[key])}`).join(', ')}}`
+}

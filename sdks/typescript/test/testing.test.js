@@ -1,0 +1,65 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { test } from 'node:test'
+import { actor, opaque, Stateless, TestActor } from 'crdtmesh'
+import { CallIds } from '../dist/call-ids.js'
+
+const handlers = {
+  put(state, item, turn) {
+    state.value.push(item)
+    turn.effect(turn.name, 'remind', item, { template: 'cart', delay: 60 })
+    turn.cancelCall('expire')
+    turn.broadcast('added', item, { keep: true })
+    return turn.call('stock', 'price', item)
+  },
+  pay: (_, __, turn) => turn.forward('till', 'pay'),
+}
+const Items = opaque(() => [])
+const template = actor('cart', Items, handlers, { template: true })
+
+test('a test actor shows the state, effects and messages of a turn', async () => {
+  const cart = new TestActor('shop', template, { instance: 'ann', onCall: ({ argument }) => argument.length })
+  cart.state.value = ['jam']
+  assert.deepEqual(await cart.call('put', 'tea'), {
+    result: 3,
+    effects: [{ actor: 'ann', template: 'cart', action: 'remind', argument: 'tea', delay: 60 }],
+    cancelled: ['expire'],
+    messages: [{ topic: 'added', value: 'tea', keep: true }],
+  })
+  assert.deepEqual(cart.state.value, ['jam', 'tea'])
+  assert.deepEqual((await cart.call('pay')).forward, { actor: 'till', action: 'pay' })
+})
+
+test('a test actor rolls a failed turn back to the state that the test set', async () => {
+  const cart = new TestActor('shop', template)
+  cart.state.value = ['jam']
+  await assert.rejects(cart.call('put', 'tea'), /set onCall/)
+  await assert.rejects(cart.call('steal'), { code: 'unknown_action' })
+  assert.deepEqual(cart.state.value, ['jam'])
+})
+
+test('nested calls get the ids of the Python SDK', async () => {
+  const vectors = JSON.parse(readFileSync(new URL('../../conformance/nested.json', import.meta.url)))
+  for (const { metadata, calls, repeat_calls } of vectors) {
+    const sell = async (_, __, turn) => {
+      for (const { argument, name, nested } of calls) {
+        assert.equal(
+          await turn.call('tea', 'take', argument ?? undefined, { template: 'stock', operationId: name }),
+          nested,
+        )
+      }
+    }
+    const till = actor('till', Stateless, { sell }, { retries: { sell: { attempts: 2, repeatCalls: repeat_calls } } })
+    const onCall = (call) => call.metadata['crdtmesh.nested']
+    await new TestActor('shop', till, { onCall }).call('sell', undefined, { metadata })
+  }
+})
+
+test('renames do not change the ids of nested calls', () => {
+  const idOf = (name, parent, action, aliases) => {
+    const ids = new CallIds({ system: 'shop', name, parent: '' }, { operationId: 'o', metadata: {} }, false, aliases)
+    return ids.next({ system: 'shop', name: 'tea', parent }, action)
+  }
+  const renames = { 'shop\x1f\x1fdesk': 'till', 'shop\x1f\x1fshelf': 'stock', 'shop\x1fstock\x1fsell': 'take' }
+  assert.deepEqual(idOf('desk', 'shelf', 'sell', renames), idOf('till', 'stock', 'take', {}))
+})
