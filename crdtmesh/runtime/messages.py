@@ -13,6 +13,7 @@ from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
+from crdtmesh.crdts.parts import Excerpt
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind, StateKind
@@ -216,7 +217,8 @@ class StateUpdate(NamedTuple):
 
     - The whole `value`, with `is_whole` set. For a large state, `copy` is set instead of `value`, so that a worker
       thread can compute the value.
-    - The elements that other writers have `added` to a set and `removed` from it.
+    - The `parts` of a set, map or document that may differ from the host's copy. If `has_large_parts` is set, a worker
+      thread should read them.
     - An `opaque` state.
     """
 
@@ -224,10 +226,15 @@ class StateUpdate(NamedTuple):
     type_name: str
     is_whole: bool
     value: PlainValue
-    added: Sequence[PlainValue] = ()
-    removed: Sequence[PlainValue] = ()
+    parts: Excerpt | None = None
+    has_large_parts: bool = False
     opaque: OpaqueState | None = None
     copy: EntryView | None = None
+
+    @property
+    def is_large(self) -> bool:
+        """Whether encoding the update would block the event loop for too long."""
+        return self.copy is not None or self.has_large_parts
 
     def read(self) -> PlainValue:
         """The whole state."""

@@ -271,6 +271,11 @@ class Runtime:
         if (record := self._hosts.get(host)) is not None:
             record.starts = StartWindow()
 
+    def host_applies_parts(self, host: HostId) -> None:
+        """Lets a host that has just connected receive only the changed parts of states; see `host_copies`."""
+        if (record := self._hosts.get(host)) is not None:
+            record.applies_parts = True
+
     def host_started(self, host: HostId, count: int, busy_ns: int) -> None:
         """Handles a host's report that it has started `count` further turns, which took it `busy_ns`."""
         if (record := self._hosts.get(host)) is not None:

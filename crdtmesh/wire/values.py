@@ -104,6 +104,11 @@ def fill_value(message: pb.Value, type_name: str, value: PlainValue) -> None:
     _fill(message.data, value, -1, True)
 
 
+def fill_part(message: pb.Data, value: PlainValue) -> None:
+    """Fills an empty message with the value under one key of a state, with the same limits as in `fill_value`."""
+    _fill(message, value, 0, True)
+
+
 def plain_from_value(value: pb.Value) -> tuple[str, PlainValue]:
     """Returns the type name and the plain value in a `Value` message.
 

@@ -23,6 +23,7 @@ from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.declared_fields import DeclaredFields
 from crdtmesh.edge.grpc_api.pump import Pump
 from crdtmesh.edge.grpc_api.shortcuts import each, passed
+from crdtmesh.edge.grpc_api.state_updates import fill_state, state_message
 from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.engine.action_times import Answers
 from crdtmesh.engine.engine import Engine
@@ -30,7 +31,7 @@ from crdtmesh.observability import tracing
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
-from crdtmesh.runtime.messages import CallExtra, HostId, Operations, StateUpdate, TurnColumns, TurnEffects, TurnFailure
+from crdtmesh.runtime.messages import CallExtra, HostId, Operations, TurnColumns, TurnEffects, TurnFailure
 from crdtmesh.runtime.origins import QUEUED, origin_of
 from crdtmesh.runtime.refusals import as_final, as_unreadable, with_refusal
 from crdtmesh.runtime.state.history.recording import BaseSnapshot, Emitted
@@ -128,7 +129,7 @@ class HostStream:
             self._refuse_large(columns)
         if self._spans is not None and columns.extras:
             _trace(columns, self._spans)
-        takes_long = bool(columns.states) and any(update.copy is not None for update in columns.states)
+        takes_long = bool(columns.states) and any(update.is_large for update in columns.states)
         self._pump.put(columns, size + len(columns.turns) * TURN_OVERHEAD_BYTES, takes_long=takes_long)
 
     def _refuse_large(self, columns: TurnColumns) -> None:
@@ -213,6 +214,8 @@ class HostStream:
         host = self._host = self._engine.open_host(self, definitions)
         if first.reports_starts:
             self._engine.runtime.host_reports_starts(host)
+        if first.applies_parts:
+            self._engine.runtime.host_applies_parts(host)
         if self._is_own:
             self._engine.own_host.streams += 1
             self._engine.own_host.refusal = ""
@@ -281,14 +284,14 @@ class HostStream:
             released = self._binder.actors.of_all(columns.released)
             for update in columns.states:
                 # filled in place, because copying a large value takes as long and cannot be split
-                if update.copy is not None:
+                if update.is_large:
                     batch = actors_pb2.TurnBatch(released=released)
                     state = batch.states.add(actor=self._binder.actors.of(update.actor))
-                    values.fill_value(state.value, update.type_name, update.read())
+                    fill_state(state, update)
                     batch.bindings.extend(self._binder.take_new())
                     released = []
                     yield batch
-            unnumbered = [(update.actor, _state_update(update)) for update in columns.states if update.copy is None]
+            unnumbered = [(update.actor, state_message(update)) for update in columns.states if not update.is_large]
             extras, cancelled = dict(columns.extras), columns.cancelled
             if len(unnumbered) > 1:
                 # The last group of states is sent with the turns.
@@ -445,26 +448,6 @@ def _operations(mutations: bytes) -> tuple[Operation, ...] | InvalidOperation:
         return error
     except CrdtError as error:
         return InvalidOperation(str(error))
-
-
-def _state_update(update: StateUpdate) -> actors_pb2.StateUpdate:
-    if update.opaque is not None:
-        message = actors_pb2.StateUpdate()
-        type_url, data, tags = update.opaque
-        message.opaque.tags.update(tags)
-        if type_url:
-            message.opaque.state.type_url, message.opaque.state.value = type_url, data
-        else:
-            message.opaque.SetInParent()
-        return message
-    if update.is_whole:
-        return actors_pb2.StateUpdate(value=values.value_from_plain(update.type_name, update.value))
-    return actors_pb2.StateUpdate(
-        set=actors_pb2.SetChange(
-            added=[values.data_from_plain(element) for element in update.added],
-            removed=[values.data_from_plain(element) for element in update.removed],
-        ),
-    )
 
 
 def _metadata_size(extra: CallExtra | None) -> int:

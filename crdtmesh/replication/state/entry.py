@@ -8,6 +8,7 @@ from crdtmesh.replication.agreement.registers import value_of
 from crdtmesh.replication.errors import SnapshotInUse
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.events import AnyType, EntryName
+from crdtmesh.replication.state.spare_store import SpareStore
 
 
 class EntryView(Protocol):
@@ -129,7 +130,10 @@ class Entry:
         """
         snapshot = self.open_snapshot
         if snapshot is not None and snapshot.own_store is None:
-            snapshot.own_store = self.data_type.copy(self.store)
+            if snapshot.spare is None:
+                snapshot.own_store = self.data_type.copy(self.store)
+            else:
+                snapshot.own_store = snapshot.spare.take(self.store, self.version)
             snapshot.own_version = self.version
 
 
@@ -160,9 +164,12 @@ class Snapshot:
 
     It is copy-on-write: it shares the entry's store until an update from elsewhere changes the entry. While it is open,
     every local update of the key must go through it. The holder closes it at the end of the turn.
+
+    Attributes:
+        spare: if the holder sets it, the snapshot borrows its own store there instead of copying the entry's.
     """
 
-    __slots__ = ("entry", "own_store", "own_version")
+    __slots__ = ("entry", "own_store", "own_version", "spare")
 
     def __init__(self, entry: Entry) -> None:
         if entry.open_snapshot is not None:
@@ -170,6 +177,7 @@ class Snapshot:
         self.entry = entry
         self.own_store: Any = None
         self.own_version = 0
+        self.spare: SpareStore | None = None
         entry.open_snapshot = self
 
     @property
@@ -214,3 +222,5 @@ class Snapshot:
         """Closes the snapshot at the end of the turn. Closing twice is harmless."""
         if self.entry.open_snapshot is self:
             self.entry.open_snapshot = None
+            if self.spare is not None and self.own_store is not None:
+                self.spare.give_back(self.own_store)

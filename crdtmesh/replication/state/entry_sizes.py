@@ -6,6 +6,7 @@ from crdtmesh.common.entry_keys import key_text
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.core.stores import KeyedDots
+from crdtmesh.crdts.json.json_tree import Facts
 from crdtmesh.crdts.maps.nested import Nested
 from crdtmesh.crdts.yjs.y_document import Updates
 from crdtmesh.replication.errors import LimitExceeded
@@ -48,6 +49,19 @@ def value_length_of(view: EntryView) -> int:
     if view.size_bytes <= _ESTIMATED_BYTES_MAX:
         return view.size_bytes
     return _PART_BYTES if view.key.type_name in ("GCounter", "PNCounter") else length_of(view)
+
+
+def length_of_parts(view: EntryView, parts: Any) -> int:
+    """Like `length_of`, for a store with some parts of an entry. Complexity: O(these parts)."""
+    estimate = view.size_bytes
+    if estimate <= _ESTIMATED_BYTES_MAX:
+        return estimate
+    if isinstance(parts, Facts):
+        return sum([_PART_BYTES + len(fact.data) for fact in parts.facts.values()])
+    if isinstance(parts, Nested):
+        return sum([len(entry) + length_of_parts(view, inner) for entry, inner in parts.keys.items()])
+    found = _size_of_few(parts)
+    return estimate if found is None else found
 
 
 def _size_of_few(store: Any) -> int | None:

@@ -15,12 +15,14 @@ from crdtmesh.common.call_metadata import STORE_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA, level_in
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.crdts.core.base import WHOLE, Touched
+from crdtmesh.crdts.parts import DIVISIBLE
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.registers import have_same_winner
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.entry import Snapshot
 from crdtmesh.replication.state.operation_ids import NO_ANSWER, IdSource
+from crdtmesh.replication.state.spare_store import SpareStore
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
@@ -43,8 +45,8 @@ CallTuple = tuple[int, ActorAddress, str, str, bytes, int, CallExtra | None]
 STALE: Final = -1
 """A version number that no state ever has. It marks a host's cached copy of a state as outdated or unknown."""
 
-# The most changed elements that are tracked in order to update a host's copy of a state incrementally. Beyond this,
-# sending the whole state costs about as much.
+# The most changed parts that are tracked in order to update a host's copy of a state, unless the state itself has more
+# parts. Beyond this, sending the whole state costs about as much.
 TOUCHED_MAX: Final = 1_024
 
 
@@ -237,8 +239,9 @@ class Activation:
         copy_version: the entry version of the host's cached copy of the state, or STALE. It is exact only while no turn
             is in flight.
         seen_version: the entry version up to which all changes are in the host's copy or listed in `touched`.
-        touched: the elements that other writers have changed since the host's copy was updated. None means that the
+        touched: the parts in which the host's copy may differ from the state, up to `touched_max`. None means that the
             whole state must be sent.
+        spare: lends each view its own store; None unless the state is a set, map or document.
         is_blocked: it waits because its host has `host_turns_max` turns in flight, or too many unstarted turns.
         window_max: the most turns that it may have in flight. It is below its host's limit if its turns are slow.
         paces: how fast its turns end, while `turns.backlogs` watches it; otherwise None.
@@ -292,8 +295,10 @@ class Activation:
         "rows",
         "runs_concurrently",
         "seen_version",
+        "spare",
         "state",
         "touched",
+        "touched_max",
         "unconfirmed",
         "used_ns",
         "view",
@@ -315,6 +320,8 @@ class Activation:
         self.copy_version = STALE
         self.seen_version = STALE
         self.touched: set[bytes] | None = None
+        self.touched_max = TOUCHED_MAX
+        self.spare = SpareStore(type_name) if type_name is not None and type_name in DIVISIBLE else None
         self.is_blocked = False
         self.window_max = host.window_max
         self.paces: ActionPaces | None = None
@@ -357,14 +364,24 @@ class Activation:
         if version <= self.seen_version:
             return
         self.claim.changed()
-        if self.touched is not None:
-            is_gap = version != self.seen_version + 1
-            if is_gap or touched is WHOLE or len(self.touched) + len(touched) > TOUCHED_MAX:
-                # After a version gap, the changed elements are unknown, so the whole state must be sent.
-                self.touched = None
-            else:
-                self.touched.update(touched)
+        # After a version gap, the changed parts are unknown.
+        self._touch(touched if version == self.seen_version + 1 else WHOLE)
         self.seen_version = version
+        if self.spare is not None:
+            self.spare.changed(touched, version)
+
+    def distrust(self, parts: Touched) -> None:
+        """Marks parts of the host's cached state as invalid, so that they are sent before the next turn."""
+        self.copy_version = STALE
+        self._touch(parts)
+
+    def _touch(self, parts: Touched) -> None:
+        if self.touched is None:
+            return
+        if parts is WHOLE or len(self.touched) + len(parts) > self.touched_max:
+            self.touched = None
+        else:
+            self.touched.update(parts)
 
     def account_own(self, version: int) -> None:
         """Records that one of this activation's own turns changed the state.
@@ -375,10 +392,11 @@ class Activation:
             self.touched = None
         self.seen_version = version
 
-    def record_copy(self, version: int) -> None:
+    def record_copy(self, version: int, part_count: int = 0) -> None:
         """Records that the host's cached copy of the state is being updated to this version."""
         self.copy_version = self.seen_version = version
         self.touched = set()
+        self.touched_max = max(TOUCHED_MAX, part_count)
 
     def wrote(self, written: bytes, version: int) -> None:
         """Records that this activation wrote its opaque state. `written` is the write's stamp (ballot and number)."""
@@ -442,6 +460,7 @@ class Host:
         out: the turns and state updates for this host that have not been collected for sending yet.
         keeps_state: it caches a copy of each actor's state. Otherwise it gets the whole state with each turn, and only
             one turn per actor at a time.
+        applies_parts: it can update its copy of any set, map or document with only the changed parts.
         window_max: the most turns of one actor that it may have in flight.
         is_finishing: the host or its node is shutting down, so the host gets no new jobs.
         takes_tasks: False once the host is leaving, and gets no further durable call or message.
@@ -449,6 +468,7 @@ class Host:
 
     __slots__ = (
         "activations",
+        "applies_parts",
         "blocked",
         "concurrent",
         "definitions",
@@ -467,6 +487,7 @@ class Host:
         self.is_finishing = False
         self.takes_tasks = True
         self.keeps_state = keeps_state
+        self.applies_parts = False
         self.window_max = window_max if keeps_state else 1
         self.definitions: dict[ActorAddress, ActorDefinition] = {}
         self.activations: dict[ActorAddress, Activation] = {}

@@ -390,6 +390,7 @@ class Turns:
             code, message = refusal(error)
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return False
+        view.spare = activation.spare
         if activation.copy_version != view.version:
             update = bring_up_to_date(activation, view, self._replica)
             if update is not None:

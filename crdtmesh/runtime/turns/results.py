@@ -39,8 +39,8 @@ from crdtmesh.runtime.turns.history_writes import (
     state_events,
     storable,
 )
-from crdtmesh.runtime.turns.host_copies import is_foreseen
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
+from crdtmesh.runtime.turns.predictions import unforeseen_parts
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.rights_waits import RightsWaits
 from crdtmesh.runtime.turns.site_receipts import receipts_after
@@ -143,6 +143,7 @@ class Results:
             if isinstance(operations, InvalidOperation):
                 raise operations
             assert activation.view is not None
+            unforeseen = unforeseen_parts(key.type_name, activation.view.store, operations)
             result = self._replica.apply(_update_of(activation.view, turn, operations), wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
             code, message = refusal(error)
@@ -152,10 +153,12 @@ class Results:
             turn.has_written = True
             turn.run = result.event
             activation.account_own(result.entry.version)
+            if activation.spare is not None:  # a detached view has the spare store, and has applied the change to it
+                activation.spare.changed(() if activation.view.is_detached else result.touched, result.entry.version)
         if key.type_name == COUNTER_TYPE and operations:
             self.rights.record_use(key, operations)
-        if not is_foreseen(key.type_name, operations):
-            activation.forget_copy()
+        if unforeseen:
+            activation.distrust(unforeseen)
         return True
 
     def _replace(self, activation: Activation, turn: Turn, changes: Operations, wall_ms: int) -> bool:

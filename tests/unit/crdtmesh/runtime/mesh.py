@@ -397,8 +397,9 @@ class Host:
             value: Any = update.value
             self.copies[update.actor] = set(value) if update.type_name == "ORSet" else value
         else:
-            self.copies[update.actor] |= set(update.added)
-            self.copies[update.actor] -= set(update.removed)
+            added, removed = update.parts.elements()
+            self.copies[update.actor] |= set(added)
+            self.copies[update.actor] -= set(removed)
 
     def _see(self, actor: ActorAddress) -> bytes:
         """Encodes the state that the handler sees as the reply's payload."""

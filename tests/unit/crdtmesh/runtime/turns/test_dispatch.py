@@ -87,7 +87,7 @@ def test_remote_change_of_a_large_set_is_sent_as_touched_elements() -> None:
     deliver(node, far)
     call = node.call(LIST, "echo")
     host.run_all()
-    assert StateUpdate(LIST, "ORSet", False, None, ["tea"], ["milk"]) == host.updates[-1]
+    assert (("tea",), ("milk",)) == host.updates[-1].parts.elements()
     assert ["apple", "bread", "salt", "tea"] == json.loads(node.reply(call).payload)
 
 
