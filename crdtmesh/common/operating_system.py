@@ -42,6 +42,8 @@ NO_FLOCK: Final = frozenset({errno.EBADF, errno.EINVAL, errno.ENOLCK, errno.ENOT
 # From macOS's <netinet/tcp.h>: drops a connection after retransmitting for this many seconds. Python lacks the name.
 _TCP_RXT_CONNDROPTIME: Final = 0x80
 _KEEPALIVE_PROBES: Final = 4
+# From C's <time.h>.
+_TIME_UTC: Final = 1
 # From Linux's <linux/in.h>. It also applies to IPv6 sockets.
 _IP_FREEBIND: Final = 15
 
@@ -54,6 +56,31 @@ def uptime_ns() -> int:
         return time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW)
     else:
         return time.monotonic_ns()
+
+
+def system_time() -> float:
+    """Returns the Unix time from the C library, which libraries that mock Python's clocks leave alone."""
+    return _system_clock()()
+
+
+@functools.cache
+def _system_clock() -> Callable[[], float]:
+    try:
+        import ctypes
+
+        read = ctypes.PyDLL("ucrtbase")._timespec64_get if IS_WINDOWS else ctypes.PyDLL(None).timespec_get
+    except (ImportError, OSError, AttributeError):
+        return lambda: time.time()  # noqa: PLW0108 - a mock must not be cached
+
+    class Timespec(ctypes.Structure):
+        _fields_ = (("seconds", ctypes.c_int64 if IS_WINDOWS else ctypes.c_long), ("nanoseconds", ctypes.c_long))
+
+    def clock() -> float:
+        now = Timespec()
+        read(ctypes.byref(now), _TIME_UTC)
+        return float(now.seconds + now.nanoseconds / 1e9)
+
+    return clock
 
 
 def require_unix(feature: str) -> None:

@@ -5,9 +5,9 @@
     with Client("127.0.0.1:9980") as client:
         print(client.invoke("shops", "shopping-list", "add", "milk"))
 
-Without `with`, as in a notebook, it connects at its first call, and stays open until `close` or the end of the program.
-The connection runs in a background thread, and any thread may make calls. A call from a coroutine blocks that
-coroutine's event loop.
+Without `with`, as in a notebook, it connects at its first call, and stays open until `close`, or until nothing refers
+to it, including its handles, watches and locks. The connection runs in a background thread, and any thread may make
+calls. A call from a coroutine blocks that coroutine's event loop.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from crdtmesh.sdk.actors import proxy as proxies
 from crdtmesh.sdk.actors.typed_proxy import DeclaredProxy, declared_ref
 from crdtmesh.sdk.client.background import run_in_background
 from crdtmesh.sdk.client.blocking_stream import BlockingStream
+from crdtmesh.sdk.client.finalization import on_access
 from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.errors import NotConnected
 from crdtmesh.sdk.modes import Blocking, Runner
@@ -58,10 +59,13 @@ class Client(ClientMethods[Blocking]):
 
     def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
         super().__init__(*addresses, timeout=timeout, in_flight_max=in_flight_max)
-        self._run = self._run_method
         self._is_open = self._is_closed = False
         self._lock = threading.Lock()
-        self.state = StateClient(self)
+
+    @on_access
+    def state(self) -> StateClient:
+        """Reads and changes replicated state directly."""
+        return StateClient(self)
 
     def __enter__(self) -> Self:
         self._open()
@@ -108,7 +112,7 @@ class Client(ClientMethods[Blocking]):
         self._open_for(call)
         return self._stream.run_inline(call)
 
-    def _run_method(self, call: Coroutine[Any, Any, T]) -> T:
+    def _run(self, call: Coroutine[Any, Any, T], /) -> T:
         return self._run_inline(call) if getattr(call, "__qualname__", "") in _INLINE else self.run(call)
 
     def _open_for(self, call: Coroutine[Any, Any, Any]) -> None:

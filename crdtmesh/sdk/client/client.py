@@ -13,6 +13,7 @@ from typing import Any, Self, TypeVar, overload
 
 from crdtmesh.sdk.actors.proxy import ActorProxy
 from crdtmesh.sdk.actors.typed_proxy import proxy_of
+from crdtmesh.sdk.client.finalization import on_access
 from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.modes import Awaited
 from crdtmesh.sdk.state import StateClient
@@ -24,7 +25,8 @@ A = TypeVar("A")
 class Client(ClientMethods[Awaited]):
     """The asyncio client. It belongs to the event loop in which it was entered or made its first call.
 
-    Without `async with`, it stays open until `close` or the end of the program, so a module can have a global client.
+    Without `async with`, it stays open until `close`, so a module can have a global client. It closes itself once
+    nothing refers to it, including its handles, watches and locks.
 
     Args:
         addresses: `HOST:PORT`, `tls:HOST:PORT` or `unix:PATH` of one or more nodes. The client uses the first that
@@ -41,7 +43,11 @@ class Client(ClientMethods[Awaited]):
     def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
         super().__init__(*addresses, timeout=timeout, in_flight_max=in_flight_max)
         self._run = None
-        self.state = StateClient(self.unary)
+
+    @on_access
+    def state(self) -> StateClient:
+        """Reads and changes replicated state directly."""
+        return StateClient(self.unary)
 
     @overload
     def actor(

@@ -53,7 +53,9 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         of: type[R],
         timeout_s: float,
         numeric_decimals: bool = False,
+        client: object = None,
     ) -> None:
+        self._client = client  # a dropped client closes its connection
         self._nodes = nodes
         self._run = run
         self._request = request

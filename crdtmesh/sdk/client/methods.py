@@ -34,6 +34,7 @@ from crdtmesh.sdk.client.cluster import (
     members_of,
     status_of,
 )
+from crdtmesh.sdk.client.finalization import close_with
 from crdtmesh.sdk.client.instances import instances_of
 from crdtmesh.sdk.client.jobs import Job, persistent
 from crdtmesh.sdk.client.kept_calls import KeptCallMethods
@@ -88,6 +89,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         self.timeout = timeout
         self._checked_channel: Any = None
         self._stream = self._stream_class(addresses, in_flight_max=in_flight_max, hint=hint)
+        close_with(self, self._stream)
 
     @property
     def address(self) -> str | None:
@@ -498,6 +500,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             self._stream,
             self._run,
             request,
+            client=self,
             parent=parent,
             of=of,
             timeout_s=self.timeout,
@@ -821,4 +824,4 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return ClientMethods.watch(self, system, key, type_name="LWWRegister", interval_ms=0)
 
     def _dialer(self, patience: float | None) -> Dialer:
-        return Dialer(self._stream, timeout_s=self.timeout, patience_s=patience)
+        return Dialer(self._stream, timeout_s=self.timeout, patience_s=patience, client=self)

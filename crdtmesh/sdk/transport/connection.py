@@ -26,6 +26,7 @@ from crdtmesh.sdk.errors import Forbidden, NotConnected, NotTrusted
 from crdtmesh.sdk.transport import in_process
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable
+from crdtmesh.sdk.transport.grpc_timeouts import grpc_timeout
 from crdtmesh.sdk.transport.heartbeats import start_heartbeats
 from crdtmesh.sdk.transport.resolver import resolved_target
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc
@@ -300,7 +301,9 @@ async def close_channel(channel: Any) -> None:
     """
     try:
         with contextlib.suppress(grpc.aio.AioRpcError), kept_cancellation():
-            await cluster_pb2_grpc.ClusterStub(channel).Members(cluster_pb2.MembersRequest(), timeout=0)
+            await cluster_pb2_grpc.ClusterStub(channel).Members(
+                cluster_pb2.MembersRequest(), timeout=grpc_timeout(channel, 0)
+            )
     finally:
         await channel.close()
 

@@ -134,14 +134,21 @@ class NodeStream:
         self.loop, self._thread = asyncio.get_running_loop(), get_ident()
         self._task = self.loop.create_task(self._keep_connected())
 
-    async def close(self) -> None:
-        """Closes the connection; calls in flight raise. May be called twice."""
+    def begin_close(self) -> None:
+        """Starts to close the connection. This is enough if no call is in flight."""
+        if self._is_closed:
+            return
         self._is_closed = True
         self._reason = "the client was closed"
         if self._timer is not None:
             self._timer.cancel()
         if self._task is not None:
             self._task.cancel()
+
+    async def close(self) -> None:
+        """Closes the connection; calls in flight raise. May be called twice."""
+        self.begin_close()
+        if self._task is not None:
             await asyncio.wait([self._task])
         self._is_connected.set()  # wakes callers that wait for a connection, so that they fail
         self._calls.close()

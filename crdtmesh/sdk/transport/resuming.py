@@ -43,15 +43,17 @@ class Dialer:
         nodes: the client's connection.
         timeout_s: how long to wait for the first node, in seconds.
         patience_s: how long to wait for a node after a failure; `math.inf` waits forever, None uses `timeout_s`.
+        client: kept alive, because a dropped client closes its connection.
 
     Raises:
         ValueError: the patience is negative.
     """
 
-    def __init__(self, nodes: NodeStream, *, timeout_s: float, patience_s: float | None) -> None:
+    def __init__(self, nodes: NodeStream, *, timeout_s: float, patience_s: float | None, client: object = None) -> None:
         if patience_s is not None and not patience_s >= 0:  # also rejects NaN
             raise ValueError(f"expected a patience of 0 seconds or more, got {patience_s}")
         self._nodes = nodes
+        self._client = client
         self._timeout_s = timeout_s
         self._patience_s = timeout_s if patience_s is None else patience_s
         self._channel: Any = None

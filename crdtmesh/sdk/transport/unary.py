@@ -23,6 +23,7 @@ from crdtmesh.sdk.errors import (
 )
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
 from crdtmesh.sdk.transport.connection import SENT_BYTES_MAX, close_channel, open_channel
+from crdtmesh.sdk.transport.grpc_timeouts import grpc_timeout
 from crdtmesh.sdk.transport.messages import message_of
 from crdtmesh.sdk.transport.multiplex import UnaryStream, as_parts, not_sent, whole
 from crdtmesh.sdk.transport.node_warnings import warn_once
@@ -161,7 +162,8 @@ class UnaryCalls:
         service, _, name = method.partition(".")
         if service not in self._stubs:
             self._stubs[service] = _STUBS[service](self._channel)
-        call = getattr(self._stubs[service], name)(whole(request), timeout=timeout_s, metadata=metadata)
+        timeout = grpc_timeout(self._channel, timeout_s)
+        call = getattr(self._stubs[service], name)(whole(request), timeout=timeout, metadata=metadata)
         with kept_cancellation():
             return await call, dict(await call.trailing_metadata() or ())
 

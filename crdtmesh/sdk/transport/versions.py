@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
+from crdtmesh.sdk.transport.grpc_timeouts import grpc_timeout
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc
 
 _TIMEOUT_S: Final = 10.0
@@ -19,4 +20,4 @@ async def is_node_older(channel: Any) -> bool:
     """Asks a node whether it is older than 0.3.0. Raises `grpc.RpcError` if it does not answer."""
     request_status = cluster_pb2_grpc.ClusterStub(channel).Status
     with kept_cancellation():
-        return is_older(await request_status(cluster_pb2.StatusRequest(), timeout=_TIMEOUT_S))
+        return is_older(await request_status(cluster_pb2.StatusRequest(), timeout=grpc_timeout(channel, _TIMEOUT_S)))
