@@ -63,9 +63,11 @@ class _Wait:
         since_ns: when it began to wait, or when a peer was last busy.
         until_ns: when it fails without a majority at the latest, if it continues a load that was withdrawn.
         is_unanswered: it has stopped waiting for a peer that did not respond.
+        idle_ns: when each peer responded that it is idle.
+        is_last_round: the peers with old responses have been polled again.
     """
 
-    __slots__ = ("activation", "is_unanswered", "peers", "since_ns", "until_ns")
+    __slots__ = ("activation", "idle_ns", "is_last_round", "is_unanswered", "peers", "since_ns", "until_ns")
 
     def __init__(self, activation: Activation, peers: set[str], since_ns: int, until_ns: int) -> None:
         self.activation = activation
@@ -73,6 +75,8 @@ class _Wait:
         self.since_ns = since_ns
         self.until_ns = until_ns
         self.is_unanswered = False
+        self.idle_ns: dict[str, int] = {}
+        self.is_last_round = False
 
 
 class Handoffs:
@@ -193,10 +197,13 @@ class Handoffs:
             # The activation may be replaced during a long task, and its successor must wait too.
             self._moving_until_ns = now_ns + MOVING_NS
             self._poll_later(wait, peer)
-        elif response.failure is not None and self._awaits_link(wait, peer):
+        elif response.failure is None:
+            wait.idle_ns[peer] = now_ns
+            self._cleared(wait, peer)
+        elif self._awaits_link(wait, peer):
             self._poll_later(wait, peer)
         else:
-            wait.is_unanswered |= response.failure is not None
+            wait.is_unanswered = True
             self._cleared(wait, peer)
 
     def _awaits_link(self, wait: _Wait, peer: str) -> bool:
@@ -227,9 +234,20 @@ class Handoffs:
         self._polls.append((due_ns, wait, peer))
         self._kernel.timers.arm_by(TimedTask.HANDOFF, due_ns)
 
+    def _repeat_old_polls(self, wait: _Wait) -> bool:
+        """Polls the peers once more that may have started a task since they responded. False if there is none."""
+        if wait.is_last_round:
+            return False
+        wait.is_last_round = True
+        peers = [peer for peer, at_ns in wait.idle_ns.items() if at_ns + POLL_NS < self._kernel.now_ns]
+        wait.peers.update(peers)
+        for peer in peers:
+            self._poll(wait, peer)
+        return bool(peers)
+
     def _cleared(self, wait: _Wait, peer: str) -> None:
         wait.peers.discard(peer)
-        if wait.peers:
+        if wait.peers or self._repeat_old_polls(wait):
             return
         actor = wait.activation.definition.address
         if self._waits.get(actor) is wait:
