@@ -32,7 +32,7 @@ def fold_once_a_majority_has_confirmed(patch: Patch) -> None:
 
     def unconfirmed(self: Succession, claim: claims.Claim, confirmations: Mapping[str, tuple[bytes, ...]]) -> set[str]:
         missing = original(self, claim, confirmations)
-        return missing if 2 * len(missing) >= len(self._members()) else set()
+        return missing if 2 * len(missing) >= len(self.members()) else set()
 
     patch.setattr(Succession, "_unconfirmed", unconfirmed)
 

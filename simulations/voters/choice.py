@@ -103,7 +103,7 @@ def _voters(cluster: Cluster) -> set[str]:
 
 
 def _former_members(cluster: Cluster, node: SimulatedNode) -> list[str]:
-    members = node.replica.succession._members()  # once, because a large mesh has many names
+    members = node.replica.succession.members()  # once, because a large mesh has many names
     return [name for name in cluster.names if name not in members]
 
 

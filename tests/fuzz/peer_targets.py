@@ -195,6 +195,7 @@ def _admission_seeds() -> list[bytes]:
         admission.Verdict(has_conflict=True, is_cause=False, has_mesh=True),
         admission.Query((run,)),
         admission.Progress((("shop", 1, run, 5),), may_be_behind=True),
+        admission.Summary(has_overrun=True, members=("a", "b"), greatest=(("shop", 1, run, 5),)),
     )
     return [admission.encode_message(message) for message in messages]
 

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Protocol
 
+from crdtmesh.common.entry_keys import key_text
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.links.frames import Channel
 from crdtmesh.links.greeting import Greeter
@@ -20,6 +21,7 @@ from crdtmesh.replication.ended_runs.admission import (
     decode_message,
     encode_message,
 )
+from crdtmesh.replication.ended_runs.sides import Side, losses
 from crdtmesh.replication.ended_runs.succession import Succession
 
 _LOG: Final = logging.getLogger(__name__)
@@ -27,6 +29,17 @@ _LOG: Final = logging.getLogger(__name__)
 # The capabilities of a node with and without a ledger. Version 0.3.0 sends neither.
 _LEDGER: Final = "ledger"
 _NO_LEDGER: Final = "no-ledger"
+
+_OLD_SIDE: Final = "The old side is {names}: stop all of its nodes, back them up, and then start them with empty stores"
+_UNDECIDED: Final = (
+    "The ledger cannot tell which side is old. Compare this warning on both sides and choose one: stop all of its "
+    "nodes, back them up, and then start them with empty stores"
+)
+_LOSSES: Final = (
+    "Updates that emptying would lose: about {ours} on this node's side{examples}; on the other side, {theirs} when "
+    "the sides met"
+)
+_UPGRADE: Final = "Upgrade those nodes to see which side to empty"
 
 
 class FileStore(Protocol):
@@ -116,6 +129,8 @@ class AdmittedLinks:
             self._advance(peer, check, payload if channel is Channel.CONTROL else None)
         elif self._held:
             self._answer_queries()
+            for name in [name for name, each in self._held.items() if each.is_bypassed]:
+                self._reopen(name)
         return channel is not Channel.CONTROL and peer in self._admitted
 
     @property
@@ -123,11 +138,30 @@ class AdmittedLinks:
         """The peers whose links stay idle, because their disks conflict with this node's."""
         return [peer for peer, check in self._held.items() if check.has_conflict]
 
+    def nodes_to_empty(self) -> list[str]:
+        """Returns the running nodes on the side of a conflict that has the old disk; none if that is not known."""
+        sides = {check.old_side for check in self._held.values()} - {None}
+        if len(sides) != 1:
+            return []
+        return sorted([self._succession.node, *self._admitted] if Side.OURS in sides else self.conflicting)
+
     def warnings(self) -> Iterator[str]:
         """Yields the warnings about disks that conflict."""
-        yield from (Condition.DISK_CONFLICTS.says(name=peer) for peer in self.conflicting)
+        if self.conflicting:
+            yield Condition.DISK_CONFLICTS.says(names=_names(self.conflicting), advice=self._advice())
         if self._succession.has_merged_conflict():
             yield Condition.COUNTED_TWICE.says()
+
+    def _advice(self) -> str:
+        summaries = [check.summary for check in self._held.values() if check.summary is not None]
+        if not summaries:
+            return _UPGRADE
+        old = self.nodes_to_empty()
+        lost = losses(self._succession.systems, summaries[-1])
+        examples = ", ".join(f"{key_text(each.key)} of {each.system!r}" for each in lost.examples)
+        examples = f", for example in {examples}" if examples else ""
+        verdict = _OLD_SIDE.format(names=_names(old)) if old else _UNDECIDED
+        return f"{verdict}. {_LOSSES.format(ours=lost.ours, examples=examples, theirs=lost.theirs)}"
 
     def _advance(self, peer: str, check: Admission, payload: bytes | None) -> None:
         had_ended = check.has_ended
@@ -149,7 +183,7 @@ class AdmittedLinks:
             self._apply_learned(check)
             self._admit(peer)
         elif check.has_ended and not had_ended:
-            meaning = Condition.DISK_CONFLICTS.says(name=peer)
+            meaning = Condition.DISK_CONFLICTS.says(names=_names([peer]), advice="See crdtmesh status")
             logs.event(_LOG, logging.WARNING, Condition.DISK_CONFLICTS.event, peer=peer, meaning=meaning)
 
     def _answer_queries(self) -> None:
@@ -179,3 +213,7 @@ class AdmittedLinks:
         ledger = self._succession.ledger
         ledger.refresh(pages_max=1)
         return _LEDGER if ledger.pages or ledger.announced else _NO_LEDGER
+
+
+def _names(nodes: Sequence[str]) -> str:
+    return ", ".join(f"{node!r:.64}" for node in sorted(nodes))

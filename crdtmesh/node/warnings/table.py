@@ -96,10 +96,8 @@ class Condition(Enum):
         "or restored hold it ({holders:.200}). To free it: crdtmesh state reclaim"
     )
     DISK_CONFLICTS = _Row(
-        "no state is exchanged with {name!r:.64}, because counters would count twice: one of the two nodes has the "
-        "state of an old copy of a disk. Restart the node on that disk to see its unsent updates and how to recover "
-        "it. If this warning stays, other nodes have copied its state: stop all nodes of the smaller side, "
-        "back them up, and start them with empty stores",
+        "no state is exchanged with {names}, because counters would count twice: one side has the state of an old "
+        "copy of a disk. {advice}",
         event="link.disk_conflicts",
     )
     COUNTED_TWICE = _Row(

@@ -9,23 +9,25 @@ Each side sends these messages, in this order:
 There are two kinds of conflict. A disk has more events of a run than the other side's seal, so it holds a newer total
 than the one that was folded. Or each side has a fold that the other lacks, by two copies of one disk. Without a
 conflict the link is admitted. Otherwise it stays idle, and the node with the old disk is refused. That node first asks
-which of its events the peer has (`Query`, `Progress`), so that it can list the rest.
+which of its events the peer has (`Query`, `Progress`), so that it can list the rest. If it has other links, the mesh is
+split, and each side's `Summary` says which side to empty (`sides`).
 
 A node forwards state between its links, so an empty or equally old node could join two disks that conflict. It
 therefore keeps the records that an admitted peer has shown (`Ledger.announced`), and shows them to further peers as its
 own. Its earlier links were not checked against these records, so they are closed, and checked when they open again.
 """
 
-from collections.abc import Callable, Iterator
+import sys
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts.core.codec import AMOUNT_MAX, Reader
-from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, ReplicaTable
+from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.ended_runs.ledger import FoldRecord, Ledger, Seal, count_events
+from crdtmesh.replication.ended_runs.sides import Side, Summary, entries_beyond, greatest_events, old_side
 from crdtmesh.replication.ended_runs.succession import CatchUp, Succession
 from crdtmesh.replication.fields import BINARY, FLAG, Field, Fields, body_of, integer, many
-from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.messages import decode
 from crdtmesh.replication.outputs import EntryKey
 
@@ -107,13 +109,14 @@ _SEAL: Final = Fields(Seal, BINARY, _NUMBER)
 _FOLD: Final = Fields(FoldRecord, BINARY, _TEXT, _NUMBER, _NUMBER, _NUMBER)
 
 # The first byte of a message is its position here.
-_KINDS: Final[list[Any]] = [Checksums, Records, Verdict, Query, Progress]
+_KINDS: Final[list[Any]] = [Checksums, Records, Verdict, Query, Progress, Summary]
 _FORMATS: Final[list[Fields[Any]]] = [
     Fields(Checksums, many(_ITEMS_MAX, _TEXT, BINARY)),
     Fields(Records, many(_ITEMS_MAX, Field(_SEAL.write, _SEAL.read)), many(_ITEMS_MAX, Field(_FOLD.write, _FOLD.read))),
     Fields(Verdict, FLAG, FLAG, FLAG),
     Fields(Query, many(_RUNS_MAX, BINARY)),
     Fields(Progress, many(_ITEMS_MAX, _TEXT, _NUMBER, BINARY, _NUMBER), FLAG),
+    Fields(Summary, FLAG, many(_ITEMS_MAX, _TEXT), many(_ITEMS_MAX, _TEXT, _NUMBER, BINARY, _NUMBER)),
 ]
 
 
@@ -152,6 +155,7 @@ class Admission:
         is_outdated: there was no conflict, but this node's records or events have changed, so the link must be closed.
         learned: the peer's records that this node did not know.
         outdates_links: they have a new seal or a new run, so the links that were admitted earlier must be closed.
+        summary: the peer's side of a conflict, once it has arrived.
     """
 
     def __init__(self, succession: Succession, peer: str, send: Callable[[bytes], object]) -> None:
@@ -165,6 +169,8 @@ class Admission:
         self.is_outdated = False
         self.learned: list[Seal | FoldRecord] = []
         self.outdates_links = False
+        self.summary: Summary | None = None
+        self._unknown_overrun: list[bytes] = []
         self._sent = self._received = Records((), ())
         self._has_sent = False
         self._verdict: Verdict | None = None
@@ -195,15 +201,34 @@ class Admission:
             self._send(encode_message(self._verdict))
         elif isinstance(message, Verdict) and self._verdict is not None and not self.has_ended:
             self._end(self._verdict, message)
+        elif isinstance(message, Summary) and self.has_conflict:
+            self.summary = message
         elif isinstance(message, Query) and self.has_conflict:
             self._unanswered = message
             self.answer_query()
         elif isinstance(message, Progress) and self._query is not None and self.refusal is None:
             if not self._succession.has_links:
-                unsent = sorted(self._unsent(self._query, message))
+                # This reads the whole state, but the node stops afterwards.
+                systems = self._succession.systems
+                unsent = sorted(entries_beyond(systems, message.greatest, self._query.runs, sys.maxsize))
                 self.refusal = Refusal(self._peer, bool(self._overrun), unsent, message.may_be_behind)
         else:
             raise CodecError(f"the admission message of kind {payload[0]} is out of order")
+
+    @property
+    def old_side(self) -> Side | None:
+        """The side of a conflict that has the old disk; None if that is not known."""
+        if self.summary is None:
+            return None
+        return old_side(self.summary, has_overrun=bool(self._overrun), members=self._succession.members())
+
+    @property
+    def is_bypassed(self) -> bool:
+        """Whether a seal that caused the conflict has since arrived through another link, so that the sides are one.
+
+        That happens if the disk has returned before all members had the seal, and so before the run was folded.
+        """
+        return any(run in self._succession.ledger.seals for run in self._unknown_overrun)
 
     def answer_query(self, *, may_wait: bool = True) -> None:
         """Answers the peer's query once this node has caught up. The owner calls this whenever state arrives.
@@ -255,7 +280,12 @@ class Admission:
     def _end(self, ours: Verdict, theirs: Verdict) -> None:
         self.has_ended = True
         self.has_conflict = ours.has_conflict or theirs.has_conflict
-        if not self.has_conflict:
+        if self.has_conflict:
+            succession = self._succession
+            self._unknown_overrun = [run for run in self._overrun if run not in succession.ledger.seals]
+            members = tuple(sorted(succession.members()))
+            self._send(encode_message(Summary(bool(self._overrun), members, greatest_events(succession.systems))))
+        else:
             self._learn(self._received)
         self.close()
         # A disk from before the mesh existed seals runs by itself, so the mesh's further events are not the cause.
@@ -283,21 +313,3 @@ class Admission:
                 if replica is not None and (greatest := shard.applied.greatest(replica)):
                     found.append((shard.system, shard.number, run, greatest))
         return Progress(tuple(found), may_be_behind)
-
-    def _unsent(self, query: Query, progress: Progress) -> Iterator[EntryKey]:
-        """Yields the entries with live dots that the peer lacks. Complexity: O(state); the node stops afterwards."""
-        systems = self._succession.systems
-        sent = {(system, number, run): greatest for system, number, run, greatest in progress.greatest}
-        for shard in systems:
-            limits: dict[int, int] = {}
-            for run in query.runs:
-                replica, limit = shard.table.find(run), sent.get((shard.system, shard.number, run), 0)
-                if replica is not None and shard.applied.greatest(replica) > limit:
-                    limits[replica] = limit
-            if not limits or shard.system == MESH_SYSTEM:
-                continue
-            for name, number in shard.entries.names():
-                entry = shard.entries.peek(number)
-                dots = () if entry is None else entry.data_type.dots(entry.store)
-                if any(dot & N_MAX > limits.get(dot >> DOT_BITS, N_MAX) for dot in dots):
-                    yield EntryKey(shard.system, name.key, name.type_name)

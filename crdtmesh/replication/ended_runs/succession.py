@@ -185,7 +185,7 @@ class Succession:
 
     def has_caught_up(self, catch_up: CatchUp, *, without: str) -> bool:
         """Returns whether a catch-up has fetched the events of all known nodes but one."""
-        known = self._members() | self._quorum.recovery.unlisted
+        known = self.members() | self._quorum.recovery.unlisted
         return bool(known) and self._quorum.lease.has_caught_up_with(catch_up.round_number, known - {without})
 
     def pause_for(self, peer: str, *, is_paused: bool) -> None:
@@ -236,7 +236,7 @@ class Succession:
         if not self.ledger.refresh(_PAGES_PER_CHECK_MAX):
             kernel.timers.arm_by((Timer.SUCCESSION, None), kernel.now_ns + _CHECK_NS_MIN)
             return
-        members = self._members()
+        members = self.members()
         entries = [self.systems.entry(key) for key in (CLAIMS_KEY, CONFIRMATIONS_KEY)]
         versions = [0 if entry is None else entry.version for entry in entries]
         is_early = kernel.now_ns < self._began_ns + _ALONE_WAIT_NS
@@ -259,14 +259,15 @@ class Succession:
 
     def is_member(self, node: str) -> bool:
         """Returns whether a node is a voter, or a non-voter that has neither left nor been removed."""
-        return node in self._members()
+        return node in self.members()
 
-    def _members(self) -> frozenset[str]:
+    def members(self) -> frozenset[str]:
+        """Returns the nodes for which `is_member` is true."""
         voters = self._quorum.voters
         return voters.everyone() | (voters.non_voters() - self.removed)
 
     def _is_alone(self) -> bool:
-        return self._members() <= {self.node}
+        return self.members() <= {self.node}
 
     def _permit(self) -> None:
         """Tells the counters which runs they may fold at the moment."""
@@ -286,7 +287,7 @@ class Succession:
         return self._quorum.recovery.is_reconciled and not any(map(self._offloaded.is_reading, self.systems))
 
     def _unconfirmed(self, claim: Claim, confirmations: _Confirmations) -> set[str]:
-        return {name for name in self._members() - {claim.node} if claim.digest not in confirmations.get(name, ())}
+        return {name for name in self.members() - {claim.node} if claim.digest not in confirmations.get(name, ())}
 
     def _claim(
         self, claims: dict[bytes, Claim], confirmations: _Confirmations, members: frozenset[str], *, is_early: bool
@@ -375,7 +376,7 @@ class Succession:
         seals = self.ledger.seals
         # Runs that wrote nothing are dropped, so that they do not push out the runs that have totals.
         others = [run for run in dict.fromkeys(listed) if run not in earlier and run != LAGGING and seals.get(run) != 0]
-        most = max(len(earlier), min(_RUNS_MAX, _ALL_RUNS_MAX // len(self._members())))
+        most = max(len(earlier), min(_RUNS_MAX, _ALL_RUNS_MAX // len(self.members())))
         runs = tuple([*others, *self._earlier][-most:])
         rivals = {run: claim for run, claim in claims.items() if claim not in chain}
         uncontested = records.uncontested(own._replace(settled=(), recent=runs), rivals)

@@ -1,6 +1,7 @@
 """Which links are held back for a check of the disks, and what passes meanwhile."""
 
 import copy
+import itertools
 from collections import defaultdict, deque
 
 import pytest
@@ -60,7 +61,7 @@ def link(a: Side, b: Side) -> None:
     b.links.link_up(a.name)
 
 
-def exchange(a: Side, b: Side, rounds: int = 5) -> None:
+def exchange(a: Side, b: Side, rounds: int = 6) -> None:
     for one, other in ((a, b), (b, a)) * rounds:
         if one.outbox[other.name]:
             other.links.passes(one.name, Channel.CONTROL, one.outbox[other.name].popleft())
@@ -215,3 +216,60 @@ def test_refusal_does_not_wait_for_a_node_that_is_down(fails_before_the_query: b
     mesh.isolate("y")
     exchange(a, x)
     assert [Refusal("x", False, [STOCK], may_list_too_many=True)] == refusals
+
+
+def meet(mesh: RestartingMesh, one: str, other: str) -> list[Side]:
+    """Links the nodes within each of two groups, and then lets the groups meet."""
+    found = {name: Side(mesh, name) for name in one + other}
+    for group in (one, other):
+        for name, peer in itertools.combinations(group, 2):
+            mesh.connect(name, peer)
+            found[name].links.link_up(peer)
+            found[peer].links.link_up(name)
+    mesh.wait(100, 1_000, 1_000, 5_000)
+    for name, peer in itertools.product(one, other):
+        link(found[name], found[peer])
+        exchange(found[name], found[peer])
+    return list(found.values())
+
+
+@pytest.mark.parametrize(("old", "current"), [("axy", "b"), ("ax", "byz")], ids=["larger", "smaller"])
+def test_all_nodes_name_the_side_of_the_old_disk_whatever_its_size(old: str, current: str) -> None:
+    mesh = mesh_with_an_old_disk()
+    mesh.start("y")
+    mesh.start("z")
+    for side in meet(mesh, old, current):
+        [warning] = side.links.warnings()
+        assert f"The old side is {', '.join(map(repr, old))}:" in warning
+
+
+def test_mesh_is_not_named_for_overrunning_the_seal_of_an_image_that_ran_alone() -> None:
+    mesh = RestartingMesh(1, ReplicationOptions(shards=1), lag=1)
+    mesh.join("a")
+    image = copy.deepcopy(mesh.disks["a"])
+    for name in "bc":
+        mesh.join(name)
+        mesh.update("a", STOCK, increment())
+    mesh.heal()
+    mesh.disks["a"] = image
+    mesh.start("a")
+    mesh.wait(100, 1_000)
+    mesh.update("a", STOCK._replace(key="orders"), increment())
+    mesh.start("x")
+
+    a, x, b, c = (" ".join(side.links.warnings()) for side in meet(mesh, "ax", "bc"))
+
+    assert all("cannot tell" in warning for warning in (a, x, b, c))
+    assert "about 1 on this node's side, for example in 'orders' of 'shop'; on the other side, 2 " in x
+    assert "about 2 on this node's side, for example in 'stock' of 'shop'; on the other side, 1 " in b
+
+
+def test_held_link_is_checked_again_if_the_seal_arrives_through_another_peer() -> None:
+    mesh = mesh_with_an_old_disk()
+    a, *_ = meet(mesh, "ax", "b")
+    a.links.passes("x", Channel.REPLICATION, b"state")
+    assert [] == a.reopened
+
+    mesh.replicas["a"].succession.ledger.seals.update(mesh.replicas["b"].succession.ledger.seals)
+    a.links.passes("x", Channel.REPLICATION, b"state")
+    assert ["b"] == a.reopened
