@@ -1,9 +1,16 @@
-"""Metadata keys that a node or a host adds to a call. `ONE_CALL` and `NOT_INHERITED` limit which calls inherit them."""
+"""The control keys in a call's metadata. The table `HEIRS` says which further calls inherit each of them."""
 
-from collections.abc import Container
+import enum
+from collections.abc import Container, Mapping
 from typing import Final
 
-from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
+from crdtmesh.common.levels import (
+    NODE_METADATA,
+    OPERATION_METADATA,
+    READ_LEVEL_METADATA,
+    WRITE_LEVEL_METADATA,
+    at_most_majority,
+)
 from crdtmesh.common.nested_calls import NESTED_METADATA
 
 STREAM_METADATA: Final = "crdtmesh.stream"
@@ -146,42 +153,6 @@ SITE_METADATA: Final = "crdtmesh.site"
 RECEIPT_METADATA: Final = "crdtmesh.receipt"
 """The key of what identifies an attempt of another mesh's durable call (`crdtmesh.runtime.state.receipts`)."""
 
-ONE_CALL: Final = frozenset(
-    {
-        ATTEMPT_METADATA,
-        CALL_ID_METADATA,
-        CALLER_METADATA,
-        STREAM_METADATA,
-        HEADERS_METADATA,
-        WAITING_METADATA,
-        JOB_METADATA,
-        JOB_ENDED_METADATA,
-        JOB_ERROR_METADATA,
-        FAILURE_METADATA,
-        MESSAGE_METADATA,
-        TICK_METADATA,
-    }
-)
-"""The keys that apply to a single call. Pipes and forwards inherit them; effects do not."""
-
-NOT_INHERITED: Final = frozenset(
-    {
-        OPERATION_METADATA,
-        NODE_METADATA,
-        CONSUMER_METADATA,
-        EXISTING_METADATA,
-        JOB_ANSWERS_METADATA,
-        NESTED_METADATA,
-        RAISED_METADATA,
-        RECEIPT_METADATA,
-        SCOPE_METADATA,
-        SITE_METADATA,
-        STORE_METADATA,
-        VIA_METADATA,
-    }
-)
-"""The keys that neither effects nor pipes and forwards inherit: the next call is another operation, on any node."""
-
 JOB_ID_CHARS_MAX: Final = 128
 """The longest id of a job, which is also its operation id."""
 
@@ -205,3 +176,81 @@ JOB_DUE_METADATA: Final = "crdtmesh.job-due"
 
 JOB_TIMEOUT_METADATA: Final = "crdtmesh.job-timeout"
 """Sent with a job's id: the job's timeout in milliseconds, counted from its start."""
+
+TIMEOUT_METADATA: Final = "request-timeout"
+"""Spawn's key for a call's timeout, in milliseconds."""
+
+TRACE_KEYS: Final = ("traceparent", "tracestate")
+"""The keys of the W3C trace context. They are inherited like a user's keys, and also by messages and nested calls."""
+
+
+class Heirs(enum.Enum):
+    """Which of the calls that a turn requests inherit a key of the turn's own call."""
+
+    NONE = enum.auto()
+    """The next call is another operation, on any node."""
+    ROUTES = enum.auto()
+    """Only pipes and forwards, because they continue the same request."""
+    CAPPED = enum.auto()
+    """All, but effects and jobs get at most `majority`. They may run days later, while a node is switched off."""
+    ALL = enum.auto()
+
+
+HEIRS: Final[Mapping[str, Heirs]] = {
+    CONSUMER_METADATA: Heirs.NONE,
+    EXISTING_METADATA: Heirs.NONE,
+    JOB_ANSWERS_METADATA: Heirs.NONE,
+    NESTED_METADATA: Heirs.NONE,
+    NODE_METADATA: Heirs.NONE,
+    OPERATION_METADATA: Heirs.NONE,
+    RAISED_METADATA: Heirs.NONE,
+    RECEIPT_METADATA: Heirs.NONE,
+    SCOPE_METADATA: Heirs.NONE,
+    SITE_METADATA: Heirs.NONE,
+    STORE_METADATA: Heirs.NONE,
+    VIA_METADATA: Heirs.NONE,
+    ATTEMPT_METADATA: Heirs.ROUTES,
+    CALLER_METADATA: Heirs.ROUTES,
+    CALL_ID_METADATA: Heirs.ROUTES,
+    FAILURE_METADATA: Heirs.ROUTES,
+    FOLD_METADATA: Heirs.ROUTES,
+    FORCE_METADATA: Heirs.ROUTES,
+    HEADERS_METADATA: Heirs.ROUTES,
+    JOB_METADATA: Heirs.ROUTES,
+    JOB_DUE_METADATA: Heirs.ROUTES,
+    JOB_ENDED_METADATA: Heirs.ROUTES,
+    JOB_ERROR_METADATA: Heirs.ROUTES,
+    JOB_NEW_METADATA: Heirs.ROUTES,
+    JOB_PRIORITY_METADATA: Heirs.ROUTES,
+    JOB_TIMEOUT_METADATA: Heirs.ROUTES,
+    JOB_TTL_METADATA: Heirs.ROUTES,
+    MESSAGE_METADATA: Heirs.ROUTES,
+    NO_ARGUMENT_METADATA: Heirs.ROUTES,
+    OMITTED_METADATA: Heirs.ROUTES,
+    SKIP_METADATA: Heirs.ROUTES,
+    STREAM_METADATA: Heirs.ROUTES,
+    TICK_METADATA: Heirs.ROUTES,
+    WAITING_METADATA: Heirs.ROUTES,
+    READ_LEVEL_METADATA: Heirs.CAPPED,
+    WRITE_LEVEL_METADATA: Heirs.CAPPED,
+    TIMEOUT_METADATA: Heirs.ALL,
+    **{f"{EVENT_METADATA}.{fact}": Heirs.ALL for fact in ("place", "at", "name", "action", "caller")},
+}
+"""A row for each control key. Any other key is the user's, and all further calls inherit it."""
+
+
+def inherited(metadata: Mapping[str, str], *, is_route: bool, voters: int = 1) -> dict[str, str]:
+    """Returns the metadata that a pipe or forward, or else an effect or job, inherits in a mesh of so many voters."""
+    result = {}
+    for key, text in metadata.items():
+        heirs = HEIRS.get(key, Heirs.ALL)
+        if heirs is Heirs.ALL or (is_route and heirs is not Heirs.NONE):
+            result[key] = text
+        elif heirs is Heirs.CAPPED:
+            result[key] = at_most_majority(text, voters)
+    return result
+
+
+def trace_context(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Returns the keys of a call's metadata that continue its trace; none if the call is not traced."""
+    return {key: metadata[key] for key in TRACE_KEYS if key in metadata}

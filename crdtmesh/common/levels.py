@@ -101,6 +101,13 @@ def parse_level(text: str) -> Level:
     )
 
 
+def at_most_majority(text: str, voters: int) -> str:
+    """Returns a valid level unchanged, or `majority` if it may need more than a majority of `voters`."""
+    level = parse_level(text)
+    is_lower = level.is_local or (level.kind is LevelKind.TO and level.count <= voters // 2 + 1)
+    return text if is_lower else str(MAJORITY)
+
+
 def level_in(metadata: Mapping[str, str], name: str) -> Level | None:
     """Returns the level under the metadata key `name`, or None if the key is absent.
 

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import JOB_METADATA
+from crdtmesh.common.call_metadata import JOB_METADATA, TIMEOUT_METADATA
 from crdtmesh.edge.access import Access, current
 from crdtmesh.edge.adapters.invocations import address_from, invocation_from, set_payload
 from crdtmesh.edge.adapters.registration import ACCEPTED
@@ -27,8 +27,6 @@ from crdtmesh.runtime.workflow import Invocation
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.payloads import is_json
 
-# The metadata key with which Spawn sets a call's timeout, in milliseconds.
-TIMEOUT_METADATA: Final = "request-timeout"
 # Cap on a parsed timeout; the runtime applies a lower limit. This cap avoids converting thousands of digits to a
 # number.
 TIMEOUT_MS_MAX: Final = 2**31

@@ -22,7 +22,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, NamedTuple, Self, TypeVar, overload
 
-from crdtmesh.common.call_metadata import EVENT_METADATA, JOB_METADATA, NOT_INHERITED, WAITING_METADATA, init_action_in
+from crdtmesh.common.call_metadata import EVENT_METADATA, WAITING_METADATA, inherited, init_action_in
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
@@ -315,8 +315,7 @@ class ActorTestKit:
             del self._waiting[number], self._calls[number]
         self._record(call.actor, call.action, call.caller, effects, call.argument)
         workflow = effects.workflow
-        inherited = {key: text for key, text in call.metadata.items() if key not in {*NOT_INHERITED, JOB_METADATA}}
-        call = call._replace(metadata=inherited, caller=call.actor)
+        call = call._replace(caller=call.actor)
         for effect in workflow.effects:
             self._effect(effect.request, call)
         if workflow.HasField("broadcast"):
@@ -334,6 +333,7 @@ class ActorTestKit:
             message = f"at most {HOPS_MAX} pipes and forwards in a row expected; actor {call.actor} asks for one more"
             raise error_for("invalid_request", message, "unknown")
         target = ActorRef(call.actor.system, route.actor, route.register_ref)
+        call = call._replace(metadata=inherited(call.metadata, is_route=True))
         try:
             return await self._finish(
                 self._start(call._replace(actor=target, action=route.action_name, hops=call.hops + 1))
@@ -405,7 +405,7 @@ class ActorTestKit:
         if request.scheduled_to:
             self.asked.append(Asked(target.name, request.action_name, payloads.decode(value.type_url, value.value)))
             return
-        metadata = {key: text for key, text in cause.metadata.items() if key != WAITING_METADATA}
+        metadata = inherited(cause.metadata, is_route=False)
         self._send(
             cause._replace(
                 actor=ActorRef(target.system, target.name, target.parent),

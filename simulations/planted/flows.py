@@ -1,6 +1,6 @@
 """Planted bugs of workflows and topics, which the checkers of workflows must catch."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from crdtmesh.runtime.address import ActorAddress
@@ -84,10 +84,10 @@ def execute_a_declined_request_at_its_sender(patch: Patch) -> None:
 def forget_how_far_a_route_has_come(patch: Patch) -> None:
     """Violates: a cycle of forwarded calls ends at the hop limit."""
 
-    def route(self: WorkflowRunner, turn: Turn, route: Route, metadata: Mapping[str, str], now_ns: int) -> None:
+    def route(self: WorkflowRunner, turn: Turn, route: Route, now_ns: int) -> None:
         extra = turn.extra
         turn.extra = None if extra is None else extra._replace(hops=0)
-        original(self, turn, route, metadata, now_ns)
+        original(self, turn, route, now_ns)
 
     original = WorkflowRunner._route
     patch.setattr(WorkflowRunner, "_route", route)

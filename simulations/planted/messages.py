@@ -5,7 +5,8 @@ from dataclasses import replace
 from heapq import heappush
 from typing import Any
 
-from crdtmesh.common.call_metadata import NOT_INHERITED, ONE_CALL
+from crdtmesh.common import call_metadata
+from crdtmesh.common.call_metadata import HEIRS, Heirs
 from crdtmesh.common.levels import NODE_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import decode
@@ -24,7 +25,6 @@ from crdtmesh.runtime.messaging.message_blocks import block_of, head_of, message
 from crdtmesh.runtime.messaging.publishing import Publishing
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import CallKind
-from crdtmesh.runtime.turns import outbox_calls
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.workflow import Workflow
 from simulations.messages.stories import publisher_restarts_before_its_push
@@ -100,7 +100,7 @@ def route_a_stateless_turns_effects_before_storing_them(patch: Patch) -> None:
 
 def let_effects_inherit_the_node_pin(patch: Patch) -> None:
     """Violates: an effect runs wherever its target runs, whichever node the first call named."""
-    patch.setattr(outbox_calls, "_OWN", ONE_CALL | NOT_INHERITED - {NODE_METADATA})
+    patch.setattr(call_metadata, "HEIRS", {**HEIRS, NODE_METADATA: Heirs.ALL})
 
 
 def publish_before_catching_up(patch: Patch) -> None:

@@ -9,10 +9,10 @@ outcome `unknown`.
 Other calls that the node makes itself, such as those of timers and schedules, also go through this module.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
 
-from crdtmesh.common.call_metadata import NOT_INHERITED
+from crdtmesh.common.call_metadata import inherited
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
@@ -164,10 +164,6 @@ class WorkflowRunner:
     def _run(self, turn: Turn, now_ns: int) -> None:
         workflow, turn.workflow = turn.workflow, None
         assert workflow is not None
-        extra = turn.extra
-        metadata: Mapping[str, str] = {} if extra is None else extra.metadata
-        if not NOT_INHERITED.isdisjoint(metadata):
-            metadata = {name: text for name, text in metadata.items() if name not in NOT_INHERITED}
         for number, effect in enumerate(workflow.effects):
             actor, called = self._outbox.called(turn, number, effect)
             self.call(
@@ -184,7 +180,7 @@ class WorkflowRunner:
         if workflow.route is None:
             self._replies.reply(turn, turn.type_url, turn.payload)
         else:
-            self._route(turn, workflow.route, metadata, now_ns)
+            self._route(turn, workflow.route, now_ns)
 
     def publish(self, broadcast: Broadcast, source: ActorAddress, *, now_ns: int) -> None:
         """Sends a message to the subscribers of its topic. Complexity: O(subscribers).
@@ -217,7 +213,7 @@ class WorkflowRunner:
         self._subscribers.deliver(topic, ChannelMessage(request.type_url, request.payload, publisher))
         return Response()
 
-    def _route(self, turn: Turn, route: Route, metadata: Mapping[str, str], now_ns: int) -> None:
+    def _route(self, turn: Turn, route: Route, now_ns: int) -> None:
         source, extra = turn.actor, turn.extra
         type_url, payload = turn.argument_type, turn.argument
         hops = 1 if extra is None else extra.hops + 1
@@ -231,7 +227,7 @@ class WorkflowRunner:
         actor = self._instances.called_by(source, actor, route.action)
         timeout_ms = max(1, (turn.deadline_ns - now_ns) // MS_NS)
         self._routed[-turn.number] = turn
-        extra = CallExtra(dict(metadata), source, hops=hops)
+        extra = CallExtra(inherited(turn.metadata, is_route=True), source, hops=hops)
         call = (-turn.number, actor, route.action, type_url, payload, timeout_ms, extra)
         self._router.take(self._caller, (call,), now_ns=now_ns)
 

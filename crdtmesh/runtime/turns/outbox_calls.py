@@ -7,7 +7,7 @@ resolved, because a target may have no host for a while. If the calls cannot be 
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import Final, Protocol
+from typing import Protocol
 
 from crdtmesh.common.call_metadata import (
     CALL_ID_METADATA,
@@ -16,9 +16,8 @@ from crdtmesh.common.call_metadata import (
     JOB_ANSWERS_METADATA,
     JOB_DUE_METADATA,
     JOB_METADATA,
-    NOT_INHERITED,
-    ONE_CALL,
     SCOPE_METADATA,
+    inherited,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.values import encode
@@ -50,9 +49,6 @@ from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.turns import replays
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
-
-# The metadata keys that apply only to a turn's own call. The calls that the turn makes inherit all other keys.
-_OWN: Final = ONE_CALL | NOT_INHERITED
 
 
 class Publisher(Protocol):
@@ -230,7 +226,7 @@ class OutboxCalls:
             effect: the effect as requested.
             name: the name of the durable call, if it has already been computed.
         """
-        source, passed_on = turn.actor, turn.extra
+        source = turn.actor
         named = effect.actor if effect.actor.system else effect.actor._replace(system=source.system)
         actor = self._instances.spawned(named, effect.templates)
         actor = self._instances.called_by(source, actor, effect.action)
@@ -238,9 +234,7 @@ class OutboxCalls:
         if effect.scheduled_ms and is_unknown and effect.templates[0] != actor.name:
             # No host declares the target's template now, but one may by the time that the call is due.
             actor = actor._replace(parent=effect.templates[0])
-        metadata = {}
-        if passed_on is not None:
-            metadata = {name: text for name, text in passed_on.metadata.items() if name not in _OWN}
+        metadata = inherited(turn.metadata, is_route=False, voters=len(self._kernel.lease.voters))
         if effect.scheduled_ms:
             metadata[OPERATION_METADATA] = name or self._name(turn, number, effect)
         metadata.update(effect.metadata)
