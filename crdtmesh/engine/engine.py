@@ -543,7 +543,11 @@ class Engine:
             if isinstance(event, Changed):
                 self.runtime.state_changed(event.key, event.touched, event.version)
                 self.watches.changed(
-                    event.key, version=event.version, is_expired=event.is_expired, is_local=event.local
+                    event.key,
+                    version=event.version,
+                    touched=event.touched,
+                    is_expired=event.is_expired,
+                    is_local=event.local,
                 )
                 self.hooks.changed(event.key)
             elif isinstance(event, PeerExplained):

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Literal
+from typing import Literal, TypeVar
 
+from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.watch.subscription import Selection, Watch, WatchBatch, WatchEnd
 from crdtmesh.replication.watch.watches import Watches, WatchTicket
+
+T = TypeVar("T")
 
 
 class WatchEnded(Exception):
@@ -59,8 +62,8 @@ class WatchStream:
             token = self._streams.watches.token(watch, batch)
             if batch.is_resolved:
                 return batch, token
-            # Computing the changes of a large entry is slow, so it runs in a thread.
-            batch = await asyncio.to_thread(batch.resolved)
+            # Computing the changes of a large entry can be slow, so it runs in a thread.
+            batch = await self._streams.offload(batch.resolved)
             if not batch.is_empty or watch.selection.is_trigger:
                 return batch, token
             self.done()
@@ -129,6 +132,7 @@ class WatchStreams:
         self.clock_ns = clock_ns
         self._streams: dict[int, WatchStream] = {}
         self._is_closed = False
+        self._offloading = asyncio.Lock()
 
     def open(self, selection: Selection, *, interval_ns: int, token: str, is_early: bool = False) -> WatchStream:
         """Starts a watch, or resumes one from a token, and returns its stream; see `Watches.open`.
@@ -147,6 +151,11 @@ class WatchStreams:
         stream = self._streams[watch.number] = WatchStream(self, watch)
         self._wake()
         return stream
+
+    async def offload(self, work: Callable[[], T]) -> T:
+        """Runs a watch's work in a thread. Watches take turns, so that each finds the results that it can share."""
+        async with self._offloading:
+            return await asyncio.to_thread(work)
 
     def stream_of(self, token: str) -> WatchStream | None:
         """Returns the stream of the watch that issued a resume token, or None if it has no reader."""
@@ -182,13 +191,23 @@ class WatchStreams:
             self.watches.park(watch, now_ns=self.clock_ns())
             self._wake()
 
-    def changed(self, key: EntryKey, *, version: int = 0, is_expired: bool = False, is_local: bool = True) -> None:
+    def changed(
+        self,
+        key: EntryKey,
+        *,
+        version: int = 0,
+        touched: Touched = WHOLE,
+        is_expired: bool = False,
+        is_local: bool = True,
+    ) -> None:
         """Notifies the watches that an entry has changed in memory or has expired; see `Watches.changed`."""
         if self.callbacks and key in self.callbacks:
             self.callbacks[key]()
         if len(self.watches):
             now_ns = self.clock_ns()
-            self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)
+            self.watches.changed(
+                key, now_ns=now_ns, version=version, touched=touched, is_expired=is_expired, is_local=is_local
+            )
 
     def reverted(self, key: EntryKey) -> None:
         """Notifies the watches that a peer has changed an entry and undone the change; see `Watches.reverted`."""

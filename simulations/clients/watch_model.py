@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from crdtmesh.crdts.core.values import PlainValue, encode
+from crdtmesh.crdts.parts import KEYED, SETS
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.watch.differences import MAPS, SETS, is_same
+from crdtmesh.replication.watch.differences import is_same
 from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent
 from crdtmesh.sdk.entries.read_values import JsonState, readable
 from crdtmesh.wire import values
@@ -126,7 +127,7 @@ def _kept(key: EntryKey, value: PlainValue) -> PlainValue:
     """Converts a value to the model's representation."""
     if key.type_name in SETS and isinstance(value, list | tuple):
         return {_name(item): item for item in value}
-    if key.type_name in MAPS and isinstance(value, Mapping):
+    if key.type_name in KEYED and isinstance(value, Mapping):
         return dict(value)
     return value
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+from functools import partial
 from typing import Final, cast
 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
@@ -38,7 +38,7 @@ async def watch(engine: Engine, request: state_pb2.WatchStateRequest, context: C
     interval_ms = request.interval_ms if request.HasField("interval_ms") else INTERVAL_MS_DEFAULT
     stream = engine.watches.open(selection, interval_ns=interval_ms * _MS_NS, token=request.resume_token)
     try:
-        await _serve(stream, context, engine.runtime.remote_systems.state_warning(selection.system))
+        await _serve(engine, stream, context, engine.runtime.remote_systems.state_warning(selection.system))
     finally:
         # gRPC cancels the call when its client disconnects.
         stream.close()
@@ -49,7 +49,7 @@ def stored_prefix(engine: Engine, system: str, prefix: str) -> str:
     return engine.runtime.instances.aliases.key(system, prefix) if INSTANCE_SEPARATOR in prefix else prefix
 
 
-async def _serve(stream: WatchStream, context: Context, warning: str) -> None:
+async def _serve(engine: Engine, stream: WatchStream, context: Context, warning: str) -> None:
     while True:
         batch, token = await stream.next()
         # `context.write` below waits for flow control, so a slow reader delays only its own watch.
@@ -57,7 +57,8 @@ async def _serve(stream: WatchStream, context: Context, warning: str) -> None:
             isinstance(event.difference, DocumentDifference)
             for event in batch.events  # a document's diff reads the mutable entry, so it can't run in a thread
         )
-        message = await asyncio.to_thread(_batch_to_proto, batch, token) if is_large else _batch_to_proto(batch, token)
+        encode = partial(_batch_to_proto, batch, token)
+        message = await engine.watches.offload(encode) if is_large else encode()
         if message.changes or batch.begins or batch.completes or not batch.events:
             if not stream.messages:
                 message.warning = warning
@@ -108,12 +109,23 @@ def _add_event(response: state_pb2.WatchStateResponse, event: WatchEvent) -> Non
     """Adds an event to a response in place, because copying a large value is slow and cannot be split."""
     key = event.key
     change = response.changes.add()
+    shared = event.shared
+    if shared is not None and shared.encoded is not None:
+        change.MergeFromString(shared.encoded)
+    else:
+        _fill_content(change, event)
+        if shared is not None:
+            shared.encoded = change.SerializeToString()
     change.kind = cast("state_pb2.StateChange.Kind", int(event.kind))
     named = change.key
     named.system, named.key, named.type = key
     if event.is_lagged or event.is_expired:
         change.lagged, change.expired = event.is_lagged, event.is_expired
-    difference = event.difference
+
+
+def _fill_content(change: state_pb2.StateChange, event: WatchEvent) -> None:
+    """Sets the fields that are the same for all readers of a change: its values, or its difference."""
+    key, difference = event.key, event.difference
     if difference is None:
         if event.kind in (WatchKind.PRESENT, WatchKind.CHANGED):
             values.fill_value(change.value, key.type_name, event.new)

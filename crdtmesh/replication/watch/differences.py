@@ -4,15 +4,20 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core.base import WHOLE, Touched
+from crdtmesh.crdts.core.divisible import FEW_PARTS
 from crdtmesh.crdts.core.values import PlainValue, encode
+from crdtmesh.crdts.parts import DIVISIBLE, KEYED, SETS, divisible, keys_of
 from crdtmesh.crdts.yjs.y_document import Y_DOCUMENT, Updates, news
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.entry_sizes import length_of
+from crdtmesh.replication.watch.part_table import PartTable
 
-# The value of a set type is a sequence of distinct elements in byte order. The value of a map type is a mapping.
-SETS: Final = frozenset({"GSet", "ORSet", "RWSet", "TwoPhaseSet"})
-MAPS: Final = frozenset({"JsonDocument", "LWWMap", "ORMap", "ORMultiMap", "PNCounterMap", "RWMap", "UWMap"})
+# Changed parts are copied in the event loop, which takes a few milliseconds for this many. If more have changed, the
+# whole entry is read again.
+TOUCHED_MAX: Final = 1_024
 
 # Memory overhead of an object: CPython's header and a slot in a container.
 _OBJECT_BYTES: Final = 64
@@ -83,6 +88,33 @@ class Comparison:
 Difference = SetDifference | MapDifference | DocumentDifference | Comparison
 
 
+class Content(NamedTuple):
+    """The result of a `Comparison`; `WatchEvent` describes the fields."""
+
+    new: PlainValue = None
+    old: PlainValue = None
+    difference: Difference | None = None
+
+
+class SharedChange:
+    """The work that watches share if they report the same step of an entry from one version to another.
+
+    Attributes:
+        is_resolved: whether `content` and `size_bytes` have been computed.
+        content: what readers get; None if nothing changed.
+        size_bytes: the approximate memory of the content.
+        encoded: the content in the endpoint's format; None until the endpoint stores it.
+    """
+
+    __slots__ = ("__weakref__", "content", "encoded", "is_resolved", "size_bytes")
+
+    def __init__(self) -> None:
+        self.is_resolved = False
+        self.content: Content | None = None
+        self.size_bytes = 0
+        self.encoded: bytes | None = None
+
+
 class Shown:
     """The value of an entry at one version, as watches see it. It is immutable, because subscribers share it.
 
@@ -133,6 +165,81 @@ class Shown:
         return self._elements
 
 
+class _Patch(NamedTuple):
+    """A version that is not decoded yet: `base`, with the parts in `names` replaced by those of the store `excerpt`."""
+
+    base: "ShownParts | None"
+    names: frozenset[bytes]
+    excerpt: Any
+
+
+class ShownParts(Shown):
+    """A set, map or JSON document at one version, which shares its unchanged parts with earlier versions.
+
+    It collects the parts that change after it, so that the next version needs to decode only those.
+    """
+
+    __slots__ = ("_content", "_touched", "_touched_version", "_type_name")
+
+    def __init__(self, view: EntryView, size_bytes: int, previous: Shown | None) -> None:
+        super().__init__(view.version, size_bytes=_memory_of(view.store, size_bytes))
+        self._type_name = view.key.type_name
+        self._touched: set[bytes] | None = set()
+        self._touched_version = view.version
+        self.is_large = size_bytes > OFFLOAD_BYTES_MIN
+        patch = None
+        # A small version is decoded in the event loop, so it must not have to decode a large base.
+        if isinstance(previous, ShownParts) and previous.is_large == self.is_large:
+            patch = previous._patch_to(view)
+        self._content: PartTable | _Patch = patch or _Patch(None, frozenset(), view.copied().store)
+
+    @property
+    def value(self) -> PlainValue:
+        """The value as plain data. Complexity: O(entry)."""
+        return self.table().value()
+
+    def table(self) -> PartTable:
+        """Returns the decoded parts. It may be called in any thread."""
+        content, type_name = self._content, self._type_name
+        if isinstance(content, PartTable):
+            return content
+        before = PartTable(type_name) if content.base is None else content.base.table()
+        keys = keys_of(type_name, list(content.names)) or []
+        table = before.replaced(keys, registry.get(type_name).value(content.excerpt))
+        self._content = table
+        return table
+
+    def record_change(self, version: int, touched: Touched) -> None:
+        """Records the parts that a later version has changed. Recording a change again is harmless."""
+        if self._touched is None or version <= self.version:
+            return
+        has_gap = version > self._touched_version + 1
+        if touched is WHOLE or has_gap or len(self._touched) + len(touched) > TOUCHED_MAX:
+            self._touched = None
+        else:
+            self._touched.update(touched)
+            self._touched_version = max(self._touched_version, version)
+
+    def lacks_changes(self, version: int) -> bool:
+        """Whether `record_change` has yet to be called for a change up to this version."""
+        return self._touched is not None and self._touched_version != version
+
+    def _patch_to(self, view: EntryView) -> _Patch | None:
+        """Copies the parts in which the entry now differs. Returns None if they are unknown, or too many."""
+        if self._touched is None or self.lacks_changes(view.version):
+            return None
+        base, names, content = self, frozenset(self._touched), self._content
+        if not isinstance(content, PartTable) and content.base is not None:
+            # Skip this version, so that slow readers cannot build a long chain of undecoded versions.
+            base = content.base
+            names |= content.names
+        if len(names) > TOUCHED_MAX:
+            return None
+        data_type = divisible(self._type_name)
+        top_names = [data_type.part_name(key) for key in keys_of(self._type_name, list(names)) or []]
+        return _Patch(base, names, data_type.copy_parts(view.store, top_names))
+
+
 class ShownDocument(Shown):
     """A Yjs document at one version. It shares its updates with the entry, and merges them only on demand."""
 
@@ -162,15 +269,35 @@ class ShownDocument(Shown):
         return news(self._store, Y_DOCUMENT.bottom() if old is None else old._store)
 
 
-def shown_of(type_name: str, view: EntryView) -> Shown:
-    """Captures the current value of an entry."""
+def shown_of(type_name: str, view: EntryView, previous: Shown | None) -> Shown:
+    """Captures the current value of an entry. `previous` is an earlier version, whose parts it may reuse."""
     if type_name == Y_DOCUMENT.name:
         return ShownDocument(view.version, view.store)
     size_bytes = length_of(view)
+    if type_name in DIVISIBLE:
+        has_many_parts = divisible(type_name).count_parts(view.store) > FEW_PARTS
+        if has_many_parts or size_bytes > OFFLOAD_BYTES_MIN:
+            return ShownParts(view, size_bytes, previous)
+    return shown_whole(view, size_bytes)
+
+
+def shown_whole(view: EntryView, size_bytes: int) -> Shown:
+    """Captures the current value of an entry of this encoded size, without regard to its parts."""
     # a large entry is only copied now; a thread decodes it before the event is delivered
     if size_bytes > OFFLOAD_BYTES_MIN:
         return Shown(view.version, read=view.copied().value, size_bytes=_memory_of(view.store, size_bytes))
     return Shown(view.version, view.value())
+
+
+def narrowed(old: Shown, new: Shown) -> tuple[Shown, Shown]:
+    """Returns two versions without the parts that they share, so that comparing them costs only what has changed."""
+    if not (isinstance(old, ShownParts) and isinstance(new, ShownParts)):
+        return old, new
+    before, after = old.table(), new.table()
+    return (
+        Shown(old.version, before.unshared(after), size_bytes=SHOWN_BYTES),
+        Shown(new.version, after.unshared(before), size_bytes=SHOWN_BYTES),
+    )
 
 
 def _memory_of(store: Any, size_bytes: int) -> int:
@@ -198,7 +325,7 @@ def difference(type_name: str, old: Shown | None, new: Shown) -> Difference | No
             tuple(item for data, item in after.items() if data not in before),
             tuple(item for data, item in before.items() if data not in after),
         )
-    if type_name in MAPS:
+    if type_name in KEYED:
         return MapDifference(_keys_changed(old.value if old is not None else {}, new.value))
     return None
 

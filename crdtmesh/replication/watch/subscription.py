@@ -17,11 +17,15 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.watch.differences import (
     Comparison,
+    Content,
     Difference,
     DocumentDifference,
+    SharedChange,
     Shown,
     ShownDocument,
     difference,
+    narrowed,
+    size_of,
     whole,
 )
 
@@ -94,6 +98,7 @@ class WatchEvent(NamedTuple):
             computes it.
         is_lagged: True if several changes were merged into this event because the reader was slow.
         is_expired: True if the entry is DELETED because it expired according to this node's clock.
+        shared: the work that other watches may have done for this event already.
     """
 
     kind: WatchKind
@@ -104,28 +109,52 @@ class WatchEvent(NamedTuple):
     difference: Difference | None = None
     is_lagged: bool = False
     is_expired: bool = False
+    shared: SharedChange | None = None
+
+
+def event_size(event: WatchEvent) -> int:
+    """Estimates the memory of a watch event in bytes."""
+    if event.shared is not None and not isinstance(event.difference, Comparison):
+        return size_of(event.key.key) + event.shared.size_bytes
+    return size_of(event.key.key) + _content_size(event)
+
+
+def _content_size(content: WatchEvent | Content) -> int:
+    return size_of(content.new) + sum([size_of(part) for part in (content.old, content.difference) if part is not None])
 
 
 def resolved(event: WatchEvent) -> WatchEvent | None:
     """Replaces a watch event's pending `Comparison` with its values or difference. Returns None if nothing changed.
 
-    This costs O(entry), and may run in any thread.
+    This costs up to O(entry), and may run in any thread.
     """
     compared = event.difference
     if not isinstance(compared, Comparison):
         return event
+    shared = event.shared
+    if shared is not None and not shared.is_resolved:
+        shared.content = _compared(event, compared)
+        shared.size_bytes = 0 if shared.content is None else _content_size(shared.content)
+        shared.is_resolved = True
+    content = _compared(event, compared) if shared is None else shared.content
+    return None if content is None else event._replace(new=content.new, old=content.old, difference=content.difference)
+
+
+def _compared(event: WatchEvent, compared: Comparison) -> Content | None:
     old, new = compared.old, compared.new
     if new is None:
-        return event._replace(old=None if old is None else whole(old), difference=None)
+        return Content(old=None if old is None else whole(old))
     if (event.kind is WatchKind.PRESENT or compared.is_latest) and not isinstance(new, ShownDocument):
-        return event._replace(new=whole(new), difference=None)
-    if old is not None and old.is_like(new):
-        return None
+        return Content(new=whole(new))
+    if old is not None:
+        old, new = narrowed(old, new)
+        if old.is_like(new):
+            return None
     changed = difference(event.key.type_name, old, new)
     if changed is None:
-        return event._replace(new=new.value, old=None if old is None else old.value, difference=None)
+        return Content(new=new.value, old=None if old is None else old.value)
     brought = changed.new.news(changed.old) if isinstance(changed, DocumentDifference) else None
-    return event._replace(new=brought, difference=changed)
+    return Content(new=brought, difference=changed)
 
 
 class WatchBatch(NamedTuple):
@@ -156,8 +185,9 @@ class WatchBatch(NamedTuple):
         return not (self.events or self.begins or self.completes)
 
     def resolved(self) -> "WatchBatch":
-        """Returns the batch with all differences computed. Complexity: O(size of its large entries)."""
-        return self._replace(events=tuple(event for each in self.events if (event := resolved(each)) is not None))
+        """Returns the batch with all differences computed. Complexity: up to O(size of its large entries)."""
+        events = tuple(event for each in self.events if (event := resolved(each)) is not None)
+        return self._replace(events=events, size_bytes=sum(map(event_size, events)))
 
 
 WatchEnd = Literal["limit_reached", "storage_failed"]

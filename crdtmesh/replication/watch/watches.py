@@ -3,25 +3,36 @@
 This is a state machine without I/O. It is notified of changed entries, reads them from the replica when a batch is due,
 and returns a ticket (an id) for each batch. The batch may be delivered once the replica reports for that ticket that
 the states in the batch are on disk. Events are derived from versions and values, not from the notifications, so the
-order and number of notifications cannot duplicate or hide a change. Snapshots take the same path, a limited number of
-entries at a time, so that a large snapshot does not block the engine.
+order and number of notifications cannot duplicate or hide a change. Notifications only narrow the comparison to the
+parts that they name, if their versions have no gap. Snapshots take the same path, a limited number of entries at a
+time, so that a large snapshot does not block the engine.
 
 `crdtmesh.engine.watch_streams` does the streaming and waiting. Consistency levels do not apply: a watch shows the state
 on this node's disk, and with `is_early` also changes that are on a peer's disk.
 """
 
 from collections import OrderedDict
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary
 
+from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.yjs.y_document import Y_DOCUMENT
 from crdtmesh.errors import MeshError
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.outputs import Changed, EntryKey
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.entry_sizes import length_of
-from crdtmesh.replication.watch.differences import SHOWN_BYTES, Comparison, Shown, shown_of, size_of
+from crdtmesh.replication.watch.differences import (
+    SHOWN_BYTES,
+    Comparison,
+    SharedChange,
+    Shown,
+    ShownParts,
+    shown_of,
+    shown_whole,
+)
 from crdtmesh.replication.watch.subscription import (
     Selection,
     SnapshotReason,
@@ -30,6 +41,7 @@ from crdtmesh.replication.watch.subscription import (
     WatchEnd,
     WatchEvent,
     WatchKind,
+    event_size,
     resolved,
 )
 
@@ -43,6 +55,9 @@ BATCH_SIZE_BYTES_MAX: Final = 512 * 1024
 READS_PER_TICK_MAX: Final = 1_024
 
 INTERVAL_MS_MAX: Final = 60_000
+
+# For an entry that is smaller than this, sharing an event between watches would cost as much as it saves.
+_SHARED_BYTES_MIN: Final = 512
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,6 +101,10 @@ class WatchTicket(NamedTuple):
 class Source(Protocol):
     """The source of watched entries, implemented by `Replica`."""
 
+    @property
+    def pending_events(self) -> Sequence[object]:
+        """The core events that have not been delivered yet."""
+
     def read(self, key: EntryKey) -> EntryView | None:
         """Returns an entry, or None if it has no state."""
 
@@ -119,6 +138,8 @@ class Watches:
         self._active: OrderedDict[int, Watch] = OrderedDict()
         self._parked: OrderedDict[int, Watch] = OrderedDict()
         self._shared: WeakValueDictionary[EntryKey, Shown] = WeakValueDictionary()
+        # By entry, old version (0 for none), new version, and whether the reader gets the whole value.
+        self._changes: WeakValueDictionary[tuple[EntryKey, int, int, bool], SharedChange] = WeakValueDictionary()
         self._ready: dict[int, Watch] = {}
         self.held_bytes = 0
 
@@ -188,18 +209,28 @@ class Watches:
     # --- changes and commits
 
     def changed(
-        self, key: EntryKey, *, now_ns: int, version: int = 0, is_expired: bool = False, is_local: bool = True
+        self,
+        key: EntryKey,
+        *,
+        now_ns: int,
+        version: int = 0,
+        touched: Touched = WHOLE,
+        is_expired: bool = False,
+        is_local: bool = True,
     ) -> None:
         """Marks an entry as changed in all watches that select it. Complexity: O(watches of its key or of prefixes).
 
         Args:
             version: the entry's version after the change; 0 makes every watch check the entry.
+            touched: the parts of the entry that have changed.
             is_expired: whether the entry has expired.
             is_local: whether the change was made on this node, in which case it may not be on any disk yet.
         """
         if not self._watches:
             return
         watches = [*self._by_key.get((key.system, key.key), {}).values(), *self._by_prefix.get(key.system, {}).values()]
+        if watches:
+            self._record_change(key, version, touched)
         for watch in watches:
             if not watch.selection.has(key):
                 continue
@@ -349,7 +380,7 @@ class Watches:
             event = self._event(watch, key, is_lagged=is_lagged)
             if event is not None:
                 events.append(event)
-                size_bytes += _size(event)
+                size_bytes += event_size(event)
         selection = watch.selection
         if not watch.is_complete and not watch.snapshot and not watch.shown and selection.key is not None:
             key = EntryKey(selection.system, selection.key, selection.type_name)
@@ -364,11 +395,14 @@ class Watches:
     def _event(self, watch: Watch, key: EntryKey, *, is_lagged: bool) -> WatchEvent | None:
         """Records an entry's current state as seen by the reader. Returns the event, or None if nothing has changed."""
         is_latest = watch.selection.is_latest
-        if is_latest and key.type_name != Y_DOCUMENT.name:
-            view = self._source.peek(key)
-            if view is not None and length_of(view) <= OFFLOAD_BYTES_MIN:
-                return self._latest(watch, key, view, is_lagged=is_lagged)
-        old, new = watch.shown.get(key), self._read(key)
+        # A Yjs document must stay decoded, so use `read`. Documents are compared by object identity (`edition`), and a
+        # newly decoded copy would be reported as a change.
+        is_yjs = key.type_name == Y_DOCUMENT.name
+        view = self._source.read(key) if is_yjs else self._source.peek(key)
+        if is_latest and not is_yjs and view is not None:
+            return self._latest(watch, key, view, is_lagged=is_lagged)
+        old = watch.shown.get(key)
+        new = None if view is None else self._read(view)
         is_expired = key in watch.expired
         watch.expired.discard(key)
         if new is None:
@@ -391,12 +425,13 @@ class Watches:
             difference=compared,
             is_lagged=is_lagged,
             is_expired=is_expired and new is None,
+            shared=None if view is None or is_yjs else self._share(view, old, is_whole=kind is WatchKind.PRESENT),
         )
         is_large = any(each is not None and each.is_large for each in (old, new))
         return event if is_large else resolved(event)
 
     def _latest(self, watch: Watch, key: EntryKey, view: EntryView, *, is_lagged: bool) -> WatchEvent | None:
-        """Records a small entry's version as seen, and returns an event with only its value; None if unchanged."""
+        """Records an entry's version as seen, and returns an event with only its value; None if unchanged."""
         old, version = watch.shown.get(key), view.version
         if old is not None and old.version == version:
             return None
@@ -404,19 +439,42 @@ class Watches:
         kept = watch.shown[key] = Shown(version, size_bytes=SHOWN_BYTES)
         watch.held_bytes += kept.size_bytes - (0 if old is None else old.size_bytes)
         kind = WatchKind.CHANGED if watch.is_complete else WatchKind.PRESENT
-        return WatchEvent(kind, key, view.value(), is_lagged=is_lagged)
+        shared = self._share(view, None, is_whole=True)
+        size_bytes = length_of(view)
+        if size_bytes <= OFFLOAD_BYTES_MIN:
+            if shared is None:
+                return WatchEvent(kind, key, view.value(), is_lagged=is_lagged)
+            if shared.content is not None:
+                return WatchEvent(kind, key, shared.content.new, is_lagged=is_lagged, shared=shared)
+        new = shown_whole(view, size_bytes)
+        event = WatchEvent(kind, key, difference=Comparison(None, new, True), is_lagged=is_lagged, shared=shared)
+        return event if new.is_large else resolved(event)
 
-    def _read(self, key: EntryKey) -> Shown | None:
+    def _read(self, view: EntryView) -> Shown:
         """Returns the current value of an entry. Watches that read the same version share one object."""
-        # A Yjs document must stay decoded, so use `read`. Documents are compared by object identity (`edition`), and a
-        # newly decoded copy would be reported as a change.
-        view = self._source.read(key) if key.type_name == Y_DOCUMENT.name else self._source.peek(key)
-        if view is None:
-            return None
-        shown = self._shared.get(key)
-        if shown is None or shown.version != view.version:
-            shown = self._shared[key] = shown_of(key.type_name, view)
+        key = view.key
+        previous = self._shared.get(key)
+        if previous is not None and previous.version == view.version:
+            return previous
+        if isinstance(previous, ShownParts) and previous.lacks_changes(view.version):
+            # The entry was written in this pass of the engine, so the notification is still to come.
+            for event in self._source.pending_events:
+                if isinstance(event, Changed):
+                    self._record_change(event.key, event.version, event.touched)
+        shown = self._shared[key] = shown_of(key.type_name, view, previous)
         return shown
+
+    def _record_change(self, key: EntryKey, version: int, touched: Touched) -> None:
+        shown = self._shared.get(key)
+        if isinstance(shown, ShownParts):
+            shown.record_change(version, touched)
+
+    def _share(self, view: EntryView, old: Shown | None, *, is_whole: bool) -> SharedChange | None:
+        """Returns what the watches share that report an entry's change since `old`; None if sharing would not pay."""
+        if len(self._watches) == 1 or view.size_bytes < _SHARED_BYTES_MIN:
+            return None
+        step = view.key, 0 if old is None else old.version, view.version, is_whole
+        return self._changes.setdefault(step, SharedChange())
 
     def _evict_parked(self, watches_max: int) -> bool:
         """Drops disconnected watches, oldest first, until the limits are met. Returns False if that is not enough.
@@ -458,8 +516,3 @@ def _parse_token(token: str) -> tuple[str, int, int]:
     if not (run.isalnum() and number.isdecimal() and seq.isdecimal() and len(rest) <= 40):
         raise WatchRefused("resume_token is malformed; start without it", is_limit=False)
     return run, int(number), int(seq)
-
-
-def _size(event: WatchEvent) -> int:
-    size = size_of(event.key.key) + size_of(event.new)
-    return size + sum([size_of(part) for part in (event.old, event.difference) if part is not None])

@@ -147,9 +147,11 @@ class Desk:
         new, self._seen = self.node.events[self._seen :], len(self.node.events)
         for event in new:
             if isinstance(event, Changed):
-                key, _, is_local, version, is_expired = event
+                key, touched, is_local, version, is_expired = event
                 now_ns = self.mesh.now_ns
-                self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)
+                self.watches.changed(
+                    key, now_ns=now_ns, version=version, touched=touched, is_expired=is_expired, is_local=is_local
+                )
             elif isinstance(event, Reverted):
                 self.watches.reverted(event.key, now_ns=self.mesh.now_ns)
             elif isinstance(event, Committed) and isinstance(event.ticket, WatchTicket):

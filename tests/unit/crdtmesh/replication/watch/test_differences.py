@@ -6,11 +6,10 @@ import pytest
 
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.parts import KEYED, SETS
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.watch.differences import (
-    MAPS,
-    SETS,
     DocumentDifference,
     KeyChange,
     MapDifference,
@@ -65,10 +64,10 @@ def test_deletion_shows_the_old_value_and_the_key_can_be_recreated() -> None:
     assert {LIST: ("milk",)} == reader.shown
 
 
-@pytest.mark.parametrize("name", sorted(SETS | MAPS))
+@pytest.mark.parametrize("name", sorted(SETS | KEYED))
 def test_the_types_with_differences_read_as_sequences_and_maps(name: str) -> None:
     data_type = registry.get(name)
-    assert (dict if name in MAPS else tuple) is type(data_type.value(data_type.bottom()))
+    assert (dict if name in KEYED else tuple) is type(data_type.value(data_type.bottom()))
 
 
 def test_document_change_has_the_new_content_and_the_whole_document_on_request() -> None:
