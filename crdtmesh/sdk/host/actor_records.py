@@ -5,16 +5,16 @@ from __future__ import annotations
 import contextvars
 import types
 from collections import deque
-from collections.abc import Callable, Coroutine, Generator, Sequence
+from collections.abc import Callable, Coroutine, Generator
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.call_metadata import JOB_ENDED_METADATA
-from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.actors.applies import Journal
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.system import ActionSpec, ActorSpec
 from crdtmesh.sdk.host.opaque_copy import OpaqueCopy
+from crdtmesh.sdk.host.state_changes import StateChange
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import payloads
@@ -77,10 +77,7 @@ class ActorRecord:
             self.opaque.load(change.state)
             return
         assert self.state is not None, "only an actor with a state gets state changes"
-        if change.is_whole:
-            self.state.load_value(change.value)
-        else:
-            self.state.apply_change(change.added, change.removed)
+        change.apply_to(self.state)
 
     def forget(self) -> None:
         """Drops the copy of the state, unless the actor is busy. The node sends the full state before the next turn."""
@@ -149,15 +146,6 @@ class Turn(NamedTuple):
     payload: bytes
     deadline: float | None
     extra: pb.TurnExtra | None
-
-
-class StateChange(NamedTuple):
-    """A new value or a change of an actor's CRDT state from the node. It is queued in order with the turns."""
-
-    is_whole: bool
-    value: PlainValue
-    added: Sequence[PlainValue]
-    removed: Sequence[PlainValue]
 
 
 class OpaqueChange(NamedTuple):

@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.sdk.actors.system import System
-from crdtmesh.sdk.host.actor_records import ActorRecord, OpaqueChange, Route, StateChange, Turn
+from crdtmesh.sdk.host.actor_records import ActorRecord, OpaqueChange, Route, Turn
+from crdtmesh.sdk.host.state_changes import StateChange, decode_change
 from crdtmesh.sdk.transport.refs import ActorRef
-from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
 
@@ -105,19 +105,10 @@ class ActorTable:
             return
         if not isinstance(record, ActorRecord) or record.state is None:
             raise StreamError(f"a state came for actor handle {update.actor}, which has no state of that kind here")
+        if update.HasField("value") and (type_name := update.value.type) != record.state.type_name:
+            raise StreamError(f"expected a {record.state.type_name} for {record.spec.name}, got a {type_name!r:.64}")
         try:
-            if update.WhichOneof("update") == "value":
-                type_name, value = values.plain_from_value(update.value)
-                if type_name != record.state.type_name:
-                    raise StreamError(
-                        f"expected a {record.state.type_name} for {record.spec.name}, got a {type_name!r:.64}"
-                    )
-                change = StateChange(True, value, (), ())
-            else:
-                added = [values.plain_from_data(data) for data in update.set.added]
-                removed = [values.plain_from_data(data) for data in update.set.removed]
-                change = StateChange(False, None, added, removed)
-            self._apply(record, change)
+            self._apply(record, decode_change(update))
         except (ValueError, CrdtError) as error:
             raise StreamError(f"state of {record.spec.name}: {error}") from None
 

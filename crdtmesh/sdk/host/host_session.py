@@ -173,6 +173,7 @@ class HostSession:
                 state_formats=state_formats(self._system),
                 returns_turns=True,
                 reports_starts=True,
+                applies_parts=True,
                 node_pid=node_pid,
             )
         )

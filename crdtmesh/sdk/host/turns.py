@@ -31,13 +31,14 @@ from crdtmesh.observability import logs, tracing
 from crdtmesh.sdk.actors.progress import Progress
 from crdtmesh.sdk.actors.responses import Response
 from crdtmesh.sdk.actors.system import System
-from crdtmesh.sdk.host.actor_records import ActorRecord, OpaqueChange, Route, StateChange, Turn, Waiting, resume
+from crdtmesh.sdk.host.actor_records import ActorRecord, OpaqueChange, Route, Turn, Waiting, resume
 from crdtmesh.sdk.host.actor_table import ActorTable, StreamError
 from crdtmesh.sdk.host.answers import Answers
 from crdtmesh.sdk.host.built_in_actions import built_in_action
 from crdtmesh.sdk.host.calls import HostCalls, TurnCalls
 from crdtmesh.sdk.host.context import Context
 from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, JobHandlers
+from crdtmesh.sdk.host.state_changes import StateChange
 from crdtmesh.sdk.host.streams import Streams
 from crdtmesh.sdk.host.turn_results import CALLER_LEFT, TurnResults
 from crdtmesh.sdk.names import nearest

@@ -118,6 +118,12 @@ class LiveState(Readable):
         count = len([*changed, *removed])
         raise ValueError(f"expected a whole value for {self.type_name}, got {count} changed keys")
 
+    def apply_parts_at(self, path: Sequence[str], changed: Mapping[str, PlainValue], removed: Iterable[str]) -> None:
+        """Like `apply_parts`, for the object at a path of keys. Only a document accepts a path that is not empty."""
+        if path:
+            raise ValueError(f"expected keys of a {self.type_name}, got a change at {shorten(path)}")
+        self.apply_parts(changed, removed)
+
     @property
     def pending(self) -> list[Operation]:
         """The operations done since the last `commit` or `roll_back`, in order."""
