@@ -1,6 +1,7 @@
 """The README's example runs as written, on one machine and on two; only addresses, ports and names differ."""
 
 import asyncio
+import contextlib
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -19,19 +20,35 @@ TWO_MACHINES = (
 BLOCK = re.compile(r"^```(?P<language>\w*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
-async def test_one_machine_needs_no_certificates(tmp_path: Path) -> None:
-    here = Machine.make(tmp_path / "kitchen", cluster=tmp_path.name)
-    (python,), (alone, _, _) = _blocks("python"), _commands("up")
-    (here.folder / "home.py").write_text(python)
-    running = await _started(here, alone)
+@contextlib.asynccontextmanager
+async def _running(machine: Machine, up: str) -> AsyncIterator[None]:
+    process = await _started(machine, up)
     try:
-        assert await eventually(lambda: _hosted(here))
-        (invoke,), (get,) = _commands("invoke"), _commands("state")
-        assert ['["milk"]\n'] * 2 == [await here.run(invoke), await here.run(get)]
+        yield
     finally:
-        running.terminate()
-        await asyncio.wait_for(running.communicate(), 20)
-    assert 0 == running.returncode
+        process.terminate()
+        await asyncio.wait_for(process.communicate(), 20)
+    assert 0 == process.returncode
+
+
+async def test_two_nodes_of_one_machine_converge_without_certificates(tmp_path: Path) -> None:
+    here = Machine.make(tmp_path / "kitchen", cluster=tmp_path.name)
+    (python,) = _blocks("python")
+    (here.folder / "home.py").write_text(python)
+    lines = [line.replace("9980", here.environment["CRDTMESH_GRPC_PORT"]) for line in _commands("")]
+    first_up, add_milk, get, second_up, get_there, add_tea, get_again, *_ = lines
+
+    async def has_both() -> bool:
+        return '["milk", "tea"]\n' == await here.run(get_again)
+
+    async with _running(here, first_up):
+        assert await eventually(lambda: _hosted(here))
+        assert ['["milk"]\n'] * 2 == [await here.run(add_milk), await here.run(get)]
+        require_multicast()
+        async with _running(here, second_up):
+            assert '["milk"]\n' == await here.run(get_there)
+            await here.run(add_tea)
+            assert await eventually(has_both)
 
 
 @pytest.fixture
@@ -40,7 +57,7 @@ async def machines(tmp_path: Path) -> AsyncIterator[list[Machine]]:
     require_multicast()
     print(f"logs in {tmp_path}")
     (python,) = _blocks("python")
-    _, first_up, second_up = (line.replace("0.0.0.0", "127.0.0.1") for line in _commands("up"))
+    *_, first_up, second_up = (line.replace("0.0.0.0", "127.0.0.1") for line in _commands("up"))
     here, there = (Machine.make(tmp_path / name, cluster=tmp_path.name) for name in ("kitchen", "hall"))
     running = []
     try:
@@ -75,8 +92,8 @@ async def _hosted(machine: Machine) -> bool:
 
 async def test_two_machine_example_runs_as_written(machines: list[Machine]) -> None:
     here, there = machines
-    (invoke,) = _commands("invoke")
-    (get,) = _commands("state")
+    invoke, _ = _commands("invoke")
+    get, *_ = _commands("state")
 
     async def both() -> bool:
         return 2 == (await here.run("crdtmesh members")).count(" alive ")
