@@ -50,6 +50,12 @@ class Mailer:
             raise ConnectionError("no mail server")
         ctx.state.add(text)
 
+@system.actor("customer", unnamed=True, state=Total, history="1d")
+class Customer:
+    @action
+    def pay(self, ctx: Context, cents: int) -> None:
+        ctx.state.cents += cents
+
 @system.actor("importer")
 class Importer:
     @action
@@ -123,3 +129,16 @@ async def test_stuck_work_is_listed_and_then_cancelled_dropped_or_retried(office
         (office.folder / "fixed").touch()
         await follow(office, "Stuck work", 2)
         assert await eventually(is_sent)
+
+
+async def test_erased_customer_has_no_state_history_or_waiting_call(office: Machine) -> None:
+    async with client_of(office) as client:
+        await client.invoke("shop", "ann", "pay", 5, parent="customer")
+        await client.send("shop", "ann", "pay", 5, parent="customer", delay=3_600, call_id="renewal")
+        await client.set("shop", "ann-wishlist").add("tea")
+
+        await follow(office, "Erasing one customer", 0, call_id="renewal")
+
+        assert "ann" not in await office.run("crdtmesh state list shop/")
+        assert [] == [event async for event in client.history("shop", "ann", parent="customer")]
+        assert [] == await client.kept_calls()
