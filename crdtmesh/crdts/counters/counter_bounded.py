@@ -115,8 +115,8 @@ class BoundedCounter(DotFunType[Sums]):
 
     **A node that never comes back** leaves its rights stranded: they count in the value, and nobody can spend them
     until you reclaim them. `crdtmesh state reclaim` does that in all counters, for members that were removed, replaced
-    or restored. If the mesh has no record of a replica's node, as after version 0.3.0, it frees that replica's rights
-    only while all members are running 0.4.0 or later. The operation `reclaim` frees one replica id in one counter, and
+    or restored. If the mesh has no record of a replica's node, as after an upgrade, it frees that replica's rights
+    only while all members are upgraded and running. The operation `reclaim` frees one replica id in one counter, and
     checks nothing:
 
     ```console

@@ -123,10 +123,12 @@ class ORMap(KeyAndType):
     `ExactCounter` the concurrently added amounts, and a `PNCounter` the updating replica's whole count. `UWMap` and
     `RWMap` resolve this differently.
 
-    Types that can't be reset (`BoundedCounter`, `YDocument`) are rejected as values. There is no `put` of a complete
-    value; to replace a value, call `remove` and `update` in one turn. Maps nest up to 4 deep, and the arguments for an
-    inner map are again those of `update`. A node stores and replicates values of types that it does not know, but omits
-    them from reads.
+    Limits:
+
+    - A value cannot have a type without a reset: `BoundedCounter` or `YDocument`.
+    - There is no `put`. To replace a value, call `remove` and `update` in one turn.
+    - Maps nest up to 4 deep. The arguments for an inner map are again those of `update`.
+    - A node stores and replicates values of types that it does not know, but omits them from reads.
     """
 
     name: ClassVar[str] = "ORMap"

@@ -38,14 +38,14 @@ class ORMultiMap(TypedMap):
     """A map from strings to sets. A binding that is added wins over every concurrent removal of it.
 
     ```
-    both read {k: [x, y]}
-    A   put(k, [y, z]) ────────┐
-                               ├─ sync ─  both read {k: [w, z]}
-    B   add_binding(k, w)      │
-        remove_binding(k, y) ──┘
+    both read {ann: [milk, tea]}
+    A   put(ann, [tea, wine]) ─────┐
+                                   ├─ sync ─  both read {ann: [bread, wine]}
+    B   add_binding(ann, bread)    │
+        remove_binding(ann, tea) ──┘
     ```
 
-    A's put removes x and adds z. It leaves y alone, so B's removal of y holds; and it has not seen w, so w stays.
+    A `put` records only its differences: here it removes milk and adds wine. So both of B's changes survive.
 
     Operations: `add_binding(key, value)`, `remove_binding(key, value)`, `put(key, values)`, `remove(key)`, `clear()`.
     It reads as key to list of values; a key without bindings is absent. Two concurrent puts of one key leave the

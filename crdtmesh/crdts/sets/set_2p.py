@@ -45,8 +45,8 @@ class TwoPhaseSet(AddRemoveType):
     - `remove(element)`: removes it permanently, even if it is absent
     - `reset()`: forgets the adds and removals it has seen; those concurrent with it survive
 
-    Reads as the elements. Each removed element keeps its bytes and one dot until `reset` or until the key is removed;
-    after either, elements may be added again.
+    Its value is the list of elements that were added and not removed. A removed element still takes up space, until
+    `reset` or until the key is removed. After either, elements may be added again.
     """
 
     name: ClassVar[str] = "TwoPhaseSet"
