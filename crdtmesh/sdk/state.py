@@ -418,13 +418,17 @@ class EntryRequests:
         self._timeout = timeout
         self._get_head = self._update_head = self._delete_head = b""
 
-    async def get(self, level: str | None) -> StateEntry | None:
-        """Returns the entry, or None if it does not exist."""
+    async def get(self, level: str | None, parts: Sequence[PlainValue] = ()) -> StateEntry | None:
+        """Returns the entry, or None if it does not exist. With `parts`, it may lack all other elements or keys."""
         kind, session = state_pb2.GetStateRequest, self._session
         system, _, _ = self._names
         self._get_head = self._get_head or self._head(kind, level)
         after = session.tokens(system) if session is not None else []
-        rest = kind(after=after).SerializeToString() if after else b""
+        try:
+            wanted = [values.data_from_plain(part) for part in parts]
+        except InvalidOperation as error:
+            raise as_sdk_error(error) from None
+        rest = kind(after=after, parts=wanted).SerializeToString() if after or wanted else b""
         response = await self._unary("State.Get", Parts(kind, self._get_head, rest), self._timeout)
         if session is not None:
             session.saw(system, response.token, before=after, has_awaited=True)

@@ -23,6 +23,7 @@ from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
 from crdtmesh.edge.grpc_api.linearizable_registers import SwapRequest, confirmed_page, read_confirmed, swap_of, swapped
 from crdtmesh.edge.grpc_api.lock_queues import LockQueues
 from crdtmesh.edge.grpc_api.offloaded_values import add_entries, is_large, read_into
+from crdtmesh.edge.grpc_api.partial_reads import check_parts, read_parts_into
 from crdtmesh.edge.grpc_api.watch import stored_prefix, watch
 from crdtmesh.edge.private_entries import is_private, refuse_private
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
@@ -100,7 +101,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         response = state_pb2.GetStateResponse(found=bool(views), key=request.key)
         if views:
             response.key.CopyFrom(_key_to_proto(views[0].key))
-            await read_into(response.value, views[0])
+            await read_parts_into(response.value, views[0], request.parts)
             self._note_expiry(response, views[0].key)
         response.token = self._token(request, system, key)
         await self._engine.committed()
@@ -113,6 +114,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         if not key.type_name:
             raise Failed(ErrorCode.INVALID_REQUEST, f"type is empty; name it for a read at level {level}")
         registry.get(key.type_name)
+        check_parts(key.type_name, request.parts)
         timeout_ms = timeout_ms_of(context) or TIMEOUT_DEFAULT_MS
         read = await self._engine.requests.read_at(key, level, timeout_ns=timeout_ms * MS_NS)
         found, value = read.found, None
@@ -126,7 +128,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
             if key.type_name == OPAQUE_TYPE:
                 values.fill_value(response.value, key.type_name, value)
             else:
-                await read_into(response.value, read.view)
+                await read_parts_into(response.value, read.view, request.parts)
             self._note_expiry(response, key)
         return response
 

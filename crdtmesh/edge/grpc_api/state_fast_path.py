@@ -146,7 +146,7 @@ class StateFastPath:
 
     def _gets(self, head: state_pb2.GetStateRequest) -> Take | None:
         key, level = self._key(head.key), level_from_proto(head.level, head.level_options)
-        if key is None or head.after or not head.without_token or not (level is None or level.is_local):
+        if key is None or head.after or head.parts or not head.without_token or not (level is None or level.is_local):
             return None
         name = state_pb2.StateKey(system=key.system, key=key.key, type=key.type_name)
         found = state_pb2.GetStateResponse(found=True, key=name).SerializeToString()

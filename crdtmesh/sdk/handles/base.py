@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypedDict, TypeVar, cast
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.handles.records import Records
 from crdtmesh.sdk.live.registry import live_type
 from crdtmesh.sdk.modes import OfBoth, Runner, method
@@ -98,6 +99,14 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
     async def delete(self) -> bool:
         """Deletes the entry, except for concurrent changes. Returns whether it existed."""
         return await self._requests.delete(self._write_level)
+
+    async def _lookup(self, key: str) -> Any:
+        """Returns the value of a map or a document without its other keys, which an older node does send."""
+        if not isinstance(key, str):
+            raise invalid_operation(f"expected text as a key, got {key!r:.64}")
+        entry = await self._requests.get(self._read_level, (key,))
+        found: Any = {} if entry is None else entry.value
+        return self._value({key: found[key]} if key in found else None)
 
     async def _do(self, name: str, *arguments: Any, operation_id: str) -> Value:
         # The types are part of the comparison, because True, 1 and 1.0 are equal.

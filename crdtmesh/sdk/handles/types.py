@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue, encode, encode_all
 from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.handles.base import Handle
 from crdtmesh.sdk.live.any_class import T
@@ -62,6 +62,11 @@ class Keyed(Clearable[Mode, Value]):
     """Base of the handles of maps."""
 
     @method
+    async def contains(self, key: str) -> bool:
+        """Returns whether the map has a key, without fetching its other keys."""
+        return key in await self._lookup(key)
+
+    @method
     async def remove(self, key: str, *, operation_id: str = "") -> Value:
         """Removes a key with all that the node has seen under it."""
         return await self._do("remove", key, operation_id=operation_id)
@@ -97,6 +102,14 @@ class CounterHandle(Handle[Mode, int]):
 
 class SetHandle(Clearable[Mode, tuple[T, ...]]):
     """Handle for an `ORSet`, `RWSet`, `TwoPhaseSet` or `GSet`. A `GSet` rejects `remove`."""
+
+    @method
+    async def contains(self, element: T) -> bool:
+        """Returns whether the set has an element, without fetching its other elements."""
+        (stored,) = self._records.arguments("contains", (element,))
+        entry = await self._requests.get(self._read_level, (stored,))
+        elements: Any = () if entry is None else entry.value  # an older node sends all of them
+        return encode(stored) in encode_all(elements)
 
     @method
     async def add(self, element: T, *, operation_id: str = "") -> tuple[T, ...]:
@@ -181,6 +194,12 @@ class MapHandle(Keyed[Mode, dict[str, T]]):
     """Handle for an `LWWMap`, a map in which the last write of a key wins."""
 
     @method
+    async def lookup(self, key: str) -> T | None:
+        """Returns the value of a key, or None if it is absent, without fetching the other keys."""
+        value: T | None = self._records.read(await self._lookup(key)).get(key)
+        return value
+
+    @method
     async def put(self, key: str, value: T, *, operation_id: str = "") -> dict[str, T]:
         """Writes the value of a key."""
         return await self._do("put", key, value, operation_id=operation_id)
@@ -188,6 +207,12 @@ class MapHandle(Keyed[Mode, dict[str, T]]):
 
 class CounterMapHandle(Keyed[Mode, dict[str, int]]):
     """Handle for a `PNCounterMap`, a map from text to counters."""
+
+    @method
+    async def lookup(self, key: str) -> int:
+        """Returns the count under a key, or 0 if it is absent, without fetching the other keys."""
+        value: int = (await self._lookup(key)).get(key, 0)
+        return value
 
     @method
     async def increment(self, key: str, amount: int = 1, *, operation_id: str = "") -> dict[str, int]:
@@ -202,6 +227,12 @@ class CounterMapHandle(Keyed[Mode, dict[str, int]]):
 
 class MultiMapHandle(Keyed[Mode, dict[str, tuple[T, ...]]]):
     """Handle for an `ORMultiMap`, a map from text to sets of values."""
+
+    @method
+    async def lookup(self, key: str) -> tuple[T, ...]:
+        """Returns the values of a key, without fetching the other keys."""
+        value: tuple[T, ...] = self._records.read(await self._lookup(key)).get(key, ())
+        return value
 
     @method
     async def add_binding(self, key: str, value: T, *, operation_id: str = "") -> dict[str, tuple[T, ...]]:
@@ -223,6 +254,12 @@ class MultiMapHandle(Keyed[Mode, dict[str, tuple[T, ...]]]):
 
 class MixedMapHandle(Keyed[Mode, dict[str, dict[str, Any]]]):
     """Handle for an `ORMap`, `RWMap` or `UWMap`. A key holds one nested CRDT value for each data type."""
+
+    @method
+    async def lookup(self, key: str) -> dict[str, Any]:
+        """Returns the values under a key by data type, without fetching the other keys."""
+        value: dict[str, Any] = (await self._lookup(key)).get(key, {})
+        return value
 
     @method
     async def update(
@@ -261,6 +298,11 @@ class TextHandle(Clearable[Mode, str]):
 
 class DocumentHandle(Clearable[Mode, dict[str, Any]]):
     """Handle for a `JsonDocument`. A path is the keys and indices from the root: `["lines", 0, "count"]`."""
+
+    @method
+    async def lookup(self, key: str) -> Any:
+        """Returns the value of a top-level key, or None if it is absent, without fetching the other keys."""
+        return (await self._lookup(key)).get(key)
 
     @method
     async def set(self, path: Path, value: PlainValue, *, operation_id: str = "") -> dict[str, Any]:

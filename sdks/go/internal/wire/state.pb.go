@@ -210,7 +210,10 @@ type GetStateRequest struct {
 	// Session tokens from earlier responses of any node. The read waits until this node has the changes that they cover.
 	After []string `protobuf:"bytes,4,rep,name=after,proto3" json:"after,omitempty"`
 	// Omit the token from the response. A token takes about 20 bytes for each run of a node that has ever written.
-	WithoutToken  bool `protobuf:"varint,5,opt,name=without_token,json=withoutToken,proto3" json:"without_token,omitempty"`
+	WithoutToken bool `protobuf:"varint,5,opt,name=without_token,json=withoutToken,proto3" json:"without_token,omitempty"`
+	// Up to 1,024 elements of a set, or top-level keys of a map or JSON document. The value then has only those of them
+	// that the entry has. Nodes before 0.5.0 return the whole value, so look each of them up in the response.
+	Parts         []*Data `protobuf:"bytes,6,rep,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -278,6 +281,13 @@ func (x *GetStateRequest) GetWithoutToken() bool {
 		return x.WithoutToken
 	}
 	return false
+}
+
+func (x *GetStateRequest) GetParts() []*Data {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
 }
 
 type GetStateResponse struct {
@@ -1892,13 +1902,14 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\bStateKey\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
-	"\x04type\x18\x03 \x01(\tR\x04type\"\xdf\x01\n" +
+	"\x04type\x18\x03 \x01(\tR\x04type\"\x88\x02\n" +
 	"\x0fGetStateRequest\x12'\n" +
 	"\x03key\x18\x01 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12(\n" +
 	"\x05level\x18\x02 \x01(\x0e2\x12.crdtmesh.v1.LevelR\x05level\x12>\n" +
 	"\rlevel_options\x18\x03 \x01(\v2\x19.crdtmesh.v1.LevelOptionsR\flevelOptions\x12\x14\n" +
 	"\x05after\x18\x04 \x03(\tR\x05after\x12#\n" +
-	"\rwithout_token\x18\x05 \x01(\bR\fwithoutToken\"\xcc\x01\n" +
+	"\rwithout_token\x18\x05 \x01(\bR\fwithoutToken\x12'\n" +
+	"\x05parts\x18\x06 \x03(\v2\x11.crdtmesh.v1.DataR\x05parts\"\xcc\x01\n" +
 	"\x10GetStateResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12'\n" +
 	"\x03key\x18\x02 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12(\n" +
@@ -2087,77 +2098,78 @@ var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(*FlushWatchResponse)(nil),   // 25: crdtmesh.v1.FlushWatchResponse
 	(Level)(0),                   // 26: crdtmesh.v1.Level
 	(*LevelOptions)(nil),         // 27: crdtmesh.v1.LevelOptions
-	(*Value)(nil),                // 28: crdtmesh.v1.Value
-	(*Mutations)(nil),            // 29: crdtmesh.v1.Mutations
-	(*Data)(nil),                 // 30: crdtmesh.v1.Data
+	(*Data)(nil),                 // 28: crdtmesh.v1.Data
+	(*Value)(nil),                // 29: crdtmesh.v1.Value
+	(*Mutations)(nil),            // 30: crdtmesh.v1.Mutations
 }
 var file_crdtmesh_v1_state_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.GetStateRequest.key:type_name -> crdtmesh.v1.StateKey
 	26, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
 	27, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	2,  // 3: crdtmesh.v1.GetStateResponse.key:type_name -> crdtmesh.v1.StateKey
-	28, // 4: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
-	26, // 5: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
-	27, // 6: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	7,  // 7: crdtmesh.v1.ListStateResponse.entries:type_name -> crdtmesh.v1.StateEntry
-	2,  // 8: crdtmesh.v1.StateEntry.key:type_name -> crdtmesh.v1.StateKey
-	28, // 9: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
-	2,  // 10: crdtmesh.v1.EntryUpdate.key:type_name -> crdtmesh.v1.StateKey
-	29, // 11: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
-	2,  // 12: crdtmesh.v1.UpdateStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	29, // 13: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
-	26, // 14: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
-	27, // 15: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	8,  // 16: crdtmesh.v1.UpdateStateRequest.others:type_name -> crdtmesh.v1.EntryUpdate
-	28, // 17: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
-	28, // 18: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
-	2,  // 19: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	26, // 20: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
-	27, // 21: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	2,  // 22: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
-	30, // 23: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
-	30, // 24: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
-	2,  // 25: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
-	30, // 26: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
-	30, // 27: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
-	30, // 28: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
-	15, // 29: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
-	0,  // 30: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
-	20, // 31: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
-	1,  // 32: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
-	2,  // 33: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
-	28, // 34: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
-	28, // 35: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
-	21, // 36: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
-	22, // 37: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
-	30, // 38: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
-	30, // 39: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
-	23, // 40: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
-	30, // 41: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
-	30, // 42: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
-	3,  // 43: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
-	5,  // 44: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
-	9,  // 45: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
-	11, // 46: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
-	13, // 47: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
-	14, // 48: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
-	16, // 49: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
-	18, // 50: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
-	24, // 51: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
-	4,  // 52: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
-	6,  // 53: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
-	10, // 54: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
-	12, // 55: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
-	15, // 56: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
-	15, // 57: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
-	17, // 58: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
-	19, // 59: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
-	25, // 60: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
-	52, // [52:61] is the sub-list for method output_type
-	43, // [43:52] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	28, // 3: crdtmesh.v1.GetStateRequest.parts:type_name -> crdtmesh.v1.Data
+	2,  // 4: crdtmesh.v1.GetStateResponse.key:type_name -> crdtmesh.v1.StateKey
+	29, // 5: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
+	26, // 6: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
+	27, // 7: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	7,  // 8: crdtmesh.v1.ListStateResponse.entries:type_name -> crdtmesh.v1.StateEntry
+	2,  // 9: crdtmesh.v1.StateEntry.key:type_name -> crdtmesh.v1.StateKey
+	29, // 10: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
+	2,  // 11: crdtmesh.v1.EntryUpdate.key:type_name -> crdtmesh.v1.StateKey
+	30, // 12: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	2,  // 13: crdtmesh.v1.UpdateStateRequest.key:type_name -> crdtmesh.v1.StateKey
+	30, // 14: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
+	26, // 15: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
+	27, // 16: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	8,  // 17: crdtmesh.v1.UpdateStateRequest.others:type_name -> crdtmesh.v1.EntryUpdate
+	29, // 18: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
+	29, // 19: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
+	2,  // 20: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
+	26, // 21: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
+	27, // 22: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	2,  // 23: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
+	28, // 24: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
+	28, // 25: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
+	2,  // 26: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
+	28, // 27: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
+	28, // 28: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
+	28, // 29: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
+	15, // 30: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
+	0,  // 31: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
+	20, // 32: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
+	1,  // 33: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
+	2,  // 34: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
+	29, // 35: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
+	29, // 36: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
+	21, // 37: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
+	22, // 38: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
+	28, // 39: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
+	28, // 40: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
+	23, // 41: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
+	28, // 42: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
+	28, // 43: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
+	3,  // 44: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
+	5,  // 45: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
+	9,  // 46: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
+	11, // 47: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
+	13, // 48: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
+	14, // 49: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
+	16, // 50: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
+	18, // 51: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
+	24, // 52: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
+	4,  // 53: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
+	6,  // 54: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
+	10, // 55: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
+	12, // 56: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
+	15, // 57: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
+	15, // 58: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
+	17, // 59: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
+	19, // 60: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
+	25, // 61: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
+	53, // [53:62] is the sub-list for method output_type
+	44, // [44:53] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_state_proto_init() }

@@ -32,18 +32,20 @@ class StateKey(_message.Message):
     def __init__(self, system: _Optional[str] = ..., key: _Optional[str] = ..., type: _Optional[str] = ...) -> None: ...
 
 class GetStateRequest(_message.Message):
-    __slots__ = ("key", "level", "level_options", "after", "without_token")
+    __slots__ = ("key", "level", "level_options", "after", "without_token", "parts")
     KEY_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     LEVEL_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    PARTS_FIELD_NUMBER: _ClassVar[int]
     key: StateKey
     level: _values_pb2.Level
     level_options: _values_pb2.LevelOptions
     after: _containers.RepeatedScalarFieldContainer[str]
     without_token: bool
-    def __init__(self, key: _Optional[_Union[StateKey, _Mapping]] = ..., level: _Optional[_Union[_values_pb2.Level, str]] = ..., level_options: _Optional[_Union[_values_pb2.LevelOptions, _Mapping]] = ..., after: _Optional[_Iterable[str]] = ..., without_token: _Optional[bool] = ...) -> None: ...
+    parts: _containers.RepeatedCompositeFieldContainer[_values_pb2.Data]
+    def __init__(self, key: _Optional[_Union[StateKey, _Mapping]] = ..., level: _Optional[_Union[_values_pb2.Level, str]] = ..., level_options: _Optional[_Union[_values_pb2.LevelOptions, _Mapping]] = ..., after: _Optional[_Iterable[str]] = ..., without_token: _Optional[bool] = ..., parts: _Optional[_Iterable[_Union[_values_pb2.Data, _Mapping]]] = ...) -> None: ...
 
 class GetStateResponse(_message.Message):
     __slots__ = ("found", "key", "value", "token", "expires_at_ms")
