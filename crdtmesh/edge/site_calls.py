@@ -54,8 +54,10 @@ def _undeclared(runtime: Runtime, target: ActorAddress, action: str, extra: Call
     instances = runtime.instances
     actor = declared_as(instances.aliases.actor(target)) if instances.is_pool(target) else instances.resolve(target)
     offer = instances.described(actor)
-    if offer is not None and instances.aliases.action(actor, action) in offer.actions:
-        return None
+    stored_action = instances.aliases.action(actor, action)
+    if offer is not None and stored_action in offer.actions:
+        refusal = Refusal(ErrorCode.FORBIDDEN, f"{forbidden}; {action!r:.64} only receives events (@follows)")
+        return refusal if stored_action in offer.event_only else None
     if action in READ_ACTIONS:
         return Refusal(ErrorCode.FORBIDDEN, f"{forbidden}; {action!r} is a built-in read")
     if target.system in runtime.remote_systems.names:

@@ -86,6 +86,11 @@ def announcement(
     ]
     if events:
         entry["events"] = events
+    event_only: list[PlainValue] = [
+        [offer.address.system, offer.address.name, sorted(offer.event_only)] for offer in offers if offer.event_only
+    ]
+    if event_only:
+        entry["event_only"] = event_only
     slots: list[PlainValue] = [
         [offer.address.system, offer.address.name, offer.job_hosts, [list(limit) for limit in offer.limits]]
         for offer in offers
@@ -269,6 +274,7 @@ def _read(value: Any) -> _Entry | None:
             job_hosts[system, name] = max(0, int(count))
             limits[system, name] = tuple((str(action), max(0, int(limit))) for action, limit in pairs)
         events = {(system, name): tuple(map(str, names)) for system, name, names in value.get("events", ())}
+        event_only = {(system, name): names for system, name, names in value.get("event_only", ())}
         retries = {(system, name): parse_policies(text) for system, name, text in value.get("retries", ())}
         formats = {(system, name): tuple(map(str, texts)) for system, name, texts in value.get("formats", ())}
         offers = [
@@ -283,6 +289,7 @@ def _read(value: Any) -> _Entry | None:
                 retries=retries.get((system, name), ()),
                 job_hosts=job_hosts.get((system, name)),
                 events=events.get((system, name), ()),
+                event_only=frozenset(map(str, event_only.get((system, name), ()))),
                 formats=formats.get((system, name), ("",)),
                 limits=limits.get((system, name), ()),
                 consumers=tuple(consumers.get((system, name), ())),

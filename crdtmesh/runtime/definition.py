@@ -194,6 +194,7 @@ class ActorDefinition:
         history_ms: the retention time of its events; 0 for an actor without a history.
         follows: the actors whose events it consumes, if it is a projection.
         handlers: details of the actions in `follows`.
+        event_only: the actions that are declared only to receive events; empty if the host does not say.
         records_states: its events record the state after each turn, instead of the call.
         events: the present and earlier names of the event classes that it applies; empty if they are unknown.
         limits: (action, turns that one host runs concurrently), for jobs and TASK actors.
@@ -224,6 +225,7 @@ class ActorDefinition:
     history_ms: int = 0
     follows: tuple[Follow, ...] = ()
     handlers: tuple[Handler, ...] = ()
+    event_only: frozenset[str] = field(default=frozenset(), compare=False)
     records_states: bool = False
     limits: tuple[tuple[str, int], ...] = ()
     events: tuple[str, ...] = ()

@@ -343,6 +343,7 @@ class ActorOffer:
         job_hosts: how many of its hosts accept jobs; None if the node does not announce that.
         retries: the retry policies of its actions. Nodes that have no host for the actor need them to retry its tasks.
         events: the present and earlier names of the event classes that it applies; empty if they are unknown.
+        event_only: the actions that are declared only to receive events; empty if they are unknown.
         limits: (action, how many jobs one host runs at once), where that is not the default.
         formats: the distinct formats of its state among the node's hosts; an empty text for hosts that declare none.
     """
@@ -358,6 +359,7 @@ class ActorOffer:
     job_hosts: int | None = None
     limits: tuple[tuple[str, int], ...] = ()
     events: tuple[str, ...] = ()
+    event_only: frozenset[str] = frozenset()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
     formats: tuple[str, ...] = ("",)
 

@@ -32,6 +32,9 @@ HANDLERS_TAG: Final = "crdtmesh.handlers"
 """The event classes and the earlier names of the actions in FOLLOWS_TAG, as JSON: `[["sold", ["ItemPut"], ["count"]]]`.
 The node uses them to recognise an action that was renamed."""
 
+EVENT_ONLY_TAG: Final = "crdtmesh.event-only"
+"""The actions that are declared only to receive events, as JSON: `["sold"]`. The role `caller` cannot invoke them."""
+
 WAS_TAG: Final = "crdtmesh.was"
 """The earlier names of an actor and its actions, as JSON: `{"actor": ["basket"], "actions": {"put": ["add"]}}`."""
 

@@ -26,7 +26,7 @@ Each site has its own operation ids, so equal ids of two sites do not suppress e
 
 ## The role `caller`
 
-It can call the actions that an actor declares, at once or later. It cannot use the built-in reads such as `get`, SQL views, `resolve`, jobs or call ids, and it sees neither state nor members. A node of version 0.3.0 refuses such a token, and lists it as a `reader`. Upgrade all nodes before a policy names this role.
+It can call the actions that an actor declares, at once or later. It cannot use the built-in reads such as `get`, SQL views, `resolve`, methods that have only `@follows`, jobs or call ids, and it sees neither state nor members. A node of version 0.3.0 refuses such a token, and lists it as a `reader`. Upgrade all nodes before a policy names this role.
 
 ## The line
 

@@ -22,6 +22,7 @@ from crdtmesh.version import __version__
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.tags import (
     CRON_TAG,
+    EVENT_ONLY_TAG,
     EVENTS_TAG,
     FOLLOWS_TAG,
     HANDLERS_TAG,
@@ -143,7 +144,8 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
         follows=_follows(name, tags.get(FOLLOWS_TAG, "[]"), actions),
         handlers=_handlers(name, tags.get(HANDLERS_TAG, "[]")),
         events=_events(name, tags.get(EVENTS_TAG, "[]")),
-        in_order=_in_order(name, tags.get(IN_ORDER_TAG, "[]"), actions),
+        event_only=_actions_in(name, tags, EVENT_ONLY_TAG, actions),
+        in_order=_actions_in(name, tags, IN_ORDER_TAG, actions),
         prefetch=_prefetch(name, tags.get(PREFETCH_TAG, "0")),
         is_eager=_is_eager(actor),
         is_available=_is_available(name, tags.get(PLACEMENT_TAG, _PLACEMENTS[0])),
@@ -245,14 +247,15 @@ def _events(name: str, text: str) -> tuple[str, ...]:
     return tuple(found)
 
 
-def _in_order(name: str, text: str, actions: Collection[str]) -> frozenset[str]:
+def _actions_in(name: str, tags: dict[str, str], tag: str, actions: Collection[str]) -> frozenset[str]:
+    text = tags.get(tag, "[]")
     try:
         found = json.loads(text)
     except (ValueError, RecursionError):
         found = None
     if not isinstance(found, list) or not all(isinstance(action, str) and action in actions for action in found):
         raise RegistrationRefused(
-            f'actor {name!r:.64}: tag {IN_ORDER_TAG} of its actions, such as ["bill"], expected, got {text!r:.64}'
+            f'actor {name!r:.64}: tag {tag} of its actions, such as ["bill"], expected, got {text!r:.64}'
         )
     return frozenset(found)
 

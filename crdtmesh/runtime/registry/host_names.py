@@ -77,6 +77,7 @@ class HostNames:
             timers=tuple((stored(action), period_ms) for action, period_ms in definition.timers),
             crons=tuple((stored(action), times) for action, times in definition.crons),
             in_order=frozenset(map(stored, definition.in_order)),
+            event_only=frozenset(map(stored, definition.event_only)),
             follows=tuple(map(followed, definition.follows)),
             handlers=tuple(each._replace(action=stored(each.action)) for each in definition.handlers),
             limits=tuple((stored(action), limit) for action, limit in definition.limits),

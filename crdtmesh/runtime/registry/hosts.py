@@ -183,6 +183,7 @@ class Hosts:
                 job_hosts=sum(not host.is_finishing for host in self.with_latest_definition(address)),
                 limits=definition.limits,
                 events=definition.events,
+                event_only=definition.event_only,
                 formats=self.formats(address),
             )
             for address, definition in sorted(self._definitions.items(), key=lambda item: item[0])

@@ -43,6 +43,7 @@ class Marks:
         followed_as: the method's earlier names, from `@follows(was=...)`.
         is_in_order: durable messages are delivered one at a time, in order.
         prefetch: the most messages that a host holds; 0 for the default.
+        has_action: the method has `@action`.
         owners: the actors that have this method as an action.
     """
 
@@ -57,6 +58,7 @@ class Marks:
     followed_as: tuple[str, ...] = ()
     is_in_order: bool = False
     prefetch: int = 0
+    has_action: bool = False
     owners: list[ActionOwner] = field(default_factory=list)
 
 
@@ -105,6 +107,7 @@ def action(
     def mark(method: F) -> F:
         marks = _marks(method)
         marks.name, marks.limit, marks.retry = name, limit, retry
+        marks.has_action = True
         marks.was = earlier_names("action", was)
         return method
 
@@ -211,6 +214,8 @@ def follows(*sources: str, from_start: bool = False, was: str | Iterable[str] = 
     The events of each source arrive in order, and each takes effect once in this actor's state, which must be
     single-writer if it has any. Events that were missed or that failed are redelivered. `ctx.caller` is the source. The
     annotation of `event` selects the event classes, and `Any` accepts all.
+
+    The role `caller` cannot invoke a method that has only this decorator. Add `@action` to allow that.
 
     Args:
         sources: names of actors of the same system, or of templates, for all of their instances.

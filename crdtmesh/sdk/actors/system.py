@@ -75,6 +75,7 @@ class ActionSpec:
         follows: the actors or templates whose events it consumes as a projection, each with its `from_start` flag.
         events: the names of the event classes that the projection accepts; empty for all.
         followed_as: the projection's earlier names.
+        is_event_only: `@follows` is its only decorator.
         is_in_order: durable messages are delivered one at a time, in order.
         prefetch: the most messages that a host holds; 0 for the default.
         was: its earlier names.
@@ -95,6 +96,7 @@ class ActionSpec:
     follows: tuple[tuple[str, bool], ...] = ()
     events: tuple[str, ...] = ()
     followed_as: tuple[str, ...] = ()
+    is_event_only: bool = False
     is_in_order: bool = False
     prefetch: int = 0
     was: tuple[str, ...] = ()
@@ -481,6 +483,7 @@ def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionS
         follows=marks.follows,
         events=events,
         followed_as=marks.followed_as,
+        is_event_only=bool(marks.follows) and not (marks.has_action or marks.topics or is_timed),
         is_in_order=marks.is_in_order,
         prefetch=marks.prefetch,
         was=marks.was,

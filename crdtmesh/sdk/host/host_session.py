@@ -39,6 +39,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.tags import (
     CRON_TAG,
+    EVENT_ONLY_TAG,
     EVENTS_TAG,
     FOLLOWS_TAG,
     HANDLERS_TAG,
@@ -367,6 +368,8 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
             [name, item.events, item.followed_as] for name, item in sorted(spec.actions.items()) if item.follows
         ]
         actor.metadata.tags[HANDLERS_TAG] = json.dumps(handlers)
+        event_only = [name for name, item in sorted(spec.actions.items()) if item.is_event_only]
+        actor.metadata.tags[EVENT_ONLY_TAG] = json.dumps(event_only)
     if spec.appliers:
         actor.metadata.tags[EVENTS_TAG] = json.dumps(sorted(spec.appliers))
     in_order = [item.name for _, item in sorted(spec.actions.items()) if item.is_in_order]

@@ -10,9 +10,12 @@ from crdtmesh.edge.access import METHODS, Access
 from crdtmesh.edge.site_calls import caller_refusal, with_site
 from crdtmesh.identity.tokens import TokenEntry, hash_of
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.announcements import Announcements, announcement
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.sdk import Context, System, action, follows
+from crdtmesh.testing import ActorTestKit
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, Node, definition
 
 READER = ActorAddress(SYSTEM, "reader")
@@ -76,3 +79,33 @@ def test_client_cannot_pose_as_another_site(role: str) -> None:
     extra = context.run(with_site, Node().runtime, CallExtra({SITE_METADATA: south}, None))
 
     assert site_of("north", south) == extra.metadata[SITE_METADATA]
+
+
+async def test_caller_cannot_invoke_a_method_that_has_only_follows() -> None:
+    system = System(SYSTEM)
+
+    @system.actor("reader", state=dict)
+    class Sales:
+        @follows("order")
+        def count(self, ctx: Context, event: dict) -> None: ...
+
+        @action
+        @follows("order")
+        def correct(self, ctx: Context, event: dict) -> None: ...
+
+    async with ActorTestKit.running(system) as kit:
+        runtime = kit._node.engine.runtime
+
+        def refusal(role: str, name: str) -> ErrorCode | None:
+            access, context = entered(role)
+            found = context.run(caller_refusal, runtime, access, READER, name, None)
+            return None if found is None else found.code
+
+        assert ErrorCode.FORBIDDEN is refusal("caller", "count")
+        assert refusal("caller", "correct") is None
+        assert refusal("client", "count") is None
+
+        at_peer = Announcements("b")
+        at_peer.set_entry("a", announcement(b"1", runtime.offers()).arguments[0])
+        at_peer.set_live({"a": b"1".hex()})
+        assert [{"count"}] == [offer.event_only for offer in at_peer.offers()["a"]]
