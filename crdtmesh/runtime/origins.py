@@ -5,6 +5,7 @@ from typing import Final
 
 from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.replication.state.operation_ids import IdSource
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.history.offsets import delivery_in
 
@@ -31,6 +32,17 @@ ATTEMPTS: Final = (Origin.TASK, Origin.JOB)
 
 QUEUED: Final = (Origin.TASK, Origin.JOB, Origin.EVENT)
 """The origins of calls that are stored. No caller waits for them, so they can wait for another release."""
+
+ROUTE_ID_PREFIXES: Final = {IdSource.TASK: "task-route-", IdSource.JOB: "job-route-", IdSource.NESTED: "route-"}
+"""A route's operation id names the window in which the target keeps it. That is never the window of clients' ids."""
+
+
+def route_id_source(operation_id: str) -> IdSource:
+    """Returns the window that a route's operation id names."""
+    for source, prefix in ROUTE_ID_PREFIXES.items():
+        if operation_id.startswith(prefix):
+            return source
+    return IdSource.NESTED
 
 
 def origin_of(extra: CallExtra) -> Origin:

@@ -118,7 +118,6 @@ class Parts:
             requests=self.requests,
             channels=self.channels,
             subscribers=self.subscribers,
-            instances=self.instances,
             outbox=self.outbox,
         )
         self.publishing = Publishing(

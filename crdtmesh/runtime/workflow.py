@@ -5,7 +5,7 @@ The wire adapters decode them from a host's result, and `messaging.workflow_runn
 
 import enum
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from crdtmesh.runtime.address import ActorAddress
 
@@ -80,9 +80,14 @@ class Route(NamedTuple):
 class Workflow(NamedTuple):
     """The further calls that a turn requests: side effects, a broadcast, and a pipe or forward.
 
-    A turn that requests none of these has None instead of a workflow.
+    A turn that requests none of these has None instead of a workflow. `repeats_route` is set for a
+    deduplicated turn whose first attempt had a route (`turns.pending_routes`).
     """
 
     effects: Sequence[Invocation]
     broadcast: Broadcast | None
     route: Route | None
+    repeats_route: bool = False
+
+
+REPEAT_ROUTE: Final = Workflow((), None, None, repeats_route=True)

@@ -26,7 +26,7 @@ from crdtmesh.common.call_metadata import EVENT_METADATA, WAITING_METADATA, inhe
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.messaging.workflow_runner import HOPS_MAX
+from crdtmesh.runtime.messaging.route_runner import HOPS_MAX
 from crdtmesh.runtime.refusals import for_caller, with_refusal
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.sdk.actors.advice import warn_once

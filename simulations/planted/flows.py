@@ -6,8 +6,9 @@ from dataclasses import replace
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messages import CallerId
+from crdtmesh.runtime.messages import CallerId, CallFailure
 from crdtmesh.runtime.messaging.channels import Channels
+from crdtmesh.runtime.messaging.route_runner import RouteRunner
 from crdtmesh.runtime.messaging.subscribers import Subscribers, Topic
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.records import Peer, Turn
@@ -50,16 +51,11 @@ def broadcast_before_the_effects(patch: Patch) -> None:
 def deny_what_ran_before_a_failed_route(patch: Patch) -> None:
     """Violates: a call whose first turn ran is not reported as not applied if its pipe or forward fails."""
 
-    def settle(self: WorkflowRunner) -> None:
-        out = self._caller.out
-        for failure in () if out is None else out.failures:
-            routed = self._routed.pop(failure.id, None)
-            if routed is not None:
-                self._replies.fail(routed, failure.code, failure.outcome, failure.message)
-        original(self)
+    def failed(self: RouteRunner, failure: CallFailure) -> None:
+        if (route := self._end(failure.id, has_succeeded=False)) is not None:
+            self._replies.fail(route.turn, failure.code, failure.outcome, failure.message)
 
-    original = WorkflowRunner._settle
-    patch.setattr(WorkflowRunner, "_settle", settle)
+    patch.setattr(RouteRunner, "failed", failed)
 
 
 def execute_a_declined_request_at_its_sender(patch: Patch) -> None:
@@ -84,13 +80,13 @@ def execute_a_declined_request_at_its_sender(patch: Patch) -> None:
 def forget_how_far_a_route_has_come(patch: Patch) -> None:
     """Violates: a cycle of forwarded calls ends at the hop limit."""
 
-    def route(self: WorkflowRunner, turn: Turn, route: Route, now_ns: int) -> None:
+    def route(self: RouteRunner, turn: Turn, route: Route, now_ns: int) -> None:
         extra = turn.extra
         turn.extra = None if extra is None else extra._replace(hops=0)
         original(self, turn, route, now_ns)
 
-    original = WorkflowRunner._route
-    patch.setattr(WorkflowRunner, "_route", route)
+    original = RouteRunner.start
+    patch.setattr(RouteRunner, "start", route)
 
 
 def forget_all_listeners_when_one_goes(patch: Patch) -> None:

@@ -104,6 +104,18 @@ class Answer(NamedTuple):
 
 NO_ANSWER: Final = Answer()
 
+PENDING_ROUTE: Final = "pending-route"
+"""The type URL of a reply that another actor has yet to give (`runtime.turns.pending_routes`).
+
+It sorts before "repeated", which replaces it, so `answer_to` prefers a success if two nodes have recorded one id.
+"""
+
+_PENDING_TEXT: Final = PENDING_ROUTE.encode()
+
+# How many ids of tasks with a pending route are kept in addition to the window. Exactly these tasks will be retried,
+# and a busy queue would displace them within one backoff. It equals the limit of a state's task pins.
+_PENDING_MAX: Final = 4_096
+
 PRUNE_EVERY: Final = 64
 """How often a key's old operation ids are removed. Doing so scans all its ids, which is too slow for every update.
 
@@ -220,6 +232,9 @@ def adding(
     for owner in IdSource:
         remainder: int = owner.value
         window = [each for each, expiry_ms in live.items() if expiry_ms % SOURCE_MODULUS == remainder]
+        if owner is IdSource.TASK:
+            pending = set([each for each in window if _PENDING_TEXT in each][-_PENDING_MAX:])
+            window = [each for each in window if each not in pending]
         if len(window) >= full_count:
             surplus = len(window) + (owner is source) - OPERATION_IDS_PER_KEY_MAX
             surplus = min(surplus, removed_max - len(removed))
@@ -227,6 +242,18 @@ def adding(
             if evicted is not None:
                 evicted[owner] += surplus
     return [*[Operation("remove", (decode(each),)) for each in removed], added]
+
+
+def replacing_pending(kept: EntryView | None, operation_id: str, answer: Answer) -> list[Operation]:
+    """Returns the operations that replace an id's `PENDING_ROUTE` reply. The expiry time and the stamp stay."""
+    text = encode(operation_id)
+    operations = []
+    for until_ms, found, each in _ids([each for each in _encoded(kept) if text in each]):
+        before = _answer(each)
+        if found == operation_id and before.type_url == PENDING_ROUTE:
+            operations.append(Operation("remove", (decode(each),)))
+            operations.append(Operation("add", ((found, until_ms, answer.type_url, answer.payload, before.stamp),)))
+    return operations
 
 
 def _encoded(kept: EntryView | None) -> Collection[bytes]:

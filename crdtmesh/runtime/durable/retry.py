@@ -117,6 +117,8 @@ def decide(
     if is_transient(failure):
         delay_ms = defaults.no_host_ms if failure.code is ErrorCode.NO_HOST else TRANSIENT_DELAY_MS
         return Retry(delay_ms * MS_NS, attempts)
+    if failure.code is ErrorCode.INVALID_REQUEST and is_final(failure):  # a route that no attempt can repeat
+        return None
     policy = declared or defaults.policy
     if failure.outcome is Outcome.UNKNOWN and failure.code in defaults.interruptions:
         limit = max(policy.attempts, defaults.policy.attempts)

@@ -1,27 +1,22 @@
 """Runs a turn's *workflow*: the one-way calls, the broadcast and the route that it requested, in this order.
 
 A workflow starts when the turn's reply could be sent, that is, once everything that the turn could have read is
-committed. Side effects and messages are one-way calls, and a failure emits `OneWayCallFailed`. A *route* calls another
-actor, whose reply replaces the first actor's reply. As in Spawn, a *pipe* passes on the turn's result, and a *forward*
-passes on its argument. The first actor's turn has taken effect however the route ends, so a failed route has the
-outcome `unknown`.
+committed. Side effects and messages are one-way calls, and a failure emits `OneWayCallFailed`. `route_runner` runs
+pipes and forwards.
 
 Other calls that the node makes itself, such as those of timers and schedules, also go through this module.
 """
 
 from collections.abc import Callable
-from typing import Final
 
-from crdtmesh.common.call_metadata import inherited
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ChannelMessage
 from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels
+from crdtmesh.runtime.messaging.route_runner import RouteRunner
 from crdtmesh.runtime.messaging.subscribers import Subscribers, Topic
-from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Caller, Turn
@@ -30,14 +25,7 @@ from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
-from crdtmesh.runtime.workflow import Broadcast, Route, RouteKind
-
-HOPS_MAX: Final = 32
-"""The longest chain of actors that pass a call on (by pipe or forward). A cycle would otherwise run until timeout."""
-
-MS_NS: Final = 1_000_000
-
-_ROUTE_FAILED: Final = " ran, and the call that it routed to failed: "
+from crdtmesh.runtime.workflow import Broadcast
 
 Done = Callable[[CallFailure | str], None]
 """Callback for the end of a call that the node made. It gets the failure, or the type URL of the reply."""
@@ -55,7 +43,6 @@ class WorkflowRunner:
         requests: PeerRequests,
         channels: Channels,
         subscribers: Subscribers,
-        instances: Instances,
         outbox: OutboxCalls,
     ) -> None:
         self._outbox = outbox
@@ -65,15 +52,12 @@ class WorkflowRunner:
         self._requests = requests
         self._router = router
         self._channels = channels
-        self._instances = instances
         self._caller = Caller(None, None)
         self._last = 0
         self._done: dict[int, Done] = {}
         self._confirming: set[EntryKey] = set()
         self._reads: dict[int, Callable[[bytes], None]] = {}
-        # The turns that have passed their call on to another actor (by pipe or forward), and wait for its reply. The
-        # key is that call's id: the negated turn number.
-        self._routed: dict[int, Turn] = {}
+        self._routes = RouteRunner(self._caller, replies, router, outbox.pending_routes)
         self._one_way: dict[int, tuple[ActorAddress, str]] = {}
 
     def run(self, *, now_ns: int) -> None:
@@ -177,10 +161,12 @@ class WorkflowRunner:
             )
         if workflow.broadcast is not None:
             self.publish(workflow.broadcast, turn.actor, now_ns=now_ns)
-        if workflow.route is None:
-            self._replies.reply(turn, turn.type_url, turn.payload)
+        if workflow.repeats_route:
+            self._routes.repeat(turn, now_ns)
+        elif workflow.route is not None:
+            self._routes.start(turn, workflow.route, now_ns)
         else:
-            self._route(turn, workflow.route, now_ns)
+            self._replies.reply(turn, turn.type_url, turn.payload)
 
     def publish(self, broadcast: Broadcast, source: ActorAddress, *, now_ns: int) -> None:
         """Sends a message to the subscribers of its topic. Complexity: O(subscribers).
@@ -213,29 +199,9 @@ class WorkflowRunner:
         self._subscribers.deliver(topic, ChannelMessage(request.type_url, request.payload, publisher))
         return Response()
 
-    def _route(self, turn: Turn, route: Route, now_ns: int) -> None:
-        source, extra = turn.actor, turn.extra
-        type_url, payload = turn.argument_type, turn.argument
-        hops = 1 if extra is None else extra.hops + 1
-        if hops > HOPS_MAX:
-            message = f"at most {HOPS_MAX} pipes and forwards in a row expected; actor {source} asks for one more"
-            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.UNKNOWN, message)
-            return
-        if route.kind is RouteKind.PIPE:
-            type_url, payload = turn.type_url, turn.payload
-        actor = self._instances.spawned(ActorAddress(source.system, route.actor, route.parent), route.templates)
-        actor = self._instances.called_by(source, actor, route.action)
-        timeout_ms = max(1, (turn.deadline_ns - now_ns) // MS_NS)
-        self._routed[-turn.number] = turn
-        extra = CallExtra(inherited(turn.metadata, is_route=True), source, hops=hops)
-        call = (-turn.number, actor, route.action, type_url, payload, timeout_ms, extra)
-        self._router.take(self._caller, (call,), now_ns=now_ns)
-
     def unroute(self, turn: Turn, now_ns: int) -> None:
         """Cancels the call that a turn has passed on to another actor, because the original caller no longer waits."""
-        if self._routed.pop(-turn.number, None) is not None:
-            self._replies.reply(turn, "", b"")
-            self._router.cancellation.cancel(self._caller, (-turn.number,))
+        self._routes.cancel(turn)
 
     def _settle(self) -> None:
         """Handles the replies to the node's own calls."""
@@ -243,19 +209,11 @@ class WorkflowRunner:
         if out is None:
             return
         for number, type_url, payload in zip(out.ids, out.type_urls, out.payloads, strict=True):
-            routed = self._routed.pop(number, None)
-            if routed is not None:
-                self._replies.reply(routed, type_url, payload)
+            self._routes.succeeded(number, type_url, payload)
             self._notify(number, type_url, payload)
         for failure in out.failures:
-            routed = self._routed.pop(failure.id, None)
-            if routed is not None:
-                message = failure.message
-                if _ROUTE_FAILED not in message:
-                    # In a chain of pipes and forwards, only the last actor that ran is named.
-                    message = f"actor {routed.actor}{_ROUTE_FAILED}{message}"
-                self._replies.fail(routed, failure.code, Outcome.UNKNOWN, message)
-            elif one_way := self._one_way.get(failure.id):
+            self._routes.failed(failure)
+            if one_way := self._one_way.get(failure.id):
                 self._kernel.emit(OneWayCallFailed(*one_way, failure))
             self._notify(failure.id, failure)
 

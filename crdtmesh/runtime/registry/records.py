@@ -27,7 +27,7 @@ from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
 from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, HostId, Operations, ReplyColumns, TurnColumns
-from crdtmesh.runtime.origins import Origin, origin_of
+from crdtmesh.runtime.origins import Origin, origin_of, route_id_source
 from crdtmesh.runtime.registry.claims import Claim
 from crdtmesh.runtime.registry.phases import TRANSITIONS, LifecycleEvent, Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.start_window import ActionPaces, Handler, StartWindow
@@ -205,6 +205,8 @@ class Turn:
         extra = self.extra
         if extra is None:
             return IdSource.CLIENT
+        if self.origin is Origin.ROUTE:
+            return route_id_source(self.operation_id)
         # A durable message from a peer arrives as a one-way call.
         if extra.is_kept or (self.is_one_way and not self.is_clients_own):
             return IdSource.TASK

@@ -193,8 +193,8 @@ class InDoubtWrites:
             turn.workflow = None
             assert turn.activation is not None
             assert turn.activation.key is not None
-            answer = self._replica.answer_to(turn.activation.key, turn.operation_id, wall_ms=0)
-            self._replies.reply(turn, *replays.replayed(turn, answer))
+            reply = replays.resume(self._replica, turn, turn.activation.key, turn.operation_id, lineage, wall_ms=0)
+            self._replies.reply(turn, *reply)
             return True
         if lineage.ballot <= ballot_of(turn.stamp):
             return False

@@ -47,6 +47,7 @@ from crdtmesh.runtime.state.durable_calls import (
 from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.turns import replays
+from crdtmesh.runtime.turns.pending_routes import PendingRoutes
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 
@@ -82,6 +83,7 @@ class OutboxCalls:
         self._instances = instances
         self._messages = messages
         self._index = index
+        self.pending_routes = PendingRoutes(kernel, instances)
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
         """Moves the durable calls among a turn's requested effects to its outbox. Returns the rest, or None."""
@@ -167,14 +169,18 @@ class OutboxCalls:
     def record_result(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
         """Sets the result that is stored with a turn's operation id, so that a retry gets the same reply.
 
-        If the result is too large, or the turn delegates its reply to another actor, only the marker `STATE_REPEATED`
+        If the result is too large, only the marker `STATE_REPEATED` is stored. If another actor is to reply, the route
         is stored. Nothing is set if the turn delivers an event to a projection.
         """
-        if turn.operation_id and delivery_in(turn.operation_id) is None:
-            workflow = changes.workflow if isinstance(changes, TurnEffects) else None
-            is_own = workflow is None or workflow.route is None
-            is_short = replays.may_store(self._kernel.replica, turn, type_url, payload)
-            turn.answer = Answer(type_url, payload) if is_own and is_short else Answer(STATE_REPEATED)
+        if not turn.operation_id or delivery_in(turn.operation_id) is not None:
+            return
+        workflow = changes.workflow if isinstance(changes, TurnEffects) else None
+        if workflow is not None and workflow.route is not None:
+            turn.answer = self.pending_routes.to_store(turn, workflow.route, type_url, payload)
+        elif replays.may_store(self._kernel.replica, turn, type_url, payload):
+            turn.answer = Answer(type_url, payload)
+        else:
+            turn.answer = Answer(STATE_REPEATED)
 
     def _cancelling(
         self, turn: Turn, number: int, effect: Invocation, calls: list[DurableCall], state: EntryKey

@@ -12,6 +12,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights, InvalidOperation
 from crdtmesh.replication.errors import ReplicaIdLost, ReplicationError, StorageFailed
 from crdtmesh.replication.state.entry import Snapshot
+from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, IdSource
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import RESOLVE_ACTION, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -40,12 +41,13 @@ from crdtmesh.runtime.turns.history_writes import (
     storable,
 )
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
+from crdtmesh.runtime.turns.pending_routes import marker_of
 from crdtmesh.runtime.turns.predictions import unforeseen_parts
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.rights_waits import RightsWaits
 from crdtmesh.runtime.turns.site_receipts import receipts_after
 from crdtmesh.runtime.turns.superseded_states import save_superseded
-from crdtmesh.runtime.turns.task_pins import TaskPins
+from crdtmesh.runtime.turns.task_pins import TaskPins, routed_pin
 from crdtmesh.runtime.workflow import Workflow
 
 _UNDONE: Final = "an earlier turn of the actor was refused, so this turn was undone; call again"
@@ -261,11 +263,24 @@ class Results:
         extra, claim = turn.extra, activation.claim
         if claim.has_ballot and (extra is not None or lineage.receipts):
             lineage = lineage._replace(receipts=receipts_after(self._replica, turn, lineage.receipts))
-        if extra is None or extra.guard is None or not claim.has_ballot:
+        if extra is None or not claim.has_ballot:
             return lineage
+        has_route = turn.answer.type_url == PENDING_ROUTE
+        if extra.guard is None:
+            return self._with_route_marker(turn, lineage) if has_route else lineage
+        guard = extra.guard._replace(pin=routed_pin(extra.guard.pin)) if has_route else extra.guard
         assert activation.key is not None
         written = stamp(claim.ballot_bytes, claim.write_count)
-        return lineage._replace(pins=self.pins.updated(activation.key, extra.guard, lineage.pins, written))
+        return lineage._replace(pins=self.pins.updated(activation.key, guard, lineage.pins, written))
+
+    def _with_route_marker(self, turn: Turn, lineage: Lineage) -> Lineage:
+        """Notes that a turn has a route. The note takes a place among the ids of tasks, which also have their pins."""
+        replica, wall_ms = self._replica, self._kernel.wall_ms
+        now_ms, until_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms)
+        marker = marker_of(turn.operation_id)
+        return lineage.with_operation(
+            marker, wall_ms=now_ms, until_ms=until_ms, jobs_ms=replica.jobs_ms(), source=IdSource.TASK
+        )
 
     def _revise(self, activation: Activation, is_written: bool, before: OpaqueState, wall_ms: int) -> None:
         """Saves the state that a turn replaces as a restorable revision, at most once per `revision_interval_ms`.

@@ -36,7 +36,8 @@ from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, cause_of, refusal
 from crdtmesh.runtime.turns.site_receipts import site_call
 from crdtmesh.runtime.turns.superseded_states import save_superseded
-from crdtmesh.runtime.turns.task_pins import Admission
+from crdtmesh.runtime.turns.task_pins import PINS_MAX, Admission
+from crdtmesh.runtime.workflow import REPEAT_ROUTE
 
 __all__ = ["StateAccess", "StateEncoder"]
 
@@ -262,11 +263,13 @@ class StateAccess:
         remote = site_call(self._replica, turn, lineage.receipts) if activation.claim.has_ballot else None
         for known in replays.known_ids(turn):
             if lineage.has_done(known, wall_ms=now_ms, jobs_ms=jobs_ms) or (remote is not None and remote.is_applied):
-                self._results.show(activation, turn, *self._answer(turn, key, known), now_ns=now_ns, wall_ms=wall_ms)
+                self._results.show(
+                    activation, turn, *self._answer(turn, key, known, lineage), now_ns=now_ns, wall_ms=wall_ms
+                )
                 return True
             if self._replica.has_done(key, known, wall_ms=wall_ms):
                 level = turn.write_level or activation.write_level
-                self._hold(turn, key, level, *self._answer(turn, key, known), now_ns=now_ns)
+                self._hold(turn, key, level, *self._answer(turn, key, known, lineage), now_ns=now_ns)
                 return True
         if remote is not None and (refused := remote.refusal()) is not None:
             code, message = refused
@@ -280,11 +283,18 @@ class StateAccess:
         If the state has already applied the task, or the task was removed, its turn is ended here.
         """
         assert activation.key is not None
-        admission = self._results.pins.admission(activation, guard, self._lineage(activation.key).pins)
+        lineage = self._lineage(activation.key)
+        admission = self._results.pins.admission(activation, guard, lineage.pins)
         wall_ms = self._kernel.wall_ms
         if admission is Admission.SKIP:
-            answer = self._answer(turn, activation.key, turn.operation_id)
+            answer = self._answer(turn, activation.key, turn.operation_id, lineage)
             self._results.show(activation, turn, *answer, now_ns=now_ns, wall_ms=wall_ms)
+        elif admission is Admission.RESUME:
+            turn.workflow = REPEAT_ROUTE
+            self._results.show(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns, wall_ms=wall_ms)
+        elif admission is Admission.FULL:
+            message = f"actor {turn.actor} has {PINS_MAX} unfinished tasks; check the targets of its pipes and forwards"
+            self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
         elif admission is Admission.DROP:
             self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "the task was completed or cancelled")
         return admission
@@ -321,9 +331,9 @@ class StateAccess:
         self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "an earlier event has not been applied yet")
         return True
 
-    def _answer(self, turn: Turn, key: EntryKey, operation_id: str) -> tuple[str, bytes]:
+    def _answer(self, turn: Turn, key: EntryKey, operation_id: str, lineage: Lineage) -> tuple[str, bytes]:
         """Returns the reply to a turn whose earlier attempt is recorded under this operation id."""
-        return replays.replayed(turn, self._replica.answer_to(key, operation_id, wall_ms=self._kernel.wall_ms))
+        return replays.resume(self._replica, turn, key, operation_id, lineage, wall_ms=self._kernel.wall_ms)
 
     def refuse_id(self, turn: Turn) -> None:
         """Fails a client's call that has an operation id, because the actor has no state in which to store the id."""

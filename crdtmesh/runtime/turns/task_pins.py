@@ -56,6 +56,10 @@ class Admission(enum.Enum):
     """The node must first catch up with a majority, because another node may have completed and removed the task."""
     SKIP = enum.auto()
     """The state has already applied the task, so it is acknowledged without running again."""
+    RESUME = enum.auto()
+    """The state has applied the task, but the turn's pipe or forward may not have succeeded."""
+    FULL = enum.auto()
+    """The task must be retried later, because its pin would displace that of a task which may still be retried."""
     DROP = enum.auto()
     """The task is no longer stored, because it was completed or cancelled. It must not run."""
 
@@ -94,6 +98,12 @@ class TaskPins:
         assert activation.key is not None
         if _contains(pins, guard.pin):
             return Admission.SKIP
+        if _contains(pins, routed_pin(guard.pin)):
+            return Admission.RESUME if guard.is_open() else Admission.DROP
+        if len(pins) > PINS_MAX * _PIN_BYTES and not self._of(activation.key).released:
+            oldest_s = int.from_bytes(pins[_MARK_BYTES : _MARK_BYTES + _SECOND_BYTES], "big")
+            if 0 <= self._kernel.wall_ms // 1_000 - oldest_s < ORPHAN_S:
+                return Admission.FULL
         if not self._has_removals(activation.key, pins[:_MARK_BYTES] or _NO_MARK):
             self._waiting[activation] = None
             return Admission.WAIT
@@ -109,7 +119,7 @@ class TaskPins:
 
         The record is dropped from the state when the actor applies its next durable call or message.
         """
-        self._of(state).released.add(pin)
+        self._of(state).released.update((pin, routed_pin(pin)))
 
     def updated(self, state: EntryKey, guard: TaskGuard, pins: bytes, stamp: bytes) -> bytes:
         """Returns a state's deduplication records (pins) after it has applied a task.
@@ -163,6 +173,11 @@ def pin_of(task: EntryKey) -> bytes:
     """Returns a task's *pin*: the hash of its key, which a state stores to record that it has applied the task."""
     text = f"{task.system}\0{task.key}".encode("utf-8", "surrogatepass")
     return blake2b(text, digest_size=_PIN_BYTES - _SECOND_BYTES).digest()
+
+
+def routed_pin(pin: bytes) -> bytes:
+    """Returns the pin that is stored instead of `pin` if the task's turn has a pipe or forward (`pending_routes`)."""
+    return pin[::-1]
 
 
 def _contains(pins: bytes, wanted: bytes) -> bool:

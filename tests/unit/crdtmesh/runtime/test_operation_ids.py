@@ -197,7 +197,9 @@ def test_an_id_is_not_passed_on_to_effects_messages_and_routes() -> None:
     assert [{"trace": "1"}] == _metadata(node)
     node.call(STOCK, "echo", extra=CallExtra({OPERATION_METADATA: "order-8", "trace": "2"}, None))
     answer(host, one(host), after=route(RouteKind.PIPE, NEXT))
-    assert [{"trace": "2"}] == _metadata(node)
+    (routed,) = _metadata(node)
+    assert routed.pop(OPERATION_METADATA).startswith("route-")
+    assert {"trace": "2"} == routed
 
 
 def _metadata(node: Node) -> list[dict[str, str]]:

@@ -8,7 +8,7 @@ from crdtmesh.runtime.definition import ActorDefinition, Channel, Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
-from crdtmesh.runtime.messaging.workflow_runner import HOPS_MAX
+from crdtmesh.runtime.messaging.route_runner import HOPS_MAX
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.mesh import (

@@ -1,0 +1,149 @@
+"""Runs *routes*: calls of another actor, whose reply replaces the first actor's reply.
+
+As in Spawn, a *pipe* passes on the turn's result, and a *forward* passes on its argument. The first actor's turn has
+taken effect however the route ends, so a failed route has the outcome `unknown`. `turns.pending_routes` says when a
+retry repeats it.
+"""
+
+from typing import Final, NamedTuple
+
+from crdtmesh.common.call_metadata import inherited
+from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
+from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, Answer
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, CallFailure
+from crdtmesh.runtime.origins import Origin
+from crdtmesh.runtime.registry.records import Caller, Turn
+from crdtmesh.runtime.routing.router import Router
+from crdtmesh.runtime.turns.pending_routes import PendingRoutes, RouteCall, route_id
+from crdtmesh.runtime.turns.replays import replayed
+from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.workflow import REPEAT_ROUTE, Route
+
+HOPS_MAX: Final = 32
+"""The longest chain of actors that pass a call on (by pipe or forward). A cycle would otherwise run until timeout."""
+
+MS_NS: Final = 1_000_000
+
+_ROUTE_FAILED: Final = " ran, and the call that it routed to failed: "
+
+# The target could not take the call just now. With the outcome `unknown`, these codes would make a durable call a dead
+# letter at once, so they are reported as a timeout, which is retried.
+_UNAVAILABLE: Final = frozenset(
+    {
+        ErrorCode.NO_HOST,
+        ErrorCode.UNKNOWN_ACTOR,
+        ErrorCode.MAILBOX_FULL,
+        ErrorCode.UNDONE,
+        ErrorCode.LIMIT_REACHED,
+        ErrorCode.DRAINING,
+    }
+)
+
+
+class _InFlight(NamedTuple):
+    """A route without a reply yet.
+
+    Attributes:
+        turn: the first actor's turn.
+        attempt: the turn of the route's call; None if it was refused at once.
+        is_stored: the route is stored with the operation id of `turn`.
+    """
+
+    turn: Turn
+    attempt: Turn | None
+    is_stored: bool
+
+
+class RouteRunner:
+    """Makes the calls of pipes and forwards as `caller`. The id of such a call is the negated number of its turn."""
+
+    def __init__(self, caller: Caller, replies: Replies, router: Router, pending: PendingRoutes) -> None:
+        self._caller = caller
+        self._replies = replies
+        self._router = router
+        self._pending = pending
+        self._in_flight: dict[int, _InFlight] = {}
+        # For the operation id of each stored route in flight, the retries that wait for its end.
+        self._retries: dict[str, list[Turn]] = {}
+
+    def start(self, turn: Turn, route: Route, now_ns: int) -> None:
+        """Starts the route that a turn's handler has requested."""
+        is_stored = turn.answer.type_url == PENDING_ROUTE
+        self._call(turn, self._pending.first_call(turn, route), now_ns, is_stored=is_stored)
+
+    def repeat(self, turn: Turn, now_ns: int) -> None:
+        """Ends a deduplicated turn whose first attempt had a route, after repeating the route if necessary."""
+        if (retries := self._retries.get(route_id(turn))) is not None:
+            retries.append(turn)
+            return
+        call = self._pending.repeated_call(turn) if turn.is_wanted else None
+        if call is None:
+            self._reply(turn, STATE_REPEATED, b"")
+        elif isinstance(call, CallFailure):
+            self._replies.fail(turn, call.code, call.outcome, call.message)
+        else:
+            self._call(turn, call, now_ns, is_stored=True)
+
+    def _call(self, turn: Turn, call: RouteCall, now_ns: int, *, is_stored: bool) -> None:
+        hops = 1 if turn.extra is None else turn.extra.hops + 1
+        if hops > HOPS_MAX:
+            message = f"at most {HOPS_MAX} pipes and forwards in a row expected; actor {turn.actor} asks for one more"
+            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.UNKNOWN, message)
+            return
+        metadata = inherited(turn.metadata, is_route=True)
+        # A stateless actor in the middle of a chain runs again in a retry, and the next actor must recognise that.
+        if is_stored or (turn.origin is Origin.ROUTE and turn.operation_id):
+            metadata[OPERATION_METADATA] = route_id(turn)
+        if is_stored:
+            self._retries.setdefault(metadata[OPERATION_METADATA], [])
+        if call.node:
+            metadata[NODE_METADATA] = call.node
+        timeout_ms = max(1, (turn.deadline_ns - now_ns) // MS_NS)
+        extra = CallExtra(metadata, turn.actor, hops=hops)
+        request = (-turn.number, call.actor, call.action, call.type_url, call.payload, timeout_ms, extra)
+        self._router.take(self._caller, (request,), now_ns=now_ns)
+        self._in_flight[-turn.number] = _InFlight(turn, self._caller.calls.get(-turn.number), is_stored)
+
+    def succeeded(self, call_id: int, type_url: str, payload: bytes) -> None:
+        """Passes a route's reply on to the first caller. Ignores the replies of other calls."""
+        if (route := self._end(call_id, has_succeeded=True)) is not None:
+            self._reply(route.turn, type_url, payload)
+
+    def failed(self, failure: CallFailure) -> None:
+        """Passes a route's failure on to the first caller. Ignores the failures of other calls."""
+        route = self._end(failure.id, has_succeeded=False)
+        if route is None:
+            return
+        code, message = failure.code, failure.message
+        if _ROUTE_FAILED not in message:  # in a chain, only the last actor that ran is named
+            message = f"actor {route.turn.actor}{_ROUTE_FAILED}{message}"
+        if route.is_stored and route.turn.origin is Origin.TASK and code in _UNAVAILABLE:
+            code = ErrorCode.TIMEOUT
+        self._replies.fail(route.turn, code, Outcome.UNKNOWN, message)
+
+    def cancel(self, turn: Turn) -> None:
+        """Cancels a turn's route, if it has one in flight."""
+        if self._end(-turn.number, has_succeeded=False) is not None:
+            self._replies.reply(turn, "", b"")
+            self._router.cancellation.cancel(self._caller, (-turn.number,))
+
+    def _end(self, call_id: int, *, has_succeeded: bool) -> _InFlight | None:
+        """Records how a route has ended, and resumes the retries that waited for it. Returns None for other calls."""
+        route = self._in_flight.pop(call_id, None)
+        if route is None:
+            return None
+        if route.is_stored:
+            if has_succeeded:
+                self._pending.succeeded(route.turn)
+            elif route.attempt is not None:
+                self._pending.failed(route.turn, route.attempt)
+            for retry in self._retries.pop(route_id(route.turn), []):
+                retry.workflow = REPEAT_ROUTE
+                self._replies.awaiting_workflow.append(retry)
+        return route
+
+    def _reply(self, turn: Turn, type_url: str, payload: bytes) -> None:
+        if type_url == STATE_REPEATED:  # a nested call must learn that there is no result
+            type_url, payload = replayed(turn, Answer(STATE_REPEATED))
+        self._replies.reply(turn, type_url, payload)

@@ -1,0 +1,221 @@
+"""Pending routes: the records by which a retry repeats a pipe or forward that has not succeeded.
+
+A turn's operation id is committed before its route runs, so a retry skips the handler. The route is therefore stored in
+place of the turn's result, until it has succeeded. Its call has an id that is derived from the turn's. Whether a retry
+may repeat it depends on whether the target can deduplicate that id:
+
+| Target | Retry of a task | Retry of any other call |
+|---|---|---|
+| Opaque state | Repeated | Repeated |
+| CRDT state | Repeated | Repeated at the node that got the first attempt |
+| Stateless | Repeated: tasks run at least once | Fails as `unknown` |
+
+A record expires with its operation id, and may reach a node later than an opaque state does. Such a state therefore
+also notes that the turn had a route (`marker_of`, `task_pins`), so that a missing record is not taken for a success.
+"""
+
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from crdtmesh.common.call_metadata import RECEIPT_METADATA
+from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
+from crdtmesh.crdts.core.values import decode, encode
+from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state import operation_ids
+from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, PENDING_ROUTE, Answer, IdSource, ids_key
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import Kind, StateKind
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import STATE_REPEATED, CallFailure
+from crdtmesh.runtime.origins import ROUTE_ID_PREFIXES, Origin
+from crdtmesh.runtime.refusals import as_final
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.state.durable_calls import turn_name
+from crdtmesh.runtime.workflow import Route, RouteKind
+
+_SUCCEEDED: Final = Answer(STATE_REPEATED)
+
+
+class RouteCall(NamedTuple):
+    """The call that a pipe or forward makes.
+
+    Attributes:
+        node: the node that must run it; empty for any.
+    """
+
+    actor: ActorAddress
+    action: str
+    type_url: str
+    payload: bytes
+    node: str = ""
+
+
+class _Record(NamedTuple):
+    """A pending route as it is stored.
+
+    Attributes:
+        name, parent, action: the target, in the system of the first actor.
+        node: the node that got the first attempt; empty if that is not known.
+        is_pipe: the argument is the stored result. A forward takes the argument of the retry.
+        type_url, payload: a pipe's result. The payload is None if it was too large.
+    """
+
+    name: str
+    parent: str
+    action: str
+    node: str
+    is_pipe: bool
+    type_url: str = ""
+    payload: bytes | None = b""
+
+
+class PendingRoutes:
+    """Stores the routes of turns that have an operation id, and decides what a retry does with them."""
+
+    def __init__(self, kernel: Kernel, instances: Instances) -> None:
+        self._kernel = kernel
+        self._replica = kernel.replica
+        self._instances = instances
+
+    def first_call(self, turn: Turn, route: Route) -> RouteCall:
+        """Returns the call that a turn has just requested."""
+        if route.kind is RouteKind.PIPE:
+            return RouteCall(self._target(turn, route), route.action, turn.type_url, turn.payload)
+        return RouteCall(self._target(turn, route), route.action, turn.argument_type, turn.argument)
+
+    def to_store(self, turn: Turn, route: Route, type_url: str, payload: bytes) -> Answer:
+        """Returns what to store with the operation id of a turn that has a route and this result."""
+        # Version 0.4.0 would return a record to the caller as a result.
+        if turn.activation is None or turn.activation.key is None or not self._kernel.gate_0_5.is_open:
+            return _SUCCEEDED
+        actor = self._target(turn, route)
+        record = _Record(
+            actor.name, actor.parent, route.action, self._expected_node(actor), route.kind is RouteKind.PIPE
+        )
+        if record.is_pipe:
+            ids, size_bytes = self._replica.read(ids_key(_key_of(turn))), len(payload)
+            fits = size_bytes <= ANSWER_BYTES_MAX or (
+                size_bytes <= RESULT_BYTES_MAX and operation_ids.has_room(ids, size_bytes)
+            )
+            record = record._replace(type_url=type_url, payload=payload if fits else None)
+        return _encoded(record)
+
+    def repeated_call(self, turn: Turn) -> RouteCall | CallFailure | None:
+        """Returns the call that a deduplicated turn must repeat, or why it cannot. None if the route has succeeded."""
+        answer = self._replica.answer_to(_key_of(turn), turn.operation_id, wall_ms=self._kernel.wall_ms)
+        if answer.type_url == STATE_REPEATED:
+            return None
+        record = _record_in(answer)
+        if record is None:  # not final, because the record or the task's removal may still arrive
+            return _failure(turn, ErrorCode.TIMEOUT, "its record has expired, or has not reached this node")
+        actor = ActorAddress(turn.actor.system, record.name, record.parent)
+        if record.payload is None:
+            cause = f"the result for {actor} was too large to be stored (at most {RESULT_BYTES_MAX} bytes)"
+            return _failure(turn, ErrorCode.INVALID_REQUEST, as_final(cause))
+        call = RouteCall(actor, record.action, turn.argument_type, turn.argument)
+        if record.is_pipe:
+            call = call._replace(type_url=record.type_url, payload=record.payload)
+        if _is_of_task(turn):
+            return call
+        offer = self._instances.described(self._resolved(actor))
+        state = StateKind.NONE if offer is None or offer.kind is Kind.POOLED else offer.state
+        if state is StateKind.OPAQUE:
+            return call
+        if state is StateKind.MERGED and record.node:
+            return call._replace(node=record.node)
+        return _failure(turn, ErrorCode.INVALID_REQUEST, f"{actor} might then run {record.action[:64]!r} twice")
+
+    def succeeded(self, turn: Turn) -> None:
+        """Records that a turn's route has succeeded, so that no retry repeats it."""
+        self._replace(turn, _SUCCEEDED)
+
+    def failed(self, turn: Turn, attempt: Turn) -> None:
+        """Corrects the record of a turn's route if its first attempt went to another node than expected."""
+        record = _record_in(turn.answer)
+        if record is not None and (attempt.peer is not None or attempt.activation is not None):
+            node = self._kernel.placement.node if attempt.peer is None else attempt.peer.name
+            if node != record.node:
+                self._replace(turn, _encoded(record._replace(node=node)))
+
+    def _replace(self, turn: Turn, answer: Answer) -> None:
+        key = ids_key(_key_of(turn))
+        if operations := operation_ids.replacing_pending(self._replica.read(key), turn.operation_id, answer):
+            with suppress(CrdtError, ReplicationError):  # the route stays pending, as after a crash
+                self._replica.apply(Update(key, operations), wall_ms=self._kernel.wall_ms)
+
+    def _target(self, turn: Turn, route: Route) -> ActorAddress:
+        actor = self._instances.spawned(ActorAddress(turn.actor.system, route.actor, route.parent), route.templates)
+        return self._instances.called_by(turn.actor, actor, route.action)
+
+    def _resolved(self, actor: ActorAddress) -> ActorAddress:
+        """Returns an actor's canonical address, without advancing the round robin of a pool."""
+        return actor if self._instances.kind(actor) is Kind.POOLED else self._instances.resolve(actor)
+
+    def _expected_node(self, actor: ActorAddress) -> str:
+        """Returns the node that will run a call of a CRDT actor; empty if there is a choice among peers."""
+        actor = self._resolved(actor)
+        nodes = self._instances.remote_offers.nodes(actor)
+        if self._instances.hosts.has_host(actor) or not nodes:
+            return self._kernel.placement.node
+        return nodes[0] if len(nodes) == 1 else ""
+
+
+def route_id(turn: Turn) -> str:
+    """Returns the operation id of a turn's route, which is the same in every attempt."""
+    if _is_of_task(turn):
+        source = IdSource.TASK
+    elif turn.id_source is IdSource.JOB:
+        source = IdSource.JOB
+    else:
+        source = IdSource.NESTED
+    return ROUTE_ID_PREFIXES[source] + turn_name(turn.actor, turn.operation_id)
+
+
+def marker_of(operation_id: str) -> str:
+    """Returns the further id by which an opaque state notes that an operation had a route."""
+    return f"{operation_id}\0route"
+
+
+def _is_of_task(turn: Turn) -> bool:
+    """Whether a durable call or message, of this mesh or another, began the chain of routes that a turn is in."""
+    if turn.origin is Origin.ROUTE:
+        return turn.id_source is IdSource.TASK
+    return turn.origin is Origin.TASK or RECEIPT_METADATA in turn.metadata
+
+
+def _key_of(turn: Turn) -> EntryKey:
+    assert turn.activation is not None
+    assert turn.activation.key is not None
+    return turn.activation.key
+
+
+def _encoded(record: _Record) -> Answer:
+    return Answer(PENDING_ROUTE, encode(list(record)))
+
+
+def _record_in(answer: Answer) -> _Record | None:
+    if answer.type_url != PENDING_ROUTE:
+        return None
+    try:
+        fields = decode(answer.payload)
+    except CrdtError:  # a host may return any type URL
+        return None
+    match fields:
+        case (str(name), str(parent), str(action), str(node), is_pipe, str(type_url), payload):
+            return _Record(
+                name, parent, action, node, bool(is_pipe), type_url, payload if isinstance(payload, bytes) else None
+            )
+    return None
+
+
+def _failure(turn: Turn, code: ErrorCode, cause: str) -> CallFailure:
+    message = (
+        f"actor {turn.actor} has applied this call, but its pipe or forward is not known to have succeeded, "
+        f"and cannot be repeated because {cause}"
+    )
+    return CallFailure(turn.id, code, Outcome.UNKNOWN, message)

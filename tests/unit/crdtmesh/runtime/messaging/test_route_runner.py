@@ -1,0 +1,236 @@
+"""A retry repeats a pipe or forward that has not succeeded."""
+
+import pytest
+
+from crdtmesh.common.call_metadata import WAITING_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.nested_calls import NESTED_METADATA, NOT_STORED, RESULT_BYTES_MAX, NestedCall
+from crdtmesh.common.retry_policy import RetryPolicy
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.state.operation_ids import (
+    OPERATION_ID_MS,
+    OPERATION_IDS_PER_KEY_MAX,
+    PRUNE_EVERY,
+    IdSource,
+    ids_key,
+)
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, TurnEffects
+from crdtmesh.runtime.origins import route_id_source
+from crdtmesh.runtime.turns import task_pins
+from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
+from tests.unit.crdtmesh.runtime.durable.helpers import later
+from tests.unit.crdtmesh.runtime.mesh import (
+    ECHO,
+    LIST,
+    STOCK,
+    STOCK_KEY,
+    SYSTEM,
+    TYPE_URL,
+    Node,
+    definition,
+    deliver,
+    link,
+)
+
+DESK = ActorAddress(SYSTEM, "desk")
+VAULT = ActorAddress(SYSTEM, "vault")
+RETRIES = (("echo", RetryPolicy(3, 1_000, 1_000)),)
+FIRST_ACTORS = (definition(DESK, is_stateful=True, retries=RETRIES), definition(LIST, "ORSet", retries=RETRIES))
+TARGETS = (definition(VAULT, is_stateful=True), definition(STOCK, "PNCounter"), definition(ECHO))
+ONCE = CallExtra({OPERATION_METADATA: "order-7"}, None)
+
+
+@pytest.fixture
+def node():
+    return Node()
+
+
+@pytest.fixture
+def host(node):
+    return node.connect(*FIRST_ACTORS, *TARGETS)
+
+
+def pipe(host, target, result=b"piped"):
+    (turn,) = host.take()
+    workflow = Workflow((), None, Route(RouteKind.PIPE, target.name, "echo", ()))
+    host.answer([(turn.number, TYPE_URL, result, TurnEffects((), None, workflow))], [])
+    return turn
+
+
+def fail(host):
+    (turn,) = host.take()
+    host.answer([], [(turn.number, "it broke", ErrorCode.HANDLER_ERROR)])
+
+
+def succeed(host):
+    (turn,) = host.take()
+    host.answer([(turn.number, TYPE_URL, b"booked", ())], [])
+    return turn
+
+
+def start_task(node, actor=DESK):
+    node.call(actor, "echo", extra=later(node, 0))
+    node.advance(1)
+
+
+@pytest.mark.parametrize("first", [DESK, LIST])
+@pytest.mark.parametrize("target", [VAULT, STOCK])
+def test_retry_repeats_a_failed_pipe_until_it_has_succeeded(node, host, first, target):
+    result = bytes(RESULT_BYTES_MAX)
+    node.call(first, "echo", extra=ONCE)
+    pipe(host, target, result)
+    fail(host)
+    retry = node.call(first, "echo", extra=ONCE)
+    turn = succeed(host)
+    assert (target, result) == (turn.actor, turn.payload)
+    assert b"booked" == node.reply(retry).payload
+    assert STATE_REPEATED == node.reply(node.call(first, "echo", extra=ONCE)).type_url
+    assert [] == host.take()
+
+
+@pytest.mark.parametrize("target", [VAULT, STOCK])
+def test_target_deduplicates_a_route_that_ended_after_the_timeout(node, host, target):
+    node.call(DESK, "echo", extra=ONCE, timeout_ms=50)
+    pipe(host, target)
+    node.advance(100)
+    succeed(host)
+    assert b"booked" == node.reply(node.call(DESK, "echo", extra=ONCE)).payload
+    assert [] == host.take()
+
+
+def test_clients_retry_does_not_call_a_stateless_target_again(node, host):
+    node.call(DESK, "echo", extra=ONCE)
+    pipe(host, ECHO)
+    fail(host)
+    assert Outcome.UNKNOWN is node.failure(node.call(DESK, "echo", extra=ONCE)).outcome
+    assert [] == host.take()
+
+
+def test_retry_waits_for_a_route_in_flight(node, host):
+    node.call(DESK, "echo", extra=ONCE)
+    pipe(host, ECHO)
+    retry = node.call(DESK, "echo", extra=ONCE)
+    assert node.outcome(retry) is None
+    succeed(host)
+    assert STATE_REPEATED == node.reply(retry).type_url
+
+
+def test_clients_route_to_a_crdt_is_repeated_only_at_its_first_node(node):
+    peer = Node("b")
+    host, remote = node.connect(*FIRST_ACTORS), peer.connect(*TARGETS)
+    link(node, peer)
+    node.call(LIST, "echo", extra=ONCE)
+    pipe(host, STOCK)
+    deliver(node, peer)
+    fail(remote)
+    deliver(node, peer)
+    local = node.connect(*TARGETS)
+    retry = node.call(LIST, "echo", extra=ONCE)
+    deliver(node, peer)
+    assert [STOCK] == [turn.actor for turn in remote.take()]
+    peer.lose(remote)
+    link(node, peer)
+    deliver(node, peer)
+    assert Outcome.UNKNOWN is node.failure(retry).outcome
+    assert Outcome.UNKNOWN is node.failure(node.call(LIST, "echo", extra=ONCE)).outcome
+    assert [] == local.take()
+
+
+def test_missing_record_is_not_taken_for_a_success(node, host):
+    node.call(DESK, "echo", extra=ONCE)
+    pipe(host, VAULT)
+    fail(host)
+    # As at a node that has taken the actor over, and has so far received only its state.
+    node.replica.apply(Update(ids_key(STOCK_KEY._replace(key="desk")), [Operation("clear", ())]), wall_ms=node.wall_ms)
+    assert Outcome.UNKNOWN is node.failure(node.call(DESK, "echo", extra=ONCE)).outcome
+
+
+def test_target_keeps_the_route_of_a_jobs_call_in_the_window_of_jobs(node, host):
+    nested = NestedCall("n1", is_of_job=True).encoded()
+    extra = CallExtra({OPERATION_METADATA: "n1", WAITING_METADATA: "", NESTED_METADATA: nested}, ECHO)
+    node.call(DESK, "echo", extra=extra)
+    pipe(host, VAULT)
+    assert IdSource.JOB is route_id_source(succeed(host).extra.metadata[OPERATION_METADATA])
+    assert NOT_STORED == node.reply(node.call(DESK, "echo", extra=extra)).type_url
+
+
+def test_task_repeats_a_chain_up_to_its_stateless_end(node, host):
+    start_task(node)
+    pipe(host, VAULT)
+    pipe(host, ECHO, b"mail")
+    fail(host)
+    node.advance(1_000)
+    assert b"mail" == succeed(host).payload
+    node.advance(10_000)
+    assert [] == host.take()
+    assert [] == list(node.runtime.dead_letters)
+
+
+def test_task_is_retried_if_the_target_of_its_route_has_no_host(node):
+    host = node.connect(*FIRST_ACTORS)
+    start_task(node)
+    pipe(host, VAULT)
+    late = node.connect(*TARGETS)
+    node.advance(1_000)
+    assert VAULT == succeed(late).actor
+
+
+def test_task_whose_result_was_too_large_becomes_a_dead_letter(node, host):
+    start_task(node)
+    pipe(host, VAULT, bytes(RESULT_BYTES_MAX + 1))
+    fail(host)
+    node.advance(1_000)
+    (letter,) = node.runtime.dead_letters
+    assert "too large" in letter.reason
+    assert [] == host.take()
+
+
+def test_task_that_is_retried_after_the_window_becomes_a_dead_letter(node, host):
+    start_task(node)
+    pipe(host, VAULT)
+    fail(host)
+    node.advance(OPERATION_ID_MS + 10_000)
+    for _ in range(12):
+        node.advance(1_000)
+    (letter,) = node.runtime.dead_letters
+    assert "expired" in letter.reason
+    assert [] == host.take()
+
+
+@pytest.mark.slow
+def test_busy_queue_does_not_displace_a_pending_route(node, host):
+    start_task(node)
+    pipe(host, VAULT)
+    fail(host)
+    node.advance(10)
+    for _ in range(OPERATION_IDS_PER_KEY_MAX + 2 * PRUNE_EVERY):
+        node.call(DESK, "echo", extra=later(node, 0))
+        node.advance(0)
+        succeed(host)
+    node.advance(1_000)
+    assert VAULT == succeed(host).actor
+
+
+def test_new_task_waits_instead_of_displacing_the_pin_of_a_pending_route(node, host, monkeypatch):
+    monkeypatch.setattr(task_pins, "PINS_MAX", 2)
+    for _ in range(2):
+        start_task(node)
+        pipe(host, VAULT)
+        fail(host)
+    start_task(node)
+    assert [] == host.take()
+    node.advance(1_000)
+    assert [VAULT, VAULT] == [succeed(host).actor, succeed(host).actor]
+    node.advance(5_000)
+    assert DESK == succeed(host).actor
+
+
+def test_no_route_is_stored_beside_an_older_node(node, host, monkeypatch):
+    monkeypatch.setattr(node.runtime.gate_0_5, "older", ["b"])
+    node.call(DESK, "echo", extra=ONCE)
+    pipe(host, VAULT)
+    fail(host)
+    assert STATE_REPEATED == node.reply(node.call(DESK, "echo", extra=ONCE)).type_url
