@@ -6,7 +6,20 @@ import os
 from dataclasses import dataclass, field, make_dataclass
 from decimal import Decimal
 
-from crdtmesh.sdk import Context, LWWMap, PNCounter, Retry, System, action, applies, evolves, follows, listens, timer
+from crdtmesh.sdk import (
+    Context,
+    JsonDocument,
+    LWWMap,
+    PNCounter,
+    Retry,
+    System,
+    action,
+    applies,
+    evolves,
+    follows,
+    listens,
+    timer,
+)
 from tests.together.model import EXTRA_DEFAULT, Release
 
 
@@ -110,6 +123,23 @@ class Prices:
         return Ids(sorted(product.name for product in ctx.state.values()))
 
 
+class Board:
+    """Its timer activates it on every node. If that happened on an empty replica, `init` would reset the tax."""
+
+    @action
+    def init(self, ctx: Context[JsonDocument]) -> None:
+        if "tax" not in ctx.state.value:
+            ctx.state["tax"] = 0
+
+    @timer(every=2)
+    def read(self, ctx: Context[JsonDocument]) -> dict:
+        return ctx.state.value
+
+    @action
+    def put(self, ctx: Context[JsonDocument], name: str, value: int = 1) -> None:
+        ctx.state[name] = value
+
+
 def account_class(release: Release) -> type:
     def renaming(number: int):
         def rename(_: str, stored: dict) -> dict:
@@ -172,6 +202,7 @@ def shop_of(release: Release) -> System:
     system.actor("direct", "outbox", "delayed", "nested", *optional, state=Ids)(Ledger)
     for name, actor in {"slow": Slow, "topic": Subscriber, "clock": Clock, "replies": Till, "audit": Audit}.items():
         system.actor(name, state=Ids)(actor)
+    system.actor("board", state=JsonDocument)(Board)
     system.actor("worker")(Worker)
     system.actor("takings", state=PNCounter)(Takings)
     system.actor("prices", state=LWWMap[Product])(Prices)

@@ -26,6 +26,7 @@ async def books(world: World) -> States:
     states = await call_all(world, client, "read")
     ids = {name: states[name]["ids"] for name in (*LEDGERS, *ACCOUNTS)}
     ids["prices"] = (await client.invoke("shop", "prices", "read"))["ids"]
+    ids["board"] = await board(world)
     ids["office"] = (await world.office.client.invoke("office", "office", "read"))["ids"]
     differences = [f"{name}: {each}" for name in ids for each in model.books[name].differences(ids[name])]
     differences += [f"takings: {each}" for each in model.counts["takings"].differences(states["takings"])]
@@ -38,6 +39,17 @@ async def books(world: World) -> States:
         model.books[name].sure.update(stored)
     model.counts["takings"] = Count(states["takings"], states["takings"])
     return states
+
+
+async def board(world: World) -> list[str]:
+    """No node's `init` has reset the tax. Returns the other names on the board."""
+    client = world.first.client
+    if not (world.model.tax or world.is_old):
+        await client.invoke("shop", "board", "put", {"name": "tax", "value": 19}, write="all")
+        world.model.tax = 19
+    names = dict(await client.invoke("shop", "board", "read"))
+    assert world.model.tax == names.pop("tax"), "init has reset the tax"
+    return [*names]
 
 
 async def histories(world: World) -> None:

@@ -127,6 +127,12 @@ async def typed_map(clients: Clients, name: str) -> Outcome:
     return clients.record(name, outcome, "prices")
 
 
+async def document(clients: Clients, name: str) -> Outcome:
+    options = clients.options(name)
+    outcome = await clients.attempt(lambda at: at.invoke("shop", "board", "put", name, **options), is_crdt=True)
+    return clients.record(name, outcome, "board")
+
+
 async def stock(clients: Clients, name: str) -> Outcome:
     amount = clients.world.random.choice((-7, -3, -1, 5, 6))
 
@@ -192,7 +198,7 @@ async def remote_call(clients: Clients, name: str) -> Outcome:
 FEATURES: dict[str, Callable[[Clients, str], Awaitable[Outcome]]] = {
     feature.__name__: feature
     for feature in (
-        *(crdt_actor, single_writer, template, typed_map, stock, expiry),
+        *(crdt_actor, single_writer, template, typed_map, document, stock, expiry),
         *(outbox, delayed_call, job, topic, lock, remote_call),
     )
 }

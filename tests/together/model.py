@@ -96,10 +96,11 @@ class Model:
     """What the mesh must hold.
 
     Attributes:
-        books: by ledger or account, and for `prices`, `members`, `office` and each `history of ACCOUNT`.
+        books: by ledger or account, and for `prices`, `board`, `members`, `office` and each `history of ACCOUNT`.
         extras: the values that were written to each account's optional fields. A release that lacks one keeps it.
         earlier: the releases to which a rollback is allowed, oldest first.
         token: the highest fencing token so far.
+        tax: a value on the board that is set once, and for which `init` writes a default.
     """
 
     release: Release = field(default_factory=Release)
@@ -109,6 +110,7 @@ class Model:
     amounts: dict[str, Decimal] = field(default_factory=dict)
     extras: dict[str, dict[int, int]] = field(default_factory=lambda: defaultdict(dict))
     token: int = 0
+    tax: int = 0
 
     def account(self, name: str, ids: list[str]) -> dict[str, Any]:
         """Returns the state that the running release must show for an account with these sales."""
