@@ -3,10 +3,12 @@
 import json
 import tomllib
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
 
+from crdtmesh.cli.actors import sdk_copies
 from crdtmesh.cli.actors.new import command
 from crdtmesh.cli.node import controller
 from crdtmesh.errors import ConfigError
@@ -61,3 +63,17 @@ def test_refusal_changes_nothing(tmp_path: Path, typed: str, message: str) -> No
     with pytest.raises(ConfigError, match=message):
         new(tmp_path / typed)
     assert {"notes": "mine"} == {path.name: path.read_text() for path in tmp_path.iterdir()}
+
+
+def test_sdk_comes_from_the_checkout_that_pip_recorded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    checkout = Path(__file__).parents[4]
+    installed = SimpleNamespace(read_text=lambda _: json.dumps({"url": checkout.as_uri()}))
+    monkeypatch.setattr(sdk_copies, "__file__", str(tmp_path / "crdtmesh/cli/actors/sdk_copies.py"))
+    monkeypatch.setattr(sdk_copies.metadata, "distributions", lambda name: [installed])
+    assert checkout == sdk_copies.find_checkout(None)
+
+
+def test_folder_that_is_no_checkout_is_refused(tmp_path: Path) -> None:
+    ran = CliRunner().invoke(command, [str(tmp_path / "inn"), "--language", "Go", "--checkout", str(tmp_path)])
+    assert f"{tmp_path} is not one" in str(ran.exception)
+    assert [] == [*tmp_path.iterdir()]
