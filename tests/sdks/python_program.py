@@ -11,7 +11,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
+from crdtmesh.config.sources import own_endpoint
 from crdtmesh.sdk import (
+    BoundedCounter,
     CallError,
     Client,
     Context,
@@ -23,6 +25,7 @@ from crdtmesh.sdk import (
     ORSet,
     PNCounter,
     Refused,
+    Retry,
     Session,
     System,
     action,
@@ -60,8 +63,10 @@ for name, kind in {
     "register": LWWRegister,
     "map": LWWMap,
     "flag": EWFlag,
+    "stock": BoundedCounter,
 }.items():
     system.actor(name, state=kind)(type(name, (Replicated,), {}))
+system.actor("mirrored", state=PNCounter, write="to(2)")(type("mirrored", (Replicated,), {}))
 
 
 @dataclass
@@ -115,6 +120,29 @@ class Notes:
     @action
     def long(self, ctx: Context[Lines], count: int) -> str:
         return "x" * count
+
+
+@system.actor("diary", state=Lines, unnamed=True)
+class Diary(Notes):
+    pass
+
+
+@system.actor("runner")
+class Runner:
+    @action
+    async def nest(self, ctx: Context, calls: list[Any]) -> list[Any]:
+        return [await getattr(ctx.actor(SYSTEM, actor), name)(argument) for actor, name, argument in calls]
+
+    @action(retry=Retry(attempts=2, backoff=0.001))
+    async def flaky(self, ctx: Context, calls: list[Any]) -> list[Any]:
+        results = await self.nest(ctx, calls)
+        if ctx.attempt == 1:
+            raise RuntimeError("the first attempt fails")
+        return results
+
+    @action(retry=Retry(attempts=2, backoff=0.001, repeat_calls=True))
+    async def repeat(self, ctx: Context, calls: list[Any]) -> list[Any]:
+        return await self.flaky(ctx, calls)
 
 
 @system.actor("clerk", state=Lines)
@@ -292,6 +320,29 @@ class Program:
         (unknown,) = await asyncio.gather(self._client.job("nobody's").cancel(), return_exceptions=True)
         return [is_retried, isinstance(unknown, UnknownJob)]
 
+    async def _status(self, actor: str, action: str, argument: Any, **_: Any) -> dict[str, Any]:
+        job = await self._client.submit(SYSTEM, actor, action, argument)
+        await asyncio.gather(job.result(), return_exceptions=True)
+        status = await job.status()
+        code = status.error.code if status.error else ""
+        return {"phase": status.phase, "actor": status.actor, "attempt": status.attempt, "code": code}
+
+    async def _spawn(self, actor: str, template: str, **_: Any) -> None:
+        await self._client.spawn(SYSTEM, actor, parent=template)
+
+    async def _stop_actor(self, actor: str, template: str, **_: Any) -> bool:
+        return (await self._client.stop(SYSTEM, actor, parent=template))[0]
+
+    async def _delete_actor(self, actor: str, template: str, **_: Any) -> bool:
+        return (await self._client.delete(SYSTEM, actor, parent=template))[0]
+
+    async def _read(self, actor: str, template: str, **_: Any) -> Any:
+        return await self._get(f"{template}\x1f{actor}")
+
+    async def _await_line(self, actor: str, template: str, line: str, **_: Any) -> Any:
+        async with contextlib.aclosing(self._client.watch(SYSTEM, f"{template}\x1f{actor}")) as events:
+            return await anext(event.value async for event in events if event.value and line in event.value["lines"])
+
     async def _result(self, job: str, **_: Any) -> Any:
         return await self._client.job(job).result()
 
@@ -436,4 +487,4 @@ async def main(address: str) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(main(sys.argv[1]))
+    asyncio.run(main(sys.argv[1] or own_endpoint()))

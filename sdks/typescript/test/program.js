@@ -3,6 +3,7 @@ import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import {
   actor,
+  BoundedCounter,
   connect,
   EWFlag,
   GCounter,
@@ -20,22 +21,27 @@ import {
 
 const SYSTEM = 'conformance'
 
-const mesh = connect({ addresses: process.argv[2] })
+const mesh = connect({ addresses: process.argv[2] || undefined, fromEnvironment: true })
 
-function replicated(name, State) {
+function replicated(name, State, options) {
   const run = (state, operations) => {
     for (const [operation, ...values] of operations) state[operation](...values)
   }
-  return actor(name, State, {
-    do(state, operations) {
-      run(state, operations)
-      return state
+  return actor(
+    name,
+    State,
+    {
+      do(state, operations) {
+        run(state, operations)
+        return state
+      },
+      spoil(state, operations) {
+        run(state, operations)
+        throw new Error('spoiled')
+      },
     },
-    spoil(state, operations) {
-      run(state, operations)
-      throw new Error('spoiled')
-    },
-  })
+    options,
+  )
 }
 
 function rowsToLines({ rows, ...rest }) {
@@ -155,6 +161,26 @@ const asker = actor('asker', Stateless, {
   who: (_, argument, { caller, metadata }) => ({ caller: caller ?? null, note: metadata.note ?? null, argument }),
 })
 
+async function nest(_, calls, turn) {
+  const results = []
+  for (const call of calls) results.push(await turn.call(...call))
+  return results
+}
+
+async function flaky(state, calls, turn) {
+  const results = await nest(state, calls, turn)
+  if (turn.attempt === 1) throw new Error('the first attempt fails')
+  return results
+}
+
+const twice = { attempts: 2, backoff: 0.001 }
+const runner = actor(
+  'runner',
+  Stateless,
+  { nest, flaky, repeat: flaky },
+  { retries: { flaky: twice, repeat: { ...twice, repeatCalls: true } } },
+)
+
 const heard = actor(
   'heard',
   ORSet,
@@ -192,6 +218,10 @@ const states = { pn: PNCounter, grow: GCounter, set: ORSet, register: LWWRegiste
 const host = await mesh.serve(
   SYSTEM,
   ...Object.entries(states).map(([name, State]) => replicated(name, State)),
+  replicated('stock', BoundedCounter),
+  replicated('mirrored', PNCounter, { write: 'to(2)' }),
+  actor('diary', notes.State, notes.handlers, { template: true }),
+  runner,
   notes,
   basket,
   clerk,
@@ -233,6 +263,21 @@ const commands = {
     await mesh.dropCalls(job.id)
     const unknown = mesh.job("nobody's").cancel()
     return [isRetried, await unknown.catch((reason) => reason instanceof UnknownJob)]
+  },
+  async status({ actor: name, action, argument }) {
+    const job = await mesh.submit(`${SYSTEM}/${name}`, action, argument)
+    await job.result().catch(() => undefined)
+    const status = await job.status()
+    return { phase: status.phase, actor: status.actor, attempt: status.attempt, code: status.error?.code ?? '' }
+  },
+  spawn: ({ actor: name, template }) => mesh.spawn(`${SYSTEM}/${name}`, { template }),
+  stop_actor: ({ actor: name, template }) => mesh.stop(`${SYSTEM}/${name}`, { template }),
+  delete_actor: ({ actor: name, template }) => mesh.delete(`${SYSTEM}/${name}`, { template }),
+  read: ({ actor: name, template }) => mesh.state(`${SYSTEM}/${name}`).of(template).getAs({ level: 'majority' }),
+  async await_line({ actor: name, template, line }) {
+    for await (const state of mesh.state(`${SYSTEM}/${name}`).of(template).watchAs()) {
+      if (state?.lines.includes(line)) return state
+    }
   },
   result: ({ job }) => mesh.job(job).result(),
   kept: async (command) => (await listed(command)).map(({ kind, phase }) => [kind, phase]),

@@ -40,3 +40,14 @@ func (p *program) rerun(ctx context.Context, asked command) (any, error) {
 	_, _ = p.mesh.DropCalls(ctx, job.ID)
 	return []bool{isRetried, errors.Is(p.mesh.Job("nobody's").Cancel(ctx), crdtmesh.ErrUnknownJob)}, err
 }
+
+// status runs a job, and returns its final status.
+func (p *program) status(ctx context.Context, asked command) (any, error) {
+	job, err := crdtmesh.Submit(ctx, p.mesh.Actor(system, asked.Actor), asked.Action, asked.Argument)
+	if err != nil {
+		return nil, err
+	}
+	_, _ = crdtmesh.Result[any](ctx, job)
+	status, err := job.Status(ctx)
+	return map[string]any{"phase": status.Phase, "actor": status.Actor.String(), "attempt": status.Attempt, "code": crdtmesh.CodeOf(status.Err)}, err
+}

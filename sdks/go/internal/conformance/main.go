@@ -37,13 +37,17 @@ func on(state any, done operations) error {
 			}
 			arguments[i] = reflect.ValueOf(argument)
 		}
-		method.Call(arguments)
+		for _, result := range method.Call(arguments) {
+			if err, isError := result.Interface().(error); isError {
+				return err
+			}
+		}
 	}
 	return nil
 }
 
 // replicated is an actor with the actions `do` and `spoil`.
-func replicated[S crdtmesh.State](name string, state func() S, read func(S) any) crdtmesh.Hosted {
+func replicated[S crdtmesh.State](name string, state func() S, read func(S) any) *crdtmesh.ActorType[S] {
 	actor := crdtmesh.NewActor(name, state)
 	actor.Handle("do", func(_ context.Context, s S, done operations) (any, error) {
 		err := on(s, done)
@@ -59,8 +63,8 @@ type lines struct {
 	Lines []string `json:"lines"`
 }
 
-func notes() crdtmesh.Hosted {
-	actor := crdtmesh.NewActor("notes", crdtmesh.Own[lines])
+func notes(name string) *crdtmesh.ActorType[*crdtmesh.Opaque[lines]] {
+	actor := crdtmesh.NewActor(name, crdtmesh.Own[lines])
 	actor.Handle("write", func(_ context.Context, s *crdtmesh.Opaque[lines], text string) ([]string, error) {
 		s.Value.Lines = append(s.Value.Lines, text)
 		return s.Value.Lines, nil
@@ -137,6 +141,9 @@ type command struct {
 	Call        bool       `json:"call"`
 	Value       any        `json:"value"`
 
+	Template string `json:"template"`
+	Line     string `json:"line"`
+
 	Job  string `json:"job"`
 	Cron string `json:"cron"`
 	Zone string `json:"zone"`
@@ -176,6 +183,10 @@ func (p *program) do(asked command) (any, error) {
 		return values, err
 	case "job":
 		return p.job(ctx, asked)
+	case "status":
+		return p.status(ctx, asked)
+	case "spawn", "stop_actor", "delete_actor", "read", "await_line":
+		return p.instance(ctx, asked)
 	case "rerun":
 		return p.rerun(ctx, asked)
 	case "result":
@@ -344,7 +355,11 @@ func (p *program) answer(line []byte, out *json.Encoder) {
 
 func main() {
 	ctx := context.Background()
-	mesh, err := crdtmesh.Connect(ctx, crdtmesh.At(os.Args[1]))
+	address := crdtmesh.FromEnvironment()
+	if os.Args[1] != "" {
+		address = crdtmesh.At(os.Args[1])
+	}
+	mesh, err := crdtmesh.Connect(ctx, address)
 	if err != nil {
 		panic(err)
 	}
@@ -362,7 +377,9 @@ func main() {
 			return found
 		}),
 		replicated("flag", crdtmesh.EWFlag, func(s *crdtmesh.Flag) any { return s.Value() }),
-		notes(), basket(), clerk(), bell(), plain(), asker(), heard(), ticking())
+		replicated("stock", crdtmesh.BoundedCounter, func(s *crdtmesh.Bounded) any { return s.Value() }),
+		replicated("mirrored", crdtmesh.PNCounter, func(s *crdtmesh.Counter) any { return s.Value() }).WriteLevel("to(2)"),
+		notes("notes"), notes("diary").Template(), runner(), basket(), clerk(), bell(), plain(), asker(), heard(), ticking())
 	if err != nil {
 		panic(err)
 	}
