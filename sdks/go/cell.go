@@ -102,6 +102,10 @@ func (c *cell) load(update *wire.StateUpdate) error {
 		return c.state.load(change.Value.GetData())
 	case *wire.StateUpdate_Set:
 		return c.state.change(change.Set.GetAdded(), change.Set.GetRemoved())
+	case *wire.StateUpdate_Parts:
+		if state, isKeyed := c.state.(keyedState); isKeyed {
+			return errors.Join(c.broken, state.changeKeys(change.Parts)) // only a full state repairs a broken copy
+		}
 	case *wire.StateUpdate_Opaque:
 		if state, isOpaque := c.state.(opaqueState); isOpaque {
 			state.loadOpaque(change.Opaque)

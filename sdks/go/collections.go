@@ -141,6 +141,25 @@ func (m *Map[V]) load(value *wire.Data) error {
 	return nil
 }
 
+// keyedState is a state whose keys the node can update one by one.
+type keyedState interface {
+	changeKeys(parts *wire.ChangedParts) error
+}
+
+func (m *Map[V]) changeKeys(parts *wire.ChangedParts) error {
+	m.rollBack() // drops changes that were made outside of a turn, as loading a full state does
+	for _, object := range parts.GetObjects() {
+		if len(object.GetPath()) > 0 {
+			return fmt.Errorf("expected keys of an LWWMap, got a change at %q", object.GetPath())
+		}
+		for _, key := range object.GetRemoved() {
+			delete(m.now, key)
+		}
+		maps.Copy(m.now, object.GetChanged())
+	}
+	return nil
+}
+
 // Put sets the value of a key. It panics, which fails the turn, if the mesh can't hold the value.
 func (m *Map[V]) Put(key string, value V) {
 	data := mustHold(value)

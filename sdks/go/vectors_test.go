@@ -29,6 +29,7 @@ type vector struct {
 	Steps      []struct {
 		State  *data
 		Change *struct{ Added, Removed []*data }
+		Parts  json.RawMessage
 		Turn   []operation
 
 		Mutations      []operation
@@ -74,6 +75,11 @@ func TestACopyOfAStateDoesWhatThePythonLibraryDoes(t *testing.T) {
 					err = state.load(&step.State.Data)
 				case step.Change != nil:
 					err = state.change(plain(step.Change.Added), plain(step.Change.Removed))
+				case step.Parts != nil:
+					parts := &wire.ChangedParts{}
+					if err = protojson.Unmarshal(step.Parts, parts); err == nil {
+						err = state.(keyedState).changeKeys(parts)
+					}
 				default:
 					var isRefused bool
 					if told, isRefused = run(state, step.Turn, step.Fails); isRefused != step.Refused {

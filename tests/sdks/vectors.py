@@ -21,8 +21,8 @@ FILE: Final = Path(__file__).parents[2] / "sdks" / "conformance" / "types.json"
 
 MAX: Final = 2**63 - 1
 
-# One of the following: ("state", value), ("change", added, removed), ("turn", operations...), ("fails", operations...).
-# An operation is its name and its arguments.
+# One of the following: ("state", value), ("change", added, removed), ("parts", changed, removed),
+# ("turn", operations...), ("fails", operations...). An operation is its name and its arguments.
 STEPS: Final[dict[tuple[str, str], list[tuple[Any, ...]]]] = {
     ("PNCounter", "counts up and down"): [
         ("turn", ("increment", 5), ("decrement", 7)),
@@ -77,6 +77,16 @@ STEPS: Final[dict[tuple[str, str], list[tuple[Any, ...]]]] = {
         ("state", {"a": {"b": 1}, "b": "c"}),
         ("turn", ("clear",), ("clear",)),
     ],
+    ("LWWMap", "applies changed keys"): [
+        ("state", {"jam": 1, "milk": {"cents": 95, "stock": 3}, "tea": 2}),
+        ("parts", {"bread": None, "milk": {"cents": 99}}, ["tea", "never there"]),
+        ("fails", ("remove", "bread"), ("put", "milk", 0), ("put", "tea", 0)),
+        ("parts", {"": 2.0}, []),
+        ("turn", ("put", "salt", 4), ("remove", "jam")),
+        ("parts", {"jam": [MAX]}, ["salt"]),
+        ("fails", ("clear",)),
+        ("parts", {}, ["", "bread", "jam", "milk"]),
+    ],
     ("EWFlag", "is on or off"): [
         ("turn", ("enable",)),
         ("fails", ("disable",)),
@@ -112,6 +122,11 @@ def _steps(live: LiveState, steps: list[tuple[Any, ...]]) -> Iterator[dict[str, 
             added, removed = arguments
             live.apply_change(added, removed)
             step = {"change": {"added": list(map(_data, added)), "removed": list(map(_data, removed))}}
+        elif verb == "parts":
+            changed, removed = arguments
+            live.apply_parts(changed, removed)
+            keys = {"changed": {key: _data(value) for key, value in changed.items()}, "removed": removed}
+            step = {"parts": {"objects": [keys]}}
         else:
             step = _turn(live, arguments, fails=verb == "fails")
         yield {**step, "reads": _data(live.value)}

@@ -1,10 +1,11 @@
 /** Replicated sets and maps. An undo log makes the cost of a turn depend only on its changes. */
 import { Replicated } from './states.js'
-import { identity, type Value } from './values.js'
+import { UndoMap } from './undo-map.js'
+import { fromData, identity, type Value } from './values.js'
+import type { ChangedParts } from './wire/crdtmesh/v1/actors_pb.js'
 
-abstract class Entries<T> extends Replicated {
-  protected now = new Map<string, T>()
-  #undo: [key: string, wasThere: boolean, value: T | undefined][] = []
+abstract class Entries<T extends Value> extends Replicated {
+  protected now = new UndoMap<T>()
 
   /** The number of elements or keys. */
   get size(): number {
@@ -15,30 +16,17 @@ abstract class Entries<T> extends Replicated {
   clear(): void {
     if (!this.now.size) return
     this.record('clear')
-    for (const key of [...this.now.keys()]) this.drop(key)
+    this.now.clear()
   }
 
   override commit(): void {
     super.commit()
-    this.#undo = []
+    this.now.commit()
   }
 
   rollBack(): void {
-    for (const [key, wasThere, value] of this.#undo.reverse()) {
-      if (wasThere) this.now.set(key, value as T)
-      else this.now.delete(key)
-    }
+    this.now.rollBack()
     this.commit()
-  }
-
-  protected keep(key: string, value: T): void {
-    this.#undo.push([key, this.now.has(key), this.now.get(key)])
-    this.now.set(key, value)
-  }
-
-  protected drop(key: string): void {
-    this.#undo.push([key, true, this.now.get(key)])
-    this.now.delete(key)
   }
 }
 
@@ -47,11 +35,11 @@ export class ORSet<T extends Value = Value> extends Entries<T> implements Iterab
   readonly typeName = 'ORSet'
 
   get value(): T[] {
-    return [...this.now.values()]
+    return [...this]
   }
 
-  [Symbol.iterator](): Iterator<T> {
-    return this.now.values()
+  *[Symbol.iterator](): Iterator<T> {
+    for (const [, element] of this.now.entries()) yield element
   }
 
   has(element: T): boolean {
@@ -61,7 +49,7 @@ export class ORSet<T extends Value = Value> extends Entries<T> implements Iterab
   /** Adds an element. Adding an element that is already present makes it survive concurrent removals. */
   add(element: T): void {
     this.record('add', element)
-    this.keep(identity(element), element)
+    this.now.set(identity(element), element)
   }
 
   /** Removes an element, and returns whether it was present. */
@@ -70,19 +58,21 @@ export class ORSet<T extends Value = Value> extends Entries<T> implements Iterab
     const isThere = this.now.has(key)
     if (isThere) {
       this.record('remove', element)
-      this.drop(key)
+      this.now.delete(key)
     }
     return isThere
   }
 
   load(value: Value): void {
-    this.now = new Map(((value ?? []) as T[]).map((element) => [identity(element), element]))
+    this.now = new UndoMap(((value ?? []) as T[]).map((element) => [identity(element), element]))
     this.commit()
   }
 
   override change(added: Value[], removed: Value[]): void {
+    this.rollBack() // drops changes that were made outside of a turn
     for (const element of removed) this.now.delete(identity(element))
     for (const element of added) this.now.set(identity(element), element as T)
+    this.commit()
   }
 }
 
@@ -91,7 +81,7 @@ export class LWWMap<T extends Value = Value> extends Entries<T> implements Itera
   readonly typeName = 'LWWMap'
 
   get value(): Record<string, T> {
-    return Object.fromEntries(this.now)
+    return Object.fromEntries(this)
   }
 
   [Symbol.iterator](): Iterator<[string, T]> {
@@ -110,7 +100,7 @@ export class LWWMap<T extends Value = Value> extends Entries<T> implements Itera
   put(key: string, value: T): void {
     if (typeof key !== 'string') throw new TypeError(`expected text as a key, got a ${typeof key}`)
     this.record('put', key, value)
-    this.keep(key, value)
+    this.now.set(key, value)
   }
 
   /** Removes a key, and returns whether it was present. A concurrent write survives. */
@@ -118,13 +108,25 @@ export class LWWMap<T extends Value = Value> extends Entries<T> implements Itera
     const isThere = this.now.has(key)
     if (isThere) {
       this.record('remove', key)
-      this.drop(key)
+      this.now.delete(key)
     }
     return isThere
   }
 
   load(value: Value): void {
-    this.now = new Map(Object.entries((value ?? {}) as Record<string, T>))
+    this.now = new UndoMap(Object.entries((value ?? {}) as Record<string, T>))
+    this.commit()
+  }
+
+  /** Applies other writers' changes. For the host. */
+  changeKeys(parts: ChangedParts): void {
+    this.rollBack() // drops changes that were made outside of a turn
+    for (const { path, changed, removed } of parts.objects) {
+      if (path.length) throw new TypeError(`expected keys of an LWWMap, got a change at ${JSON.stringify(path)}`)
+      for (const key of removed) this.now.delete(key)
+      for (const [key, data] of Object.entries(changed)) this.now.set(key, fromData(data) as T)
+    }
+    this.now.sort()
     this.commit()
   }
 }

@@ -166,7 +166,8 @@ export class Host {
     const schemas = schemasOf(this.actors)
     const register = this.#registration() as never
     const declared = { register, schemas, stateFormats: stateFormats(this.actors) }
-    await stream.send(create(HostBatchSchema, { ...declared, returnsTurns: true, reportsStarts: true }))
+    const abilities = { returnsTurns: true, reportsStarts: true, appliesParts: true }
+    await stream.send(create(HostBatchSchema, { ...declared, ...abilities }))
     if (this.#isLeaving) turns.leave(0)
     const end = await stream.ended
     clearInterval(closing)

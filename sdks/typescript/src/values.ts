@@ -94,6 +94,14 @@ export function fromData(data: Data | undefined): Value {
   }
 }
 
+/** Returns a deep copy of a value. */
+export function copyOf<T extends Value>(value: T): T {
+  if (typeof value !== 'object' || value === null || value instanceof Float) return value
+  if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value) as Value as T
+  if (Array.isArray(value)) return value.map(copyOf) as Value as T
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, copyOf(item)])) as T
+}
+
 function whole(value: bigint): number | bigint {
   const number = Number(value)
   return Number.isSafeInteger(number) ? number : value

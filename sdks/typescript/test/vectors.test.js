@@ -5,6 +5,7 @@ import { test } from 'node:test'
 import { fromBinary, fromJson } from '@bufbuild/protobuf'
 import { EWFlag, GCounter, LWWMap, LWWRegister, ORSet, PNCounter } from 'crdtmesh'
 import { fromData, identity } from '../dist/values.js'
+import { ChangedPartsSchema } from '../dist/wire/crdtmesh/v1/actors_pb.js'
 import { DataSchema, MutationsSchema } from '../dist/wire/crdtmesh/v1/values_pb.js'
 
 const states = { EWFlag, GCounter, LWWMap, LWWRegister, ORSet, PNCounter }
@@ -44,6 +45,7 @@ for (const { name, type, steps } of vectors) {
     for (const step of steps) {
       if (step.state) state.load(read(step.state))
       else if (step.change) state.change(step.change.added.map(read), step.change.removed.map(read))
+      else if (step.parts) state.changeKeys(fromJson(ChangedPartsSchema, step.parts))
       else turn(state, step)
       assert.deepEqual(reading(state.exact ?? state.value), reading(read(step.reads)))
     }

@@ -1,0 +1,89 @@
+/** The entries of a set or map in a host. An undo log makes the cost of a turn depend only on what it touches. */
+import { copyOf, type Value } from './values.js'
+
+interface Slot<T> {
+  readonly value: T
+  /** Counts the insertions, so that a key gets its position back when its removal is undone. */
+  readonly rank: number
+}
+
+/** A map that can undo its changes since the last commit. It restores its order lazily, at the next iteration. */
+export class UndoMap<T extends Value> {
+  #slots = new Map<string, Slot<T>>()
+  #undo: [key: string, former: Slot<T> | undefined][] = []
+  /** The objects that this turn's handler holds. They are not the stored ones, because it may change them in place. */
+  #lent = new Map<string, T>()
+  #nextRank = 0
+  /** Keys with a lower rank come first, in the order of a full state. */
+  #sortedBelow = 0
+  #isOrdered = true
+
+  constructor(entries: Iterable<[string, T]> = []) {
+    for (const [key, value] of entries) this.#slots.set(key, { value, rank: this.#nextRank++ })
+  }
+
+  get size(): number {
+    return this.#slots.size
+  }
+
+  has(key: string): boolean {
+    return this.#slots.has(key)
+  }
+
+  get(key: string): T | undefined {
+    const value = this.#slots.get(key)?.value
+    if (typeof value !== 'object') return value
+    if (!this.#lent.has(key)) this.#lent.set(key, copyOf(value))
+    return this.#lent.get(key)
+  }
+
+  set(key: string, value: T): void {
+    const former = this.#slots.get(key)
+    this.#undo.push([key, former])
+    this.#slots.set(key, { value: copyOf(value), rank: former?.rank ?? this.#nextRank++ })
+    if (typeof value === 'object') this.#lent.set(key, value)
+  }
+
+  delete(key: string): void {
+    this.#undo.push([key, this.#slots.get(key)])
+    this.#slots.delete(key)
+  }
+
+  clear(): void {
+    for (const key of this.#slots.keys()) this.delete(key)
+  }
+
+  *entries(): Generator<[string, T]> {
+    if (!this.#isOrdered) this.#order()
+    for (const key of this.#slots.keys()) yield [key, this.get(key) as T]
+  }
+
+  /** Gives the keys the order in which a full state has them. This cannot be undone. */
+  sort(): void {
+    if (this.#sortedBelow < this.#nextRank) this.#isOrdered = false
+    this.#sortedBelow = this.#nextRank
+  }
+
+  commit(): void {
+    this.#undo = []
+    this.#lent.clear()
+  }
+
+  rollBack(): void {
+    for (const [key, former] of this.#undo.reverse()) {
+      if (former && !this.#slots.has(key)) this.#isOrdered = false
+      if (former) this.#slots.set(key, former)
+      else this.#slots.delete(key)
+    }
+    this.commit()
+  }
+
+  #order(): void {
+    const slots = [...this.#slots]
+    const sorted = slots.filter(([, slot]) => slot.rank < this.#sortedBelow).sort(([a], [b]) => (a < b ? -1 : 1))
+    const later = slots.filter(([, slot]) => slot.rank >= this.#sortedBelow).sort(([, a], [, b]) => a.rank - b.rank)
+    // A full state arrives as an object, which lists the keys that look like array indices first.
+    this.#slots = new Map([...Object.entries(Object.fromEntries(sorted)), ...later])
+    this.#isOrdered = true
+  }
+}
