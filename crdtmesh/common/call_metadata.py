@@ -180,7 +180,10 @@ JOB_TIMEOUT_METADATA: Final = "crdtmesh.job-timeout"
 TIMEOUT_METADATA: Final = "request-timeout"
 """Spawn's key for a call's timeout, in milliseconds."""
 
-TRACE_KEYS: Final = ("traceparent", "tracestate")
+TRACEPARENT: Final = "traceparent"
+"""The key of the id of a call's trace and of its parent span."""
+
+TRACE_KEYS: Final = (TRACEPARENT, "tracestate")
 """The keys of the W3C trace context. They are inherited like a user's keys, and also by messages and nested calls."""
 
 

@@ -79,9 +79,8 @@ class Messages:
             refusal = self._access.check_call(actor, action, None, runtime.instances.template_of)
             if refusal is not None:
                 raise Failed(refusal.code, f"{refusal.reason}: {action[:64]!r} of {str(actor)[:128]} listens")
-        done(
-            await self._pending.request(runtime.publishing.send, system, broadcast, request.operation_id, request.write)
-        )
+        options = request.operation_id, request.write, request.traceparent
+        done(await self._pending.request(runtime.publishing.send, system, broadcast, *options))
 
     async def create(self, system: str, topic: str, name: str) -> bool:
         """Creates a named subscription. Returns False if it existed."""

@@ -8,7 +8,12 @@ from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from crdtmesh.common.call_metadata import ANSWERED_SEPARATOR, FAILURE_METADATA, MESSAGE_METADATA
+from crdtmesh.common.call_metadata import (
+    ANSWERED_SEPARATOR,
+    FAILURE_METADATA,
+    MESSAGE_METADATA,
+    trace_context,
+)
 from crdtmesh.common.levels import MAJORITY, OPERATION_METADATA
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError
@@ -135,7 +140,7 @@ class Completions:
         if not task.about.notes.get(ANSWERS):
             return
         assert task.caller is not None
-        metadata = {OPERATION_METADATA: f"{task.metadata[OPERATION_METADATA]}-answer"}
+        metadata = {OPERATION_METADATA: f"{task.metadata[OPERATION_METADATA]}-answer", **trace_context(task.metadata)}
         action, _, message = str(task.about.notes[ANSWERS]).partition(ANSWERED_SEPARATOR)
         if message:
             metadata[MESSAGE_METADATA] = message

@@ -16,6 +16,9 @@ Two rules keep a message from being lost or resurrected when both sides of a par
 A message is written atomically with the state of the actor that publishes it. A replication event changes only one
 shard, so the block must be in that state's shard. ANCHOR is a name that hashes to that shard.
 
+A traced message has 25 more bytes after its id: the trace id, the parent span and the flags. Version 0.4.0 would skip a
+message with a further field, but it reads and removes one with a longer id.
+
 A message's *position* orders it for delivery. It is the time in milliseconds followed by a counter. Each new position
 is higher than the positions that the node has assigned or seen before.
 """
@@ -25,6 +28,7 @@ from collections.abc import Callable
 from itertools import count
 from typing import Final, NamedTuple
 
+from crdtmesh.common.call_metadata import TRACEPARENT
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.crdts.core.values import PlainValue, decode, first_items_of
@@ -45,7 +49,10 @@ _SEPARATOR: Final = "\x1f"
 
 # Matches the start of an encoded message: a list that begins with a 64-bit sort position and a 20-byte id. Matching
 # this is much faster than building a decoder.
-_HEAD: Final = re.compile(rb"(?:\xc7.|\xc8..|\xc9....)\x01\xcf(.{8})\xc4\x14(.{20})", re.DOTALL)
+_HEAD: Final = re.compile(rb"(?:\xc7.|\xc8..|\xc9....)\x01\xcf(.{8})\xc4[\x14\x2d](.{20})", re.DOTALL)
+
+_NAME_BYTES: Final = 20
+_TRACEPARENT: Final = re.compile("00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})")
 
 # Messages are stored in blocks of up to `MESSAGES_MAX`. A node remembers at most this many unfinished blocks, to append
 # further messages to them. Each takes about 500 bytes of memory. If a block is forgotten, its group's next message
@@ -69,6 +76,7 @@ class Message(NamedTuple):
         type_url, payload: the content, as the two fields of a protobuf `Any`.
         publisher: the actor that sent it; None for a client.
         answers: the reply action: the publisher's action that receives the subscriber's result. Empty for none.
+        trace: its trace context, from `packed_trace`; empty for none.
     """
 
     place: int
@@ -77,23 +85,36 @@ class Message(NamedTuple):
     payload: bytes
     publisher: ActorAddress | None = None
     answers: str = ""
+    trace: bytes = b""
 
     @property
     def metadata(self) -> dict[str, str]:
-        """The metadata of the call that delivers the message: its operation id, by which a subscriber deduplicates."""
-        return {OPERATION_METADATA: self.name.hex()}
+        """The metadata of the call that delivers the message: its operation id and its trace context."""
+        metadata = {OPERATION_METADATA: self.name.hex()}
+        if self.trace:
+            text = self.trace.hex()
+            metadata[TRACEPARENT] = f"00-{text[:32]}-{text[32:48]}-{text[48:]}"
+        return metadata
 
     def to_plain(self) -> PlainValue:
         """Returns the message as it is stored, an element of an ORSet."""
         publisher = None if self.publisher is None else list(self.publisher)
-        return [self.place, self.name, self.type_url, self.payload, publisher, self.answers]
+        return [self.place, self.name + self.trace, self.type_url, self.payload, publisher, self.answers]
+
+
+def packed_trace(traceparent: str) -> bytes:
+    """Returns a W3C `traceparent` as it is stored with a message; empty if it is malformed."""
+    match = _TRACEPARENT.fullmatch(traceparent)
+    return b"" if match is None else bytes.fromhex("".join(match.groups()))
 
 
 def message_in(element: bytes) -> Message | None:
     """Decodes a stored message. Returns None if the bytes are not a message."""
     match decode(element):
         case (int(place), bytes(name), str(type_url), bytes(payload), publisher, str(answers)):
-            return Message(place, name, type_url, payload, address_in(publisher), answers)
+            return Message(
+                place, name[:_NAME_BYTES], type_url, payload, address_in(publisher), answers, name[_NAME_BYTES:]
+            )
     return None
 
 
@@ -103,7 +124,7 @@ def head_of(element: bytes) -> tuple[int, bytes]:
         return int.from_bytes(head[1], "big"), head[2]
     match first_items_of(element, 2):
         case [int(place), bytes(name)]:
-            return place, name
+            return place, name[:_NAME_BYTES]
     return 0, b""
 
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
-from crdtmesh.common.call_metadata import CALL_ID_METADATA, STORE_METADATA
+from crdtmesh.common.call_metadata import CALL_ID_METADATA, STORE_METADATA, TRACEPARENT
 from crdtmesh.crdts.core.values import decode, encode
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.errors import ReplicationError
@@ -27,6 +27,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallerId, CallExtra, Operations, TurnEffects
 from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels, InstanceTopic
 from crdtmesh.runtime.messaging.message_batches import MessageBatches
+from crdtmesh.runtime.messaging.message_blocks import packed_trace
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
@@ -163,10 +164,20 @@ class Publishing:
     # --- clients
 
     def send(
-        self, caller: CallerId, call_id: int, system: str, broadcast: Broadcast, operation_id: str = "", level: str = ""
+        self,
+        caller: CallerId,
+        call_id: int,
+        system: str,
+        broadcast: Broadcast,
+        operation_id: str = "",
+        level: str = "",
+        traceparent: str = "",
     ) -> None:
         """Publishes a client's message. Replies once it is sent or, if it is durable, stored at `level`."""
-        extra = CallExtra({STORE_METADATA: level}, None) if level else None
+        metadata = {STORE_METADATA: level} if level else {}
+        if traceparent and packed_trace(traceparent):
+            metadata[TRACEPARENT] = traceparent
+        extra = CallExtra(metadata, None) if metadata else None
         if (turn := self._admit(caller, call_id, system, extra)) is not None:
             turn.operation_id = operation_id
             self._run(turn, partial(self._store, turn, broadcast), is_ordered=broadcast.is_kept)

@@ -9,6 +9,7 @@ Other calls that the node makes itself, such as those of timers and schedules, a
 
 from collections.abc import Callable
 
+from crdtmesh.common.call_metadata import trace_context
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
@@ -160,7 +161,7 @@ class WorkflowRunner:
                 timeout_ms=ONE_WAY_TIMEOUT_MS,
             )
         if workflow.broadcast is not None:
-            self.publish(workflow.broadcast, turn.actor, now_ns=now_ns)
+            self.publish(workflow.broadcast, turn.actor, now_ns=now_ns, trace=trace_context(turn.metadata))
         if workflow.repeats_route:
             self._routes.repeat(turn, now_ns)
         elif workflow.route is not None:
@@ -168,14 +169,16 @@ class WorkflowRunner:
         else:
             self._replies.reply(turn, turn.type_url, turn.payload)
 
-    def publish(self, broadcast: Broadcast, source: ActorAddress, *, now_ns: int) -> None:
+    def publish(
+        self, broadcast: Broadcast, source: ActorAddress, *, now_ns: int, trace: dict[str, str] | None = None
+    ) -> None:
         """Sends a message to the subscribers of its topic. Complexity: O(subscribers).
 
         A durable message has already been stored for its consumer groups, so here it goes only to the clients that
         listen without a durable subscription.
         """
         publisher = source if source.name else None
-        extra = CallExtra({}, publisher)
+        extra = CallExtra(trace or {}, publisher)
         type_url, payload = broadcast.type_url, broadcast.payload
         for actor, own in (
             () if broadcast.is_kept else list(self._channels.subscribers(source.system, broadcast.channel))

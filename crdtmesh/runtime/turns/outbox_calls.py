@@ -17,6 +17,7 @@ from crdtmesh.common.call_metadata import (
     JOB_DUE_METADATA,
     JOB_METADATA,
     SCOPE_METADATA,
+    TRACEPARENT,
     inherited,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
@@ -58,7 +59,9 @@ class Publisher(Protocol):
     def refusal(self, system: str, broadcast: Broadcast) -> tuple[ErrorCode, str] | None:
         """Returns why a message cannot be accepted now, or None if it can."""
 
-    def calls(self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey) -> Iterable[DurableCall]:
+    def calls(
+        self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey, traceparent: str
+    ) -> Iterable[DurableCall]:
         """Returns a durable message as one outbox call per consumer group, to be stored in the shard of `state`."""
 
 
@@ -103,7 +106,8 @@ class OutboxCalls:
                 for call in calls:  # the next turn in the same batch of results may replace or cancel the call
                     self._index.changed(call.part(state)[0], is_stored=True)
             if workflow.broadcast is not None and has_message:
-                calls += self._messages.calls(workflow.broadcast, turn.actor, self.turn_name(turn), state)
+                traceparent = turn.metadata.get(TRACEPARENT, "")
+                calls += self._messages.calls(workflow.broadcast, turn.actor, self.turn_name(turn), state, traceparent)
             turn.outbox_calls = tuple(calls)
         rest = workflow._replace(effects=[effect for effect in workflow.effects if not effect.scheduled_ms])
         return rest if rest.effects or rest.broadcast or rest.route else None

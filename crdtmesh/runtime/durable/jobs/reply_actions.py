@@ -19,6 +19,7 @@ from crdtmesh.common.call_metadata import (
     JOB_ENDED_METADATA,
     JOB_ERROR_METADATA,
     JOB_METADATA,
+    trace_context,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
@@ -87,11 +88,14 @@ def unanswered(replies: tuple[ReplyTo, ...], job: Job) -> list[ReplyTo]:
     return [each for each in replies if each.generation <= job.generation and job.ending is not None]
 
 
-def answer(reply: ReplyTo, job: Job, now_ms: int) -> tuple[Operation, Part]:
-    """Returns the operation that marks a reply as answered, and its durable call in the shard of the job's record."""
+def answer(reply: ReplyTo, job: Job, now_ms: int, job_call: ScheduledCall | None = None) -> tuple[Operation, Part]:
+    """Returns the operation that marks a reply as answered, and its durable call in the shard of the job's record.
+
+    The reply continues the trace of `job_call`, if the job's call is still stored.
+    """
     assert job.ending is not None
     name = f"{reply.key}-{job.generation}"
-    call = DurableCall(now_ms, name + NO_DELAY_MARK, _call(reply, name, job.id, job.actor, job.ending))
+    call = DurableCall(now_ms, name + NO_DELAY_MARK, _call(reply, name, job.id, job.actor, job.ending, job_call))
     answered = reply._replace(generation=job.generation + 1)
     return answered.operation, call.part(EntryKey(MESH_SYSTEM, JOB_PREFIX + job.id, CALL_TYPE))
 
@@ -104,12 +108,16 @@ def answer_submission(kernel: Kernel, calls: ScheduledCalls, task: ScheduledCall
     """
     reply = requested_reply(task.metadata, task.caller)
     if reply is not None:
-        call = _call(reply, reply.key, task.metadata[JOB_METADATA], task.actor, failure)
+        call = _call(reply, reply.key, task.metadata[JOB_METADATA], task.actor, failure, task)
         calls.add(kernel.agreed_ms, call, wall_ms=kernel.wall_ms, now_ms=kernel.agreed_ms)
 
 
-def _call(reply: ReplyTo, operation_id: str, job: str, worker: ActorAddress, ending: Ending) -> PlainValue:
+def _call(
+    reply: ReplyTo, operation_id: str, job: str, worker: ActorAddress, ending: Ending, cause: ScheduledCall | None
+) -> PlainValue:
     metadata = {OPERATION_METADATA: operation_id, JOB_ENDED_METADATA: job}
+    if cause is not None:
+        metadata.update(trace_context(cause.metadata))
     if isinstance(ending, CallFailure):
         failure = for_caller(ending)
         metadata[FAILURE_METADATA] = reason_of(ending)

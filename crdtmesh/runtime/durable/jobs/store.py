@@ -268,7 +268,7 @@ class JobStore:
         answers: list[Part] = []
         if waiting := unanswered(record.replies, job):
             # Several copies of a large result may not fit into one event, so `tidy` answers the other submissions.
-            answered, answer = reply_actions.answer(waiting[0], job, self._kernel.agreed_ms)
+            answered, answer = reply_actions.answer(waiting[0], job, self._kernel.agreed_ms, self.call_of(job))
             operations.append(answered)
             answers.append(answer)
         key, call = records.key_of(job.id), self.call_of(job)

@@ -36,6 +36,7 @@ from crdtmesh.runtime.messaging.message_blocks import (
     group_of,
     head_of,
     message_key,
+    packed_trace,
     time_ms,
 )
 from crdtmesh.runtime.registry.instances import Instances
@@ -114,21 +115,26 @@ class DurableMessages:
         backlogs = [self._backlogs[group] for group in groups if group in self._backlogs]
         return size_refusal(size_bytes, len(groups)) or self.limits.refusal(backlogs, size_bytes)
 
-    def calls(self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey) -> Iterator[DurableCall]:
+    def calls(
+        self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey, traceparent: str
+    ) -> Iterator[DurableCall]:
         """Yields a durable message as outbox calls, one for each consumer group of its topic.
 
         Args:
             source: the publisher. Its name is empty if the publisher is a client.
             turn: the prefix of the names of all outbox calls of the turn.
             state: the entry in whose shard the calls are stored.
+            traceparent: the publisher's trace context; empty for none.
         """
         shard, now_ms = self._replica.shard_of(state), self._kernel.agreed_ms
         publisher = source if source.name else None
         _, _, type_url, payload, _, answers = broadcast
+        # Version 0.4.0 would take the trace for a part of the operation id, and so miss duplicates.
+        trace = packed_trace(traceparent) if traceparent and self._kernel.gate_0_5.is_open else b""
         for group in self._channels.groups(source.system, broadcast.channel, broadcast.action):
             name = call_name(turn, -1, group.actor, group.action, payload)
             place = self._blocks.next_place(wall_ms=now_ms)
-            message = Message(place, bytes.fromhex(name.replace("-", "")), type_url, payload, publisher, answers)
+            message = Message(place, bytes.fromhex(name.replace("-", "")), type_url, payload, publisher, answers, trace)
             yield DurableCall(0, name, [self._blocks.block(group, message, shard).key, message.to_plain()])
 
     # --- changes

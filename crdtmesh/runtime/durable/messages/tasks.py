@@ -12,7 +12,7 @@ def task_of(group: Group, block: EntryKey, element: bytes) -> ScheduledCall | No
     message = message_in(element)
     if message is None:
         return None
-    _, name, type_url, payload, publisher, answers = message
+    _, name, type_url, payload, publisher, answers, _ = message
     about = CallDetails(CallKind.MESSAGE, notes={ANSWERS: answers} if answers else {})
     removal = block, [Operation("remove", (message.to_plain(),))]
     key = message_key(block, name)

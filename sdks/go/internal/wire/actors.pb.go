@@ -3353,7 +3353,9 @@ type PublishRequest struct {
 	// An idempotency key for a durable message: stateful subscribers handle it once, however often it is published.
 	OperationId string `protobuf:"bytes,5,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
 	// The consistency level at which a durable message is stored before the response, such as "majority"; empty for "local".
-	Write         string `protobuf:"bytes,6,opt,name=write,proto3" json:"write,omitempty"`
+	Write string `protobuf:"bytes,6,opt,name=write,proto3" json:"write,omitempty"`
+	// The W3C trace context, which subscribing actors get in their metadata.
+	Traceparent   string `protobuf:"bytes,7,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3426,6 +3428,13 @@ func (x *PublishRequest) GetOperationId() string {
 func (x *PublishRequest) GetWrite() string {
 	if x != nil {
 		return x.Write
+	}
+	return ""
+}
+
+func (x *PublishRequest) GetTraceparent() string {
+	if x != nil {
+		return x.Traceparent
 	}
 	return ""
 }
@@ -4598,14 +4607,15 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x06caller\x18\x03 \x01(\tR\x06caller\x12\x16\n" +
 	"\x06action\x18\x04 \x01(\tR\x06action\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12*\n" +
-	"\x05value\x18\x06 \x01(\v2\x14.google.protobuf.AnyR\x05value\"\xb7\x01\n" +
+	"\x05value\x18\x06 \x01(\v2\x14.google.protobuf.AnyR\x05value\"\xd9\x01\n" +
 	"\x0ePublishRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12*\n" +
 	"\x05value\x18\x03 \x01(\v2\x14.google.protobuf.AnyR\x05value\x12\x12\n" +
 	"\x04keep\x18\x04 \x01(\bR\x04keep\x12!\n" +
 	"\foperation_id\x18\x05 \x01(\tR\voperationId\x12\x14\n" +
-	"\x05write\x18\x06 \x01(\tR\x05write\"'\n" +
+	"\x05write\x18\x06 \x01(\tR\x05write\x12 \n" +
+	"\vtraceparent\x18\a \x01(\tR\vtraceparent\"'\n" +
 	"\x0fPublishResponse\x12\x14\n" +
 	"\x05write\x18\x01 \x01(\tR\x05write\"\xc7\x02\n" +
 	"\fConsumeBatch\x12\x16\n" +

@@ -628,20 +628,22 @@ class HistoryEvent(_message.Message):
     def __init__(self, place: _Optional[int] = ..., at_ms: _Optional[int] = ..., caller: _Optional[str] = ..., action: _Optional[str] = ..., name: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ...) -> None: ...
 
 class PublishRequest(_message.Message):
-    __slots__ = ("system", "topic", "value", "keep", "operation_id", "write")
+    __slots__ = ("system", "topic", "value", "keep", "operation_id", "write", "traceparent")
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     KEEP_FIELD_NUMBER: _ClassVar[int]
     OPERATION_ID_FIELD_NUMBER: _ClassVar[int]
     WRITE_FIELD_NUMBER: _ClassVar[int]
+    TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
     system: str
     topic: str
     value: _any_pb2.Any
     keep: bool
     operation_id: str
     write: str
-    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., keep: _Optional[bool] = ..., operation_id: _Optional[str] = ..., write: _Optional[str] = ...) -> None: ...
+    traceparent: str
+    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., keep: _Optional[bool] = ..., operation_id: _Optional[str] = ..., write: _Optional[str] = ..., traceparent: _Optional[str] = ...) -> None: ...
 
 class PublishResponse(_message.Message):
     __slots__ = ("write",)
