@@ -50,9 +50,12 @@ def current_folder() -> str:
 
 
 def _python() -> str:
-    """Returns the interpreter. If a server such as uWSGI embeds Python, `sys.executable` is that server."""
+    """Returns the interpreter of this program's environment.
+
+    Under uWSGI, `sys.executable` is the server, or an interpreter that does not know the virtual environment.
+    """
     executable = sys.executable or ""
-    if Path(executable).name.lower().startswith("python"):
+    if Path(executable).name.lower().startswith("python") and Path(executable).is_relative_to(sys.prefix):
         return executable
     names = (f"python3.{sys.version_info.minor}", "python3", "python")
     installed = (os.path.join(sys.prefix, "bin", name) for name in names)

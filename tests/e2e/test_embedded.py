@@ -22,6 +22,7 @@ import pytest_asyncio
 import crdtmesh
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.embedding.mesh import Embedded
+from crdtmesh.embedding.program import Program
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.node.data.users_socket import read_hello, users_socket_of
 from crdtmesh.persistence.store_files import DATABASE_NAME
@@ -379,6 +380,12 @@ class Prices:
     def milk(self, ctx):
         return {price}
 """
+
+
+@pytest.mark.parametrize("executable", ["", "/usr/bin/uwsgi-core", "/elsewhere/bin/python3"])
+def test_node_gets_the_interpreter_of_the_programs_environment(executable: str, monkeypatch) -> None:
+    monkeypatch.setattr(sys, "executable", executable)
+    assert Path(Program.current().python).match(f"{sys.prefix}/bin/python*")
 
 
 def write_release(folder: Path, price: str) -> Path:

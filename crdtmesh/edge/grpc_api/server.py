@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import inspect
 import os
 import socket
 from collections.abc import Callable, Sequence
@@ -19,6 +18,7 @@ from typing import Any, Final, Protocol
 import grpc
 from google.protobuf import descriptor_pool
 from google.protobuf.descriptor_pool import DescriptorPool
+from grpc.aio._server import server as original_server
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection, reflection_pb2, reflection_pb2_grpc
 
@@ -232,8 +232,8 @@ class GrpcServer:
         open_states: OpenStates | None = None,
         queue_stats: QueueStats | None = None,
     ) -> None:
-        # `opentelemetry-instrument` wraps this function to add an interceptor that breaks streaming coroutines.
-        self._server = inspect.unwrap(grpc.aio.server)(options=_OPTIONS)
+        # `opentelemetry-instrument` replaces `grpc.aio.server`, to add an interceptor that breaks streaming coroutines.
+        self._server = original_server(options=_OPTIONS)
         self._health = _Health()
         self._services = services
         self._access = access

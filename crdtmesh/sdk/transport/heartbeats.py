@@ -9,6 +9,8 @@ from typing import Any, Final
 
 import grpc.aio
 
+from crdtmesh.sdk.transport.grpc_timeouts import grpc_timeout
+
 INTERVAL_S: Final = 5.0
 """Half of the silence after which a node pings."""
 
@@ -25,5 +27,5 @@ def start_heartbeats(channel: Any) -> None:
 def _send(reference: weakref.ref[Any]) -> None:
     channel = reference()
     if channel is not None and channel.get_state() is grpc.ChannelConnectivity.READY:
-        channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=_TIMEOUT_S)
+        channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=grpc_timeout(channel, _TIMEOUT_S))
         start_heartbeats(channel)

@@ -47,6 +47,12 @@ async def test_next_call_is_awaited_once_and_not_for_each_method(server: GrpcSer
     assert len(asyncio.all_tasks()) < len(methods)
 
 
+async def test_server_bypasses_the_hook_of_automatic_instrumentation(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(grpc.aio, "server", hook := Mock())
+    GrpcServer([], on_rejected=lambda *_: None, access=Access("home"))
+    hook.assert_not_called()
+
+
 class Slow(state_pb2_grpc.StateServicer):
     """Responds once `may_answer` is set."""
 
