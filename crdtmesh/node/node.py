@@ -37,6 +37,7 @@ from crdtmesh.links.manager import LinkManager
 from crdtmesh.links.options import LinkIdentity, LinkOptions
 from crdtmesh.node import phases, views
 from crdtmesh.node.actors.announcer import Announcer, log_refusal
+from crdtmesh.node.actors.first_state import FirstState
 from crdtmesh.node.actors.host_process import HostProcess
 from crdtmesh.node.actors.own_actors import OwnActors
 from crdtmesh.node.background import start_task
@@ -431,13 +432,20 @@ class Node:
         self._engine.wake()
         own_rights.started()
         self._stranded.start()
+        await self._start_actors()
+        self._versions.finish_start()
+        logs.event(_LOG, logging.INFO, "node.ready", node=config.name, cluster=config.cluster)
+
+    async def _start_actors(self) -> None:
+        """Waits for the node's own actors to register, and for its first state."""
         # Stop the actors before the endpoint that they reply through.
         self._closing.push_async_callback(self._actors.stop)
+        self._first_state.update()
+        self._closing.callback(start_task(self._first_state.run(), name="first state").cancel)
         self._actors.release(self._engine)
         await self._actors.arrive(self._engine, is_stopping=self._stop_requested.is_set)
         await self._bootstrapper.wait_for_state(is_stopping=self._stop_requested.is_set)
-        self._versions.finish_start()
-        logs.event(_LOG, logging.INFO, "node.ready", node=config.name, cluster=config.cluster)
+        self._first_state.update()
 
     def _prepare_voting(self, replica: Replica) -> None:
         config, storage = self.config, self._storage
@@ -460,6 +468,7 @@ class Node:
             needs_peers=config.expected_nodes > 1 or not config.votes,
         )
         self._closing.callback(self._bootstrapper.close)
+        self._first_state = FirstState(self._engine, self._bootstrapper, storage.files, is_empty=not replica.systems())
         self._removals = Removals(self._engine, self._voters, wall_ms=wall_clock_ms)
         self._closing.callback(self._removals.close)
         rank = rank_of(votes=config.votes, is_preferred=config.voter_preferred)

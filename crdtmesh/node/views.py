@@ -36,6 +36,9 @@ EXPLAIN_TIMEOUT_NS: Final = 5_000_000_000
 # Share of the file descriptor limit at which `status` warns. At the limit, `status` could no longer connect.
 DESCRIPTORS_SHARE_MAX: Final = 0.9
 
+# One outage fails the init actions of many actors, and a few of them show its cause.
+_FAILED_INITS_SHOWN_MAX: Final = 5
+
 # The most warnings about unreadable work. `crdtmesh calls` shows the rest.
 UNREADABLE_SHOWN_MAX: Final = 5
 
@@ -166,6 +169,7 @@ def warnings_of(
     for case in engine.runtime.diverged_calls():
         target = f"{case.actor} {case.action}"
         yield Condition.WRITE_DIVERGED.says(caller=str(case.caller), target=target, cases=case.cases)
+    yield from _init_warnings(engine, bootstrapper)
     yield from security.warnings()
     yield from membership.warnings(voters.everyone(), linked={link.peer for link in manager.links()})
     for name, trouble in manager.troubles().items():
@@ -186,6 +190,14 @@ def warnings_of(
         yield Condition.STATE_AWAITED.says()
     if bootstrapper.values_yielded:
         yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_yielded)
+
+
+def _init_warnings(engine: Engine, bootstrapper: Bootstrapper) -> Iterator[str]:
+    for failure in engine.runtime.failed_inits()[:_FAILED_INITS_SHOWN_MAX]:
+        condition = Condition.INIT_NOT_RETRIED if failure.is_final else Condition.INIT_FAILED
+        yield condition.says(actor=str(failure.actor), reason=failure.message)
+    if (actors := engine.runtime.actors_awaiting_state()) and bootstrapper.is_joining:
+        yield Condition.ACTORS_AWAIT_STATE.says(actors=", ".join(map(str, actors)))
 
 
 def overload_warnings(stats: QueueStats, *, now_ns: int) -> Iterator[str]:

@@ -27,6 +27,9 @@ POOL: Final = "pool.json"
 POOL_RESTORED: Final = "pool_restored.json"
 """In a store that has replaced its whole pool, until its first start: the nodes whose stores it has replaced."""
 
+AWAITS_STATE: Final = "awaits_state"
+"""Exists while a new member of a cluster has not received its first state. It is not part of a backup."""
+
 ANNOUNCED: Final = "announced_records"
 """Exists only as a row: records of the ledger of folds that peers have shown before their entries arrived."""
 

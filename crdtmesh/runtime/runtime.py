@@ -56,7 +56,9 @@ from crdtmesh.runtime.registry.start_window import StartWindow
 from crdtmesh.runtime.registry.unreadable_work import Unreadable
 from crdtmesh.runtime.routing.peer_codec import Calls, Malformed, decode
 from crdtmesh.runtime.routing.peers import reply_messages
+from crdtmesh.runtime.routing.state_wait import StateWait
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE, RECORD_TYPE
+from crdtmesh.runtime.turns.failed_inits import FailedInit
 from crdtmesh.runtime.turns.open_calls import OpenCall, open_calls
 from crdtmesh.runtime.turns.results import Cause, cause_of
 from crdtmesh.runtime.turns.state_access import StateEncoder
@@ -193,6 +195,19 @@ class Runtime:
     def pending_work(self) -> Iterator[ScheduledCall]:
         """Yields the queued work of the mesh; see `CallList.pending`."""
         return self._scheduler.list.pending()
+
+    def await_state(self, wait: StateWait) -> None:
+        """Sets which actors this node does not activate by itself, because it lacks its cluster's state."""
+        if not self._router.is_draining:
+            self._lifecycle.await_state(wait, now_ns=self._kernel.now_ns)
+
+    def actors_awaiting_state(self) -> list[ActorAddress]:
+        """Returns the declared actors that `await_state` holds back."""
+        return list(self._lifecycle.held_back)
+
+    def failed_inits(self) -> list[FailedInit]:
+        """Returns the active actors whose init action has failed, with one instance for each template."""
+        return self._turns.failed_inits.examples()
 
     def diverged_calls(self) -> list[Diverged]:
         """Returns the recent nested writes that a retry has made again with another argument."""

@@ -224,6 +224,19 @@ class Bootstrapper:
             self._lacks_state = not self._bootstrap.has_state_of(self._members)
         return self._lacks_state
 
+    @property
+    def is_searching(self) -> bool:
+        """Whether this node is new, and its time to search for peers has not passed."""
+        return self.status.is_new and self._searched_s < self._search_s
+
+    @property
+    def is_joining(self) -> bool:
+        """Whether this node knows that it belongs to an existing mesh, and has not caught up with a member of it."""
+        if self._bootstrap.is_sole_voter and not self._invitation.by:
+            return False
+        members = self._members | {peer for peer, theirs in self._linked.items() if not theirs.is_new}
+        return bool(self._invitation.by or members or self._voters) and not self._bootstrap.has_state_of(members)
+
     async def wait_for_state(self, *, is_stopping: Callable[[], bool]) -> None:
         """Waits until `awaits_state` is false or the node is stopping."""
         while self.awaits_state and not is_stopping():  # noqa: ASYNC110 - no event signals arriving state

@@ -163,6 +163,15 @@ class Condition(Enum):
         "attempt, so both writes were applied (cases: {cases}). If only a timestamp or a random id differed, correct "
         "the state, and name the call with ctx.actor(..., operation_id=...). Shown for a week, or until a restart",
     )
+    INIT_FAILED = _Row("the init action of {actor:.200} failed, and is retried before a later call: {reason:.300}")
+    INIT_NOT_RETRIED = _Row(
+        "the init action of {actor:.200} failed, and is not retried because the state has changed since: "
+        "{reason:.300}; crdtmesh actors stop makes the next call run it",
+    )
+    ACTORS_AWAIT_STATE = _Row(
+        "this node is new, so the init actions and timers of {actors:.200} wait for its cluster's state; connect it to "
+        "another node",
+    )
     ACTORS_NOT_RUNNING = _Row(
         "the application {actors:.200} is not running, so this node is not ready: {reason:.500}",
     )

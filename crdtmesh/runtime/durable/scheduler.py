@@ -509,6 +509,8 @@ class Scheduler:
         if definition is not None and action not in dict(definition.timers):
             self._timers.activated(definition, now_ns=self._kernel.now_ns)  # the actor was redeclared with other timers
             return
+        if definition is not None and self._router.awaits_state(definition):
+            return
         extra = CallExtra({}, actor)
         number = self._workflows.call(actor, action, NOOP_URL, b"", extra, now_ns=self._kernel.now_ns)
         self._timer_calls.setdefault(actor, {})[action] = number

@@ -250,6 +250,7 @@ class Activation:
         is_provisional: its actor's record, timers and subscriptions wait for a call. Either the instance does not exist
             yet, or the activation only serves to truncate a history.
         needs_init: its init action is postponed until a call is accepted.
+        has_changed_state: one of its turns has changed the state, so a failed init action is not retried.
         deferred_init: the changes of its init action, while they wait for a successful call (`turns.first_calls`).
         resolves: the actor has a `resolve` action, which receives the values that lost to a concurrent write.
         runs_concurrently: its turns run concurrently (`Turns.dispatch_concurrent`).
@@ -278,6 +279,7 @@ class Activation:
         "deferred_init",
         "definition",
         "embedded_calls",
+        "has_changed_state",
         "host",
         "in_flight",
         "is_blocked",
@@ -329,6 +331,7 @@ class Activation:
         self.paces: ActionPaces | None = None
         self.is_provisional = False
         self.needs_init = False
+        self.has_changed_state = False
         self.deferred_init: Operations | None = None
         self.write_level = definition.write_level or (MAJORITY if definition.state is StateKind.OPAQUE else None)
         self.unconfirmed: EventRun | None = None

@@ -23,6 +23,7 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
+from crdtmesh.runtime.routing.state_wait import StateWait, must_wait
 from crdtmesh.runtime.state.opaque_state import NO_STATE
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
@@ -52,6 +53,8 @@ class Lifecycle:
         activations: the active actors, by address.
         by_key: the activations that have a stored state, by entry key.
         evicted_count: number of activations that were evicted before their idle timeout.
+        state_wait: which actors this node must not activate by itself yet.
+        held_back: the declared actors that this applies to.
     """
 
     def __init__(
@@ -78,6 +81,8 @@ class Lifecycle:
         self.activations: dict[ActorAddress, Activation] = {}
         self.by_key = turns.state_access.activations
         self.evicted_count = 0
+        self.state_wait = StateWait.NONE
+        self.held_back: dict[ActorAddress, None] = {}
 
     # --- begin
 
@@ -142,6 +147,8 @@ class Lifecycle:
         """
         address = definition.address
         if (activation := host.activations.get(address)) is not None:
+            if activation.is_idle and self._turns.failed_inits.is_due(activation, now_ns):
+                self._turns.failed_inits.begin_retry(activation, now_ns)
             if activation.needs_init:
                 self._initialize(activation, now_ns)
             return activation
@@ -192,6 +199,9 @@ class Lifecycle:
     def activate_eagerly(self, definition: ActorDefinition, *, now_ns: int) -> None:
         """Activates an actor that is declared to start at registration (`is_eager`), if this node should run it."""
         address = definition.address
+        if must_wait(definition, self.state_wait):
+            self.held_back[address] = None
+            return
         is_wanted = definition.is_eager and definition.is_stateful and not definition.has_instances
         if not is_wanted or address in self.activations:
             return
@@ -201,6 +211,14 @@ class Lifecycle:
         host = self._hosts.choose(address)
         if is_ours and host is not None:
             self.activate(host.definition(address), host, now_ns=now_ns)
+
+    def await_state(self, wait: StateWait, *, now_ns: int) -> None:
+        """Sets which actors wait for the node's first state, and activates the eager actors that no longer do."""
+        self.state_wait = wait
+        held_back, self.held_back = self.held_back, {}
+        for address in held_back:
+            if (definition := self._hosts.definition(address)) is not None:
+                self.activate_eagerly(definition, now_ns=now_ns)
 
     def activate_to_fold(self, address: ActorAddress, now_ns: int) -> None:
         """Activates a passivated actor if its host must compute a base snapshot before its history is truncated."""
@@ -399,6 +417,7 @@ class Lifecycle:
         address, host = activation.definition.address, activation.host
         if activation.is_provisional:
             self._end_provisional(activation)
+        self._turns.failed_inits.discard(activation)
         activation.mailbox.clear()
         activation.in_flight.clear()
         self._turns.close_view(activation)

@@ -44,6 +44,7 @@ from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls, store_refusal_code
 from crdtmesh.runtime.routing.remote_calls import RemoteCalls
 from crdtmesh.runtime.routing.state_edits import for_hosts
+from crdtmesh.runtime.routing.state_wait import must_wait
 from crdtmesh.runtime.routing.targets import TargetSelector, may_wait
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED, Unplaced
 from crdtmesh.runtime.routing.validation import TERMS, Validator, terms_problem
@@ -369,6 +370,11 @@ class Router:
         is_draining = activation is not None and activation.phase is Phase.DRAINING
         if not is_draining and not self.validator.decide_kind(turn, definition):
             return
+        if activation is None and self.awaits_state(definition) and _is_peers_task(turn):
+            if not self._unplaced.wait(turn, now_ns):
+                message = f"node {self._placement.node} has not received its cluster's state yet"
+                self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
+            return
         if activation is None:
             activation = self._lifecycle.activate(definition, host, now_ns=now_ns, is_lazy=True)
         if activation is None:
@@ -446,6 +452,11 @@ class Router:
         if not checks_action or not self.validator.refuses_action(turn, () if is_job else READ_ACTIONS):
             self._kernel.delegate(Need.SUBMIT if is_job else Need.LATER, turn, now_ns)
 
+    def awaits_state(self, definition: ActorDefinition) -> bool:
+        """Whether an actor is not active, and only a client may activate it before this node has its first state."""
+        lifecycle = self._lifecycle
+        return must_wait(definition, lifecycle.state_wait) and definition.address not in lifecycle.activations
+
     def owns(self, address: ActorAddress) -> bool:
         """Whether this node has a host for an actor, and rendezvous hashing picks this node to run it."""
         return self._hosts.has_host(address) and self._placement.owns(address, self._remote_offers.nodes(address))
@@ -520,6 +531,10 @@ class Router:
     def next_retry_ns(self) -> int | None:
         """Returns when `retry` should be called; None if no call is waiting to be routed."""
         return self._unplaced.next_ns()
+
+
+def _is_peers_task(turn: Turn) -> bool:
+    return turn.origin is Origin.TASK and turn.caller is not None and turn.caller.peer is not None
 
 
 def _is_refusal_silent(turn: Turn) -> bool:

@@ -54,6 +54,7 @@ from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
 from crdtmesh.runtime.turns.backlogs import Backlogs
 from crdtmesh.runtime.turns.built_in_turns import has_stored_state, is_outdated
 from crdtmesh.runtime.turns.deadlines import Deadlines
+from crdtmesh.runtime.turns.failed_inits import FailedInits
 from crdtmesh.runtime.turns.first_calls import FirstCalls
 from crdtmesh.runtime.turns.host_copies import bring_up_to_date
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
@@ -110,6 +111,7 @@ class Turns:
         self._live = live
         self.results = Results(kernel, replies, outbox)
         self.backlogs = Backlogs(kernel, replies)
+        self.failed_inits = FailedInits()
         self.first_calls = FirstCalls(kernel, instances, self.results)
         self.state_access = StateAccess(kernel, replies, self.results, encode_state)
         # For each kind of turn, the function that starts or ends the first turn of a mailbox. It returns False if the
@@ -134,6 +136,8 @@ class Turns:
         mailbox = activation.mailbox
         is_plain = turn.kind is TurnKind.HANDLER and not (turn.operation_id or turn.is_one_way or turn.is_existing_only)
         is_starting = activation.needs_init or activation.deferred_init is not None
+        if self.failed_inits.retries and self.failed_inits.is_due(activation, now_ns):
+            is_starting = True
         is_special = activation.resolves or activation.runs_concurrently or is_starting
         is_late = turn.deadline_ns <= now_ns  # it is routed again after a stall, and `pump` fails it
         if mailbox or not is_plain or is_special or is_late or not self._has_capacity(activation, now_ns):
@@ -167,6 +171,11 @@ class Turns:
                 activation.deferred_init = None
                 activation.needs_init = True
                 activation.forget_copy()
+                continue
+            elif self.failed_inits.retries and self.failed_inits.is_due(activation, now_ns) and _follows_init(turn):
+                if in_flight:  # those turns may still change the state
+                    break
+                self.failed_inits.begin_retry(activation, now_ns)
                 continue
             elif activation.needs_init and _follows_init(turn):
                 activation.needs_init = False
@@ -282,6 +291,7 @@ class Turns:
         if activation.in_flight or activation.claim.needs_reload:
             return False
         assert turn.update is not None
+        activation.has_changed_state |= not turn.update.is_read_only
         self.state_access.apply(turn, turn.update, activation, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
         self.queue_fold(activation, now_ns)
         return True

@@ -25,7 +25,7 @@ class FirstCalls:
     def defer(self, activation: Activation, turn: Turn, changes: Operations) -> bool:
         """Defers the changes of an init action if its instance does not exist. Returns False for any other result."""
         view = activation.view
-        if not changes or not _is_init(activation, turn) or view is None or view.is_detached:
+        if not changes or not is_init(activation, turn) or view is None or view.is_detached:
             return False
         if activation.state is StateKind.MERGED and not activation.host.keeps_state:
             return False  # the host needs the CRDT's new value, which only the write computes
@@ -64,7 +64,7 @@ class FirstCalls:
         Returns True in that case.
         """
         is_success = turn.kind is TurnKind.HANDLER and turn.failure is None
-        if not (is_success or (turn.has_written and _is_init(activation, turn))):
+        if not (is_success or (turn.has_written and is_init(activation, turn))):
             return False
         self._kernel.delegate(Need.CREATE, activation, now_ns)
         return True
@@ -75,5 +75,6 @@ class FirstCalls:
             self._instances.subscribing[activation] = turn
 
 
-def _is_init(activation: Activation, turn: Turn) -> bool:
+def is_init(activation: Activation, turn: Turn) -> bool:
+    """Returns whether a turn is the node's own call of the activation's init action."""
     return turn.kind is TurnKind.OWN and turn.action == activation.definition.init_action

@@ -25,6 +25,7 @@ from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.turns import replays
 from crdtmesh.runtime.turns.built_in_turns import is_outdated
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
+from crdtmesh.runtime.turns.first_calls import is_init
 from crdtmesh.runtime.turns.replies import Replies
 
 # Hosts get timeouts in whole milliseconds, so a host's deadline may be this much earlier than the node's.
@@ -51,6 +52,7 @@ class Responses:
         self._replies = replies
         self._turns = turns
         self._results = turns.results
+        self._failed_inits = turns.failed_inits
         self._first_calls = turns.first_calls
         self._rights = turns.results.rights
         self._state_access = turns.state_access
@@ -171,6 +173,8 @@ class Responses:
                 self._rights.held[activation].failures.append((number, text, reported))
                 continue
             code, message = self._classify(host, turn, reported, text[:HANDLER_MESSAGE_CHARS_MAX])
+            if is_init(activation, turn):
+                self._failed_inits.add(activation, turn, message, now_ns)
             is_expired = turn.deadline_ns <= now_ns + _ROUNDED_NS
             if activation.late_answers and code == ErrorCode.HANDLER_ERROR and not (is_expired or turn.operation_id):
                 # Earlier results wait for a majority, and may still be refused. The error message could reveal their
@@ -221,6 +225,8 @@ class Responses:
         else:
             in_flight.remove(turn)
         activation.host.turn_count -= 1
+        if self._failed_inits.retries and has_run and turn.failure is None and is_init(activation, turn):
+            self._failed_inits.discard(activation)
         if turn.sent_ns and has_run and (starts := activation.host.starts) is not None:
             starts.latencies.record(turn.handler, 1, self._kernel.now_ns - turn.sent_ns)
             starts.slowest_ns = max(starts.slowest_ns, self._kernel.now_ns - turn.queued_ns)

@@ -151,6 +151,8 @@ class Results:
             code, message = refusal(error)
             self.refuse(activation, turn, code, message)
             return False
+        if operations:
+            activation.has_changed_state = True
         if result.event is not None:
             turn.has_written = True
             turn.run = result.event
@@ -245,10 +247,10 @@ class Results:
             self._void_later(activation)
             return False
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self.refuse(activation, turn, code, message)
+            self.refuse(activation, turn, *refusal(error))
             return False
         turn.has_written = True
+        activation.has_changed_state |= bool(emitted) or (after != before and not is_rewrite)
         if activation.archive is not None:
             check_retention(self._kernel, activation)
         return True
@@ -335,7 +337,9 @@ class Results:
                 self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
                 return False
         if changes.state is not None:
-            activation.memory = activation.memory.followed_by(changes.state)
+            before = activation.memory
+            activation.memory = before.followed_by(changes.state)
+            activation.has_changed_state |= activation.memory != before
         return True
 
     def show(

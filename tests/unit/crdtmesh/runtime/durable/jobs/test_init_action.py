@@ -72,3 +72,13 @@ def test_init_runs_on_the_node_of_the_job_wherever_calls_are_routed(name):
     cluster.finish(name, b"result")
     cluster.run(1_000)
     assert (2, {b"result"}) == (sum(cluster.started()), cluster.outcomes())
+
+
+def test_failed_init_is_retried_before_a_later_job():
+    node, host = node_with_host(actions=ACTIONS)
+    submit(node)
+    host.answer([], [(host.take()[0].number, "no database", ErrorCode.HANDLER_ERROR)])
+    finish(host, host.take()[0].number)
+    node.advance(2_000)
+    submit(node, "j2")
+    assert ["init"] == actions(host)

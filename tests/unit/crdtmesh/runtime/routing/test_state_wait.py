@@ -1,0 +1,46 @@
+"""A node that lacks its cluster's state does not activate CRDT actors by itself."""
+
+from crdtmesh.runtime.routing.state_wait import StateWait
+from tests.unit.crdtmesh.runtime.mesh import LIST, STOCK, TYPE_URL, Host, Node, definition
+
+TIMED = {"is_eager": True, "timers": (("echo", 30_000),)}
+WITH_INIT = definition(STOCK, "PNCounter", actions=frozenset({"init", "echo"}), **TIMED)
+
+
+def waiting_node(wait: StateWait) -> Node:
+    node = Node()
+    node.enlist("a")
+    node.runtime.await_state(wait)
+    return node
+
+
+def run_turns(host: Host) -> list[str]:
+    turns = host.take()
+    host.answer([(turn.number, TYPE_URL, b"", ()) for turn in turns], [])
+    return [turn.action for turn in turns]
+
+
+def test_actor_with_init_waits_longer_than_an_actor_without() -> None:
+    node = waiting_node(StateWait.ALL)
+    host = node.connect(WITH_INIT, definition(LIST, "ORSet", **TIMED))
+    node.advance(30_000)
+    assert [] == run_turns(host)
+
+    node.runtime.at(node.now_ns, node.wall_ms).await_state(StateWait.WITH_INIT)
+    node.advance(30_000)
+    assert ["echo"] == run_turns(host)
+    assert [STOCK] == node.runtime.actors_awaiting_state()
+
+    node.runtime.at(node.now_ns, node.wall_ms).await_state(StateWait.NONE)
+    node.flush()
+    assert ["init"] == run_turns(host)
+
+
+def test_client_activates_a_waiting_actor_but_its_timer_does_not() -> None:
+    node = waiting_node(StateWait.WITH_INIT)
+    host = node.connect(WITH_INIT)
+    node.call(STOCK, "echo")
+    assert ["init", "echo"] == run_turns(host)
+    for _ in range(4):
+        node.advance(15_000)
+    assert [] == run_turns(host)
