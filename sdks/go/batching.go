@@ -28,7 +28,7 @@ const (
 
 // restFields lists the methods that are batched, each with the fields of its request that vary between calls for one key.
 var restFields = map[string][]protowire.Number{
-	"crdtmesh.v1.State/Get":           {4},    // after
+	"crdtmesh.v1.State/Get":           {4, 6}, // after, parts
 	"crdtmesh.v1.State/Update":        {2, 6}, // mutations, operation_id
 	"crdtmesh.v1.State/Delete":        {},
 	"crdtmesh.v1.State/CompareAndSet": {2, 3, 5}, // expected, value, operation_id

@@ -3,6 +3,7 @@ package crdtmesh
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"example.com/crdtmesh/internal/wire"
@@ -134,10 +135,56 @@ func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method s
 // Get reads the entry, and returns nil if it does not exist. Without [AtMajority], the type may be "" if the key has
 // only one type.
 func (k Key) Get(ctx context.Context, typeName string, options ...StateOption) (*Entry, error) {
+	value, err := k.fetch(ctx, typeName, nil, options)
+	if value == nil {
+		return nil, err
+	}
+	return entryOf(value), nil
+}
+
+// Lookup reads one key of a map, or one top-level key of a JSON document, without fetching the other keys. The value
+// is like that of an [Entry].
+func (k Key) Lookup(ctx context.Context, typeName, key string, options ...StateOption) (value any, found bool, err error) {
+	wanted, err := toData(key, 0)
+	if err != nil {
+		return nil, false, notApplied("invalid_operation", "key: %v", err)
+	}
+	read, err := k.fetch(ctx, typeName, []*wire.Data{wanted}, options)
+	if read == nil {
+		return nil, false, err
+	}
+	if read.GetData().GetMap() == nil {
+		return nil, false, notApplied("invalid_request", "expected a map or a document, got a %s", read.GetType())
+	}
+	data, found := read.GetData().GetMap().GetEntries()[key]
+	return fromData(data), found, nil
+}
+
+// Contains reports whether a set has an element, or a map has a key, without fetching the others.
+func (k Key) Contains(ctx context.Context, typeName string, element any, options ...StateOption) (bool, error) {
+	wanted, err := toData(element, 0)
+	if err != nil {
+		return false, notApplied("invalid_operation", "element: %v", err)
+	}
+	read, err := k.fetch(ctx, typeName, []*wire.Data{wanted}, options)
+	if read == nil {
+		return false, err
+	}
+	if key, isText := fromData(wanted).(string); isText && read.GetData().GetMap() != nil {
+		_, found := read.GetData().GetMap().GetEntries()[key]
+		return found, nil
+	}
+	name := identity(wanted)
+	isWanted := func(item *wire.Data) bool { return identity(item) == name }
+	return slices.ContainsFunc(read.GetData().GetList().GetItems(), isWanted), nil
+}
+
+// fetch returns the value, or nil if the entry does not exist. If parts are named, only an older node sends the others.
+func (k Key) fetch(ctx context.Context, typeName string, parts []*wire.Data, options []StateOption) (*wire.Value, error) {
 	chosen := termsOf(options)
 	before := chosen.session.tokens(k.system)
 	found, err := ask[wire.GetStateRequest, wire.GetStateResponse](ctx, k.mesh, "crdtmesh.v1.State/Get", &wire.GetStateRequest{
-		Key: k.of(typeName), Level: chosen.level, After: before, WithoutToken: chosen.session == nil,
+		Key: k.of(typeName), Level: chosen.level, After: before, Parts: parts, WithoutToken: chosen.session == nil,
 	})
 	if err != nil {
 		return nil, err
@@ -146,7 +193,7 @@ func (k Key) Get(ctx context.Context, typeName string, options ...StateOption) (
 	if !found.GetFound() {
 		return nil, nil
 	}
-	return entryOf(found.GetValue()), nil
+	return found.GetValue(), nil
 }
 
 // Update applies operations to the entry atomically, and returns its new value.

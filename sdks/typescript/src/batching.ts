@@ -22,7 +22,7 @@ const WAITING_CALLS_MAX = 512
 
 /** The methods that are batched, each with the fields of its request that vary between calls for one key. */
 const REST_FIELDS = new Map<DescMethod, number[]>([
-  [State.method.get, [4]], // after
+  [State.method.get, [4, 6]], // after, parts
   [State.method.update, [2, 6]], // mutations, operation_id
   [State.method.delete, []],
   [State.method.compareAndSet, [2, 3, 5]], // expected, value, operation_id

@@ -13,10 +13,10 @@ import { MeshError, notApplied } from './errors.js'
 import type { Session } from './session.js'
 import { stateIn } from './stored-state.js'
 import type { Transport } from './transport.js'
-import { fromData, toData, type Value } from './values.js'
+import { fromData, identity, toData, type Value } from './values.js'
 import { watch } from './watch.js'
 import { State, StateKeySchema, type SwapResponseSchema } from './wire/crdtmesh/v1/state_pb.js'
-import { Level } from './wire/crdtmesh/v1/values_pb.js'
+import { type Data, Level } from './wire/crdtmesh/v1/values_pb.js'
 
 /** An operation and its arguments, such as `['add', 'milk']`. docs/reference/types lists them for each type. */
 export type Operation = readonly [name: string, ...values: Value[]]
@@ -104,9 +104,36 @@ export class StateEntry {
   }
 
   /** Resolves to the entry's value, or `undefined` if it does not exist. For a single-writer state, use `getAs`. */
-  async get(options: StateOptions = {}): Promise<Value | undefined> {
+  get(options: StateOptions = {}): Promise<Value | undefined> {
+    return this.#read([], options)
+  }
+
+  /** Reads one key of a map or a JSON document without fetching the others. Resolves to `undefined` if it is absent. */
+  async lookup(key: string, options: StateOptions = {}): Promise<Value | undefined> {
+    const found = (await this.#read([key], options)) ?? {}
+    if (Object.getPrototypeOf(found) !== Object.prototype) {
+      throw notApplied('invalid_request', 'expected a map or a document under this key')
+    }
+    return Object.getOwnPropertyDescriptor(found, key)?.value
+  }
+
+  /** Resolves to whether a set has an element, or a map has a key, without fetching the others. */
+  async has(element: Value, options: StateOptions = {}): Promise<boolean> {
+    const found = (await this.#read([element], options)) ?? []
+    if (Array.isArray(found)) return found.map(identity).includes(identity(element))
+    return typeof found === 'object' && typeof element === 'string' && Object.hasOwn(found, element)
+  }
+
+  /** If elements or keys are named, only an older node sends the others. */
+  async #read(wanted: Value[], options: StateOptions): Promise<Value | undefined> {
+    let parts: Data[]
+    try {
+      parts = wanted.map((part) => toData(part))
+    } catch (reason) {
+      throw notApplied('invalid_operation', (reason as Error).message)
+    }
     const after = options.session?.tokens(this.system) ?? []
-    const found = await this.#ask(State.method.get, { ...this.#terms(options), after }, options)
+    const found = await this.#ask(State.method.get, { ...this.#terms(options), after, parts }, options)
     options.session?.saw(this.system, found.token, after, true)
     return found.found ? fromData(found.value?.data) : undefined
   }
