@@ -13,6 +13,7 @@ import logging
 import logging.handlers
 import os
 import queue
+import reprlib
 import signal
 import sys
 import textwrap
@@ -39,6 +40,14 @@ TRACEBACK_CHARACTERS_MAX: Final = 20_000
 SAID_AGAIN_S: Final = 60.0
 SAID_MAX: Final = 256
 
+CALL_ATTRIBUTE: Final = "crdtmesh_call"
+"""The attribute of a log record that has the fields of the running call, if the record was made in a turn."""
+
+# Any other attribute of a record comes from `extra=`.
+_STANDARD_ATTRIBUTES: Final = frozenset(
+    {*vars(logging.LogRecord("", 0, "", 0, "", (), None)), "asctime", "message", CALL_ATTRIBUTE}
+)
+_LINE_KEYS: Final = frozenset({"time", "level", "event", "exception"})
 
 _INDENT: Final = "    "
 
@@ -58,6 +67,7 @@ class _BoundedQueueHandler(logging.handlers.QueueHandler):
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
         """Keeps the traceback separate from the message, so that users' text in it can't pose as a log line."""
         record = copy.copy(record)
+        record.fields = _all_fields(record)
         if record.exc_info:
             record.exc_text = "".join(traceback.format_exception(*record.exc_info)).rstrip()
         record.msg, record.args, record.exc_info = record.getMessage(), None, None
@@ -114,7 +124,7 @@ class _Writer(threading.Thread):
 class _TextFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         stamp = time.strftime("%H:%M:%S", time.localtime(record.created))
-        fields = " ".join(f"{key}={_short(key, value)}" for key, value in _fields(record).items())
+        fields = fields_text(_fields(record))
         message = visible(record.getMessage())
         line = f"{stamp}.{int(record.msecs):03d} {record.levelname:<7} {message} {fields}".rstrip()
         if not record.exc_text:
@@ -166,6 +176,16 @@ def configure(level: str, *, as_json: bool = False, stream: TextIO | None = None
             target.handle(logging.makeLogRecord({"msg": message, "levelname": "WARNING"}))
 
     return stop
+
+
+def is_configured() -> bool:
+    """Whether this process's log is written as `configure` has set it up."""
+    return any(isinstance(handler, _BoundedQueueHandler) for handler in logging.getLogger().handlers)
+
+
+def fields_text(fields: dict[str, Any]) -> str:
+    """Formats fields for a line of text."""
+    return " ".join(f"{_short('', key)}={_short(key, value)}" for key, value in fields.items())
 
 
 def current_format() -> str:
@@ -242,6 +262,28 @@ def _is_no_lost_caller(record: logging.LogRecord) -> bool:
     """Log filter that drops grpcio's traceback for a caller that disconnected while its reply was being sent."""
     error = record.exc_info[1] if record.exc_info else None
     return type(error).__name__ != "ExecuteBatchError"  # compared by name, because grpcio may not be imported
+
+
+def _all_fields(record: logging.LogRecord) -> dict[str, Any]:
+    """Returns the fields of a record's call, those of its event, and its `extra=` fields."""
+    extra = {str(key): value for key, value in vars(record).items() if key not in _STANDARD_ATTRIBUTES}
+    fields = dict(getattr(record, CALL_ATTRIBUTE, {}))
+    if isinstance(extra.get("fields"), dict):
+        fields.update(extra.pop("fields"))
+    elif fields:
+        fields["logger"] = record.name
+    for key, value in extra.items():
+        is_taken = key in fields or key in _LINE_KEYS
+        fields[f"extra.{key}" if is_taken else key] = _json_copy(value)
+    return fields
+
+
+def _json_copy(value: Any) -> Any:
+    """Copies a user's value, which may change before the line is written. One that JSON cannot hold becomes text."""
+    try:
+        return json.loads(json.dumps(value, default=str, allow_nan=False))
+    except Exception:  # also from the user's `__str__`; `reprlib` survives a broken `__repr__`
+        return reprlib.repr(value)
 
 
 def _fields(record: logging.LogRecord) -> dict[str, Any]:

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import Any, Final
 
 from crdtmesh.common.call_metadata import EXISTING_METADATA, INIT_ACTIONS, JOB_ANSWERS_METADATA
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
-from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.binding import ArgumentUnreadable, BindingError
 from crdtmesh.sdk.actors.call_options import needs_newer_node
 from crdtmesh.sdk.actors.context import Context
@@ -22,16 +20,13 @@ from crdtmesh.sdk.host.answers import ANSWER_SIZE_BYTES_MAX, Answers
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.init_warnings import warn_if_init_wrote
 from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, traceback_of
+from crdtmesh.sdk.host.turn_logs import FailureLog
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.wire import payloads, values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
-log = logging.getLogger("crdtmesh.sdk.host")
-
 CALLER_LEFT: Final = "the caller stopped waiting"
 """The message with which a turn is cancelled at the node's request."""
-
-_LOG_PERIOD_S: Final = 1.0  # rate limit, because callers can make handlers raise at any rate
 
 
 class TurnResults:
@@ -45,8 +40,7 @@ class TurnResults:
     def __init__(self, answers: Answers, calls: HostCalls) -> None:
         self._calls = calls
         self._answers = answers
-        self._now_s = asyncio.get_running_loop().time
-        self._logged_at = -_LOG_PERIOD_S
+        self._failures = FailureLog(asyncio.get_running_loop().time)
 
     def answer(self, record: ActorRecord, turn: int, context: Context[Any], result: Any) -> None:
         """Commits a turn whose handler has returned. The turn fails instead if its output cannot be sent."""
@@ -102,13 +96,10 @@ class TurnResults:
             self._answers.fail(turn, _describe(error), refusal=refusal, traceback=traceback, is_final=is_final)
         else:
             self._answers.add(turn, *payloads.encode(item), b"")
-        now = self._now_s()
         is_ended = isinstance(error, asyncio.CancelledError) and error.args in ((CALLER_LEFT,), (STREAM_CLOSED,))
         is_expected = is_ended or refusal or isinstance(error, BindingError | payloads.PayloadError | StatusError)
-        if not is_expected and now - self._logged_at >= _LOG_PERIOD_S:
-            # The caller gets the message; the traceback is logged here.
-            self._logged_at = now
-            logs.event(log, logging.WARNING, "turn.failed", exc_info=error, actor=record.spec.name)
+        if not is_expected:
+            self._failures.add(error)  # the caller gets only the message
 
 
 def _refuse_newer_options(effects: pb.TurnEffects) -> None:

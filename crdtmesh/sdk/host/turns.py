@@ -40,7 +40,9 @@ from crdtmesh.sdk.host.context import Context
 from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, JobHandlers
 from crdtmesh.sdk.host.state_changes import StateChange
 from crdtmesh.sdk.host.streams import Streams
+from crdtmesh.sdk.host.turn_logs import RUNNING_CALL, RunningCall, fields_of, name_calls_in_records
 from crdtmesh.sdk.host.turn_results import CALLER_LEFT, TurnResults
+from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.transport.blocked_loop import BLOCKED_S, catch_up
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -89,6 +91,7 @@ class Turns:
         answered: Callable[[], None],
         handlers: JobHandlers | None = None,
     ) -> None:
+        name_calls_in_records()
         self.shutdown = threading.Event()
         self.jobs: set[int] = set()
         self._handlers = handlers or JobHandlers()
@@ -107,6 +110,7 @@ class Turns:
         self._extras: Mapping[int, pb.TurnExtra] = {}
         self._cancelled: set[int] = set()
         self._running: dict[int, asyncio.Task[None] | None] = {}
+        self._suspended: dict[int, RunningCall] = {}
         self._streams = Streams()
         # A dict, so that `close` cancels in a reproducible order. The order of a set depends on memory addresses.
         self._tasks: dict[asyncio.Task[None], None] = {}
@@ -228,6 +232,7 @@ class Turns:
     async def finish(self, waiting: Waiting) -> None:
         """Runs a suspended turn to its end in the current task, and then resumes the actor's queue."""
         record, turn = waiting.record, waiting.turn
+        RUNNING_CALL.set(self._suspended[turn])  # this task ends with the turn
         try:
             result = await resume(waiting)
         except (KeyboardInterrupt, GeneratorExit):
@@ -239,6 +244,7 @@ class Turns:
             self._results.answer(record, turn, waiting.context, result)
         finally:
             self._running.pop(turn, None)
+            self._suspended.pop(turn, None)
             if waiting.context.steps is not None:
                 self.jobs.discard(turn)
                 self._threaded.discard(turn)
@@ -268,7 +274,8 @@ class Turns:
         if tasks:
             _, late = await asyncio.wait(tasks, timeout=_CLOSE_TIMEOUT_S)
             if late:
-                logs.event(log, logging.WARNING, "turn.not_cancelled", count=len(late))
+                oldest = next(iter(self._suspended.values()), None)
+                logs.event(log, logging.WARNING, "turn.not_cancelled", count=len(late), **fields_of(oldest))
         await self._streams.close()
 
     async def _run_queue(self, record: ActorRecord, *, has_blocked: bool = False) -> None:
@@ -327,6 +334,7 @@ class Turns:
         """Runs a handler until it first suspends. Returns the suspended turn, or None if the turn has ended."""
         record = route.record
         context: Context[Any] | None = None
+        token = RUNNING_CALL.set((record.ref, route.action.name, extra))
         try:
             call = route.action.call
             if route.takes_steps:
@@ -335,14 +343,7 @@ class Turns:
                 arguments = route.bind(type_url, payload, extra)
             state = record.state
             if state is not None and state.pending:
-                logs.event(
-                    log,
-                    logging.WARNING,
-                    "turn.stray_operations",
-                    actor=record.spec.name,
-                    why="state changed outside of a turn",
-                )
-                state.roll_back()
+                _undo_stray_operations(record.spec.name, state)
             context = Context(state, ref=record.ref, action=route.action.name)
             context.shutdown = self.shutdown
             context.surroundings = self._surroundings
@@ -368,8 +369,7 @@ class Turns:
                     result = stop.value
                 else:
                     record.is_busy = True
-                    if context.steps is not None:
-                        self._job_waits(route, turn)
+                    self._record_suspension(route, turn, context)
                     return Waiting(record, turn, context, result, waits_for, variables)
             self._results.answer(record, turn, context, result)
         except KeyboardInterrupt:
@@ -378,6 +378,8 @@ class Turns:
             # A handler's exception must end only its turn. That includes `sys.exit` from an argument parser and a panic
             # in an extension module.
             self._results.fail(record, turn, error, context, route.action)
+        finally:
+            RUNNING_CALL.reset(token)
         return None
 
     def _as_job(self, route: Route, call: Callable[..., Any]) -> Callable[..., Any]:
@@ -386,7 +388,10 @@ class Turns:
         action = route.action
         return self._handlers.on_loop(call) if action.is_async else self._handlers.in_thread(call, action.limit)
 
-    def _job_waits(self, route: Route, turn: int) -> None:
+    def _record_suspension(self, route: Route, turn: int, context: Context[Any]) -> None:
+        self._suspended[turn] = RUNNING_CALL.get()
+        if context.steps is None:
+            return
         self.jobs.add(turn)
         if not (route.action.is_async or route.takes_steps):
             self._threaded.add(turn)
@@ -444,6 +449,7 @@ class Turns:
             self.answers.fail(turn, f"this host has no actor {record.name!r:.64}", unknown_action=True)
             return None
         if record.user is None:
+            token = RUNNING_CALL.set((record.ref, name, self._extras.get(turn)))
             try:
                 record.user = record.spec.actor_class()
             except KeyboardInterrupt:
@@ -451,6 +457,8 @@ class Turns:
             except BaseException as error:
                 self._results.fail(record, turn, error)
                 return None
+            finally:
+                RUNNING_CALL.reset(token)
         spec = record.spec.actions.get(name) or record.spec.folding.get(name) or built_in_action(record, name)
         if spec is None:
             hint = nearest(name, record.spec.actions)
@@ -458,6 +466,11 @@ class Turns:
             return None
         route = self._table.routes[actor << 16 | action] = Route(record, spec)
         return route
+
+
+def _undo_stray_operations(actor: str, state: LiveState) -> None:
+    logs.event(log, logging.WARNING, "turn.stray_operations", actor=actor, why="state changed outside of a turn")
+    state.roll_back()
 
 
 def _fill(context: Context[Any], extra: pb.TurnExtra) -> str:
