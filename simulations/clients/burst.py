@@ -167,7 +167,7 @@ class BurstWork(Workload):
     def _is_excused(self) -> bool:
         """Whether there was no burst, or its node or host crashed, stalled, or stopped serving for another reason."""
         node, calls = self._node, self._calls.all
-        if node is None or self._is_node_lost:
+        if node is None or self._is_node_lost or not calls:  # it may have slept until it crashed
             return True
         ends_ns = calls[-1].sent_ns + TIMEOUT_NS
         stalls = self._mesh.history.stalled_spans

@@ -1,7 +1,7 @@
 """Nights: all nodes are stopped, in order or at the wall, and only some of them are started in the morning."""
 
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -44,10 +44,11 @@ class Nights:
             if self._end(node):
                 self._cluster.restart(node.name)
 
-    def close_all(self) -> None:
-        """Begins to stop all nodes, in a random order."""
+    def close_all(self, *, but: Collection[str] = ()) -> None:
+        """Begins to stop all nodes except these, in a random order."""
         for delay_ns, name in self._closing_order():
-            self._scheduler.after(delay_ns, partial(self._stop, name))
+            if name not in but:
+                self._scheduler.after(delay_ns, partial(self._stop, name))
 
     def _closing_order(self) -> Sequence[tuple[int, str]]:
         self._cluster.counts["night"] += 1

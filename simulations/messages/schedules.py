@@ -72,10 +72,18 @@ class ScheduleWork(Workload):
             return False
         return self._has_run_in_mesh and not self._conditions.history.wipes
 
+    def _has_majority(self) -> bool:
+        """Whether a majority of the voters is running and counts toward quorum, without which no schedule runs."""
+        counted = {node.name for node in self._conditions.ready() if node.replica.is_reconciled}
+        lists = [node.replica.voter_list() for node in self._conditions.ready()]
+        return any(len(counted.intersection(each.voters)) >= each.majority for each in lists)
+
     def unfinished(self) -> list[str]:
         """Reports a schedule that has not run since the faults ended."""
         if not self._is_checked or self._healed_ms is None or self._until_ns > MINUTES_MAX * 60 * SECOND_NS:
             return []
+        if not (self._conditions.is_whole or self._has_majority()):
+            return []  # it is checked when the missing node is back
         return [] if self._runs[-1][0] > self._healed_ms + EARLY_MS_MAX else ["the schedule has stopped firing"]
 
     def verdict(self, *, was_fault_free: bool) -> list[str]:

@@ -3,11 +3,14 @@
 1. After a night, any majority can sell. With `disk_never_copied`, a till can sell alone after a power cut.
 2. `state reclaim` frees the stock of a replaced disk, and leaves that of a member that is off.
 3. In the end, all stock can be sold, and no more.
+4. A till can sell after a night with a majority whose other voters have never sold.
+
+Under `voters_max`, the morning's majority is that of the preferred machines, which stay on.
 """
 
 import asyncio
 import random
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Final
 
 from crdtmesh.crdts.core.operations import Operation
@@ -21,6 +24,7 @@ from crdtmesh.runtime.state.counter_shares import own_rights, rights_in
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import ReclaimRequest
 from simulations.messages.nights import Nights
 from simulations.messages.rights import NodeRights
+from simulations.voters.choice import unsettled
 from simulations.world.cluster import Cluster
 from simulations.world.inspection import have_applied_the_same
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
@@ -66,6 +70,7 @@ class Stocktaking:
                 self._open_alone()
             self._replace_a_till()
             self._sell_out()
+            self._open_with_an_office()
         except _Violation as violation:
             return [str(violation)]
         return []
@@ -85,8 +90,8 @@ class Stocktaking:
             place.remove_voter(name)
         self._start_all()
 
-    def _share_out(self) -> None:
-        names = self._cluster.names
+    def _share_out(self, tills: Sequence[str] = ()) -> None:
+        names = tills or self._cluster.names
         amount = DELIVERY + max(0, -self._left)  # lost disks can leave a debt
         self._require(self._update(self._rng.choice(names), "increment", amount), "a delivery was refused")
         self._start_all()
@@ -97,9 +102,21 @@ class Stocktaking:
 
     def _open_with_a_majority(self) -> None:
         voters = self._voters()
-        majority = self._rng.sample(voters, self._cluster.nodes[voters[0]].replica.voter_list().majority)
-        self._nights.close_all()
-        self._wait(lambda: not self._cluster.nodes, "a node does not stop")
+        self._open_with(self._rng.sample(voters, self._majority()))
+
+    def _open_with_an_office(self) -> None:
+        """Lets two tills share a new product. One of them stays off in the morning, if a majority can do without it."""
+        self._key = self._key._replace(key=f"{self._key.key}-new")
+        candidates = self._cluster.names if self._cluster.voters_max else self._voters()
+        early, *offices, late = self._rng.sample(candidates, len(candidates))
+        self._share_out([early, late])
+        self._open_with([early, *offices, late][: self._majority()])
+
+    def _open_with(self, majority: Sequence[str]) -> None:
+        """Stops the shop, and starts these nodes. The first of them must sell."""
+        always_on = self._cluster.preferred
+        self._nights.close_all(but=always_on)
+        self._wait(lambda: self._cluster.nodes.keys() == always_on, "a node does not stop")
         for name in majority:
             self._cluster.restart(name)
         self._wait(lambda: self._update(majority[0], "decrement", 1), f"the majority {majority} sells nothing")
@@ -117,14 +134,18 @@ class Stocktaking:
 
     def _replace_a_till(self) -> None:
         voters = self._voters()
-        place, replaced = self._rng.sample(voters, 2)
+        if self._cluster.voters_max:
+            place = min(self._cluster.preferred)
+            replaced = self._rng.choice([name for name in self._cluster.names if name not in self._cluster.preferred])
+        else:
+            place, replaced = self._rng.sample(voters, 2)
         gone = self._cluster.nodes[replaced].replica.replica_id
         self._cluster.crash(replaced, wipe=True)
         self._start_all()
         node = self._cluster.nodes[place]
         other = next(name for name in self._cluster.names if name not in (place, replaced))
         kept = self._cluster.nodes[other].replica.replica_id
-        if len({*voters} - {other}) >= node.replica.voter_list().majority:
+        if len({*self._voters()} - {other}) >= node.replica.voter_list().majority:
             self._cluster.crash(other, wipe=False)
             self._wait(lambda: other not in node.gossip.present(), f"{other} stays present")
 
@@ -151,6 +172,9 @@ class Stocktaking:
         listed = self._cluster.nodes[self._cluster.names[0]].replica.voter_list().voters
         return [name for name in self._cluster.names if name in listed]
 
+    def _majority(self) -> int:
+        return self._cluster.nodes[self._voters()[0]].replica.voter_list().majority
+
     def _count(self, name: str) -> int:
         return sum(rights_in(self._cluster.nodes[name].replica, self._key).values())
 
@@ -168,6 +192,8 @@ class Stocktaking:
             if not all(node.is_ready and node.replica.is_reconciled for node in nodes):
                 return False
             if not all(self._rights[name].voters.enrolled().issuperset(cluster.names) for name in cluster.names):
+                return False
+            if cluster.voters_max and unsettled(cluster):
                 return False
             return all(len(node.links.links()) == len(nodes) - 1 for node in nodes) and have_applied_the_same(cluster)
 

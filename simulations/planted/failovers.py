@@ -9,6 +9,7 @@ from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.ownership import Ownership
 from crdtmesh.runtime.liveness import failure_detector
 from crdtmesh.runtime.liveness.failure_detector import EXPIRY_NS, FailureDetector
+from crdtmesh.runtime.registry import records
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.routing.peer_requests import Response
 from crdtmesh.runtime.routing.peers import PeerCalls
@@ -84,6 +85,21 @@ def preempt_a_slow_task(patch: Patch) -> None:
     patch.setattr(Handoffs, "_answered", answered)
 
 
+def preempt_by_a_losing_write(patch: Patch) -> None:
+    """Violates: the old write of a node that returns from a partition does not undo a running turn."""
+    patch.setattr(records, "have_same_winner", lambda one, other: False)
+
+
+def outbid_after_a_partition(patch: Patch) -> None:
+    """Violates: a node withdraws its requests for ballots when its lease ends."""
+    patch.setattr(Handoffs, "_lease_changed", lambda self: None)
+
+
+def trust_an_old_poll(patch: Patch) -> None:
+    """Violates: a peer that was idle at the start of a long handoff is polled again."""
+    patch.setattr(Handoffs, "_repeat_old_polls", lambda self, wait: False)
+
+
 PLANTED: Sequence[Planted] = (
     Planted(expire_a_lease_by_the_longest_silence, history=failovers.firewall_hides_a_queue_owner),
     Planted(hand_off_only_for_a_first_ballot, history=failovers.actor_returns_after_a_stall, first=2),
@@ -92,6 +108,9 @@ PLANTED: Sequence[Planted] = (
     Planted(mistake_a_stall_for_a_crash, history=failovers.job_owner_stalls),
     Planted(move_actors_beside_older_members, history=failovers.owner_crashes_beside_an_older_member),
     Planted(move_actors_on_one_report, history=failovers.firewall_rejects_one_peer),
+    Planted(outbid_after_a_partition, history=failovers.actor_returns_after_a_short_partition, first=3),
+    Planted(preempt_by_a_losing_write, history=failovers.actor_returns_after_a_short_partition, first=6),
+    Planted(trust_an_old_poll, history=failovers.actor_returns_after_a_short_partition, first=34),
     Planted(preempt_a_slow_task, history=failovers.actor_returns_during_a_slow_call),
     Planted(start_the_tasks_of_a_moved_actor_at_once, history=failovers.firewall_hides_a_single_writer),
     Planted(take_over_suspect_jobs_early, history=failovers.job_kills_each_node_that_runs_it),

@@ -54,6 +54,16 @@ def hand_over_rights_at_every_stop(patch: Patch) -> None:
     patch.setattr(counter_rights, "_is_majority_off", lambda _engine, _running: False)
 
 
+def hand_over_only_to_sellers(patch: Patch) -> None:
+    """Violates: a stopping node spreads its rights over all running voters."""
+    original = counter_rights._even_out
+
+    def even_out(shares: Mapping[bytes, int], amount: int) -> dict[bytes, int]:
+        return original({run: share for run, share in shares.items() if share} or shares, amount)
+
+    patch.setattr(counter_rights, "_even_out", even_out)
+
+
 def await_a_majority_despite_the_promise(patch: Patch) -> None:
     """Violates: with `disk_never_copied`, a node sells its share offline after a power cut."""
     patch.setattr(own_rights, "_reaches_majority", lambda _engine, _node: True)
@@ -94,6 +104,7 @@ PLANTED: Sequence[Planted] = (
     Planted(fetch_rights_only_for_sales, busy_tills),
     Planted(hide_transfers_from_running_turns, busy_tills),
     Planted(hand_over_rights_at_every_stop, stocktaking, first=35),
+    Planted(hand_over_only_to_sellers, stocktaking),
     Planted(await_a_majority_despite_the_promise, stocktaking),
     Planted(free_the_stock_of_absent_members, stocktaking),
     Planted(leave_stock_with_replaced_disks, stocktaking),

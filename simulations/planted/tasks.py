@@ -1,9 +1,11 @@
 """Planted bugs of the delivery core: each leaves out one rule of durable calls (`runtime.durable`)."""
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
+from crdtmesh.engine.sleep_watch import SleepWatch
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.replication.quorum.lease import Lease, LeaseState
 from crdtmesh.replication.quorum.voter_clock import VoterClock
 from crdtmesh.runtime.durable.attempts import Attempts
 from crdtmesh.runtime.durable.call_commands import CallCommands
@@ -19,8 +21,11 @@ from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.routing.peer_requests import RequestKind
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.task_pins import Admission, TaskPins
+from simulations.outages.sleep import asleep
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
+from simulations.runs.plan import RunPlan, TaskPlan, WorkloadPlan
+from simulations.runs.run import execute
 from simulations.tasks import orderly_stops, stories
 
 
@@ -171,7 +176,24 @@ def preempt_a_running_task(patch: Patch) -> None:
     patch.setattr(Dispatcher, "runs_tasks", lambda self, actor: False)
 
 
+def overlook_a_sleep(patch: Patch) -> None:
+    """Violates: shared calls that came due while a node slept wait for a majority."""
+    patch.setattr(SleepWatch, "check", lambda self: None)
+
+
+def keep_the_lease_through_a_suspend(patch: Patch) -> None:
+    """Violates: a lease ends during a suspend, although the monotonic clock stands still."""
+    patch.setattr(Lease, "slept", lambda self, suspended_ns, now_ns: None)
+
+
+def _sleeps(kind: str, seed: int) -> list[str]:
+    plan = RunPlan(seed=seed, nodes=3, faulty_ns=0, workload=WorkloadPlan(clients=0), tasks=TaskPlan(think_ns_mean=0))
+    return execute(asleep(plan, kind)).failures
+
+
 PLANTED: Sequence[Planted] = (
+    Planted(overlook_a_sleep, history=partial(_sleeps, "stop")),
+    Planted(keep_the_lease_through_a_suspend, history=partial(_sleeps, "suspend")),
     Planted(adopt_a_state_without_catching_up, history=stories.next_owner_lacks_a_removal),
     Planted(cancel_without_asking_the_owner, history=stories.running_call_is_cancelled),
     Planted(charge_all_tasks_with_a_lost_host, history=stories.call_kills_its_host),

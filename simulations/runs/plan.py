@@ -421,6 +421,8 @@ class RunPlan:
         non_voters: number of nodes, the last in the list, that do not vote.
         voters_max: the setting of all nodes; 0 for none.
         preferred: number of nodes, the last that may vote, with the setting `voter_preferred`.
+        episodes: further episodes under `voters_max`: `night` and `join` (`voters.choice`).
+        sleep: `suspend` or `stop`, for a node that sleeps and wakes without a network (`outages.sleep`).
         fold_lag: the starts after which nodes fold a run; 0 if they do not claim their earlier runs.
         old_disk: `image`, `snapshot` or `original`, for a node that starts on an old disk (`world.old_disks`).
         stays_down: one node stays down after the heal, until all others have noticed.
@@ -450,6 +452,8 @@ class RunPlan:
     non_voters: int = 0
     voters_max: int = 0
     preferred: int = 0
+    episodes: tuple[str, ...] = ()
+    sleep: str = ""
     fold_lag: int = 0
     old_disk: str = ""
     stays_down: bool = False
@@ -473,7 +477,7 @@ class RunPlan:
             wires
             and (self.disk, self.faults) == (DiskShape(), FaultPlan())
             and self.hostile is None
-            and not (self.stays_down or self.has_burst or self.old_disk or self.workload.overload_clients)
+            and not (self.stays_down or self.has_burst or self.old_disk or self.sleep or self.workload.overload_clients)
         )
 
     def describe(self) -> str:

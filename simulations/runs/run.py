@@ -38,6 +38,7 @@ from simulations.flows.jobs import JobWork
 from simulations.flows.workload import FlowWork
 from simulations.messages.workloads import message_workloads
 from simulations.outages.hanging_disks import HangingDisks, with_hanging_disks
+from simulations.outages.sleep import Sleep, sometimes_asleep
 from simulations.runs import small_plans
 from simulations.runs.ageing import with_ageing
 from simulations.runs.drawing import draw_plan
@@ -184,6 +185,8 @@ class Run:
             found.append(HangingDisks(plan, self.cluster, self._streams.stream("hanging disks")))
         if plan.voters_max:
             found.append(VoterChoice(plan, self.cluster, self._streams.stream("voters")))
+        if plan.sleep:
+            found.append(Sleep(plan, self.cluster, self._streams.stream("sleep")))
         if plan.has_burst:
             found.append(BurstWork(plan, self.cluster, scheduler=self.scheduler, streams=self._streams))
         return found
@@ -312,7 +315,7 @@ class Run:
     def _await_healthy(self) -> int | None:
         """Waits for health. An operator steps in only after the whole wait, if an old disk has split the mesh."""
         took_ns = self._poll_health()
-        if took_ns is None and self.cluster.empty_smaller_side():
+        if took_ns is None and self.cluster.empty_old_side():
             return self._poll_health()
         return took_ns
 
@@ -491,7 +494,8 @@ def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
     options = options or RunOptions()
     plan = _small_plan(seed, options) if small_plans.is_small(seed, options.size) else _full_plan(seed, options)
     plan = with_ageing(plan, SeedStreams(seed).stream("plan", "ageing"))
-    return sometimes_limited(plan, SeedStreams(seed).stream("plan", "voters_max"), may_grow=options.nodes is None)
+    plan = sometimes_limited(plan, SeedStreams(seed).stream("plan", "voters_max"), may_grow=options.nodes is None)
+    return sometimes_asleep(plan, SeedStreams(seed).stream("plan", "sleep"))
 
 
 def _small_plan(seed: int, options: RunOptions) -> RunPlan:
@@ -541,8 +545,13 @@ def execute(plan: RunPlan, *, observer: Observer | None = None) -> RunResult:
             result = run.verdict(run.settle(), was_fault_free=run.plan.is_fault_free)
             if not result.failures:
                 result.failures = run.epilogue()
+            reported = len(run.cluster.breakages)
         finally:
             run.close()
+    # A process reports the exceptions of its forgotten tasks when it is killed.
+    forgotten = [f"raised: {text}" for text in run.cluster.breakages[reported:]]
+    is_forged = plan.hostile is not None and plan.hostile.mutate > 0
+    result.failures += [text for text in forgotten if not (is_forged and may_be_forged(text))]
     result.reached = reached
     return result
 

@@ -108,13 +108,17 @@ def _former_members(cluster: Cluster, node: SimulatedNode) -> list[str]:
 
 
 class VoterChoice(Workload):
-    """The evenings, outages and rollbacks of one run. They follow each other, and each ends with all machines on."""
+    """The evenings, nights, outages, joins and rollbacks of one run, in sequence. Each ends with all nodes on."""
 
     def __init__(self, plan: RunPlan, cluster: Cluster, rng: random.Random) -> None:
         self._cluster = cluster
         self._rng = rng
         self._is_calm = is_calm(plan)
         self._has_evenings = plan.faults.has_evenings
+        self._first = tuple(cluster.names)
+        further = {"night": self._night, "join": self._join}
+        self._kinds = [self._evening, self._evening, self._outage, self._rollback]
+        self._kinds += [further[name] for name in plan.episodes]
         self._has_formed = self._is_stopped = False
         self._stopping: list[SimulatedNode] = []
         # Nodes whose disks may lack the first full lists. After a crash, they start with lists from the formation.
@@ -180,8 +184,9 @@ class VoterChoice(Workload):
     def _sample(self) -> Pauses:
         cluster = self._cluster
         while True:
-            wiped = {name for name, _ in cluster.history.wipes}  # such a node may form a mesh of its own, and yield
-            nodes = [node for node in cluster.nodes.values() if node.is_ready and node.name not in wiped]
+            # A node that starts empty may form a mesh of its own, and yield.
+            intact = set(self._first) - {name for name, _ in cluster.history.wipes}
+            nodes = [node for node in cluster.nodes.values() if node.is_ready and node.name in intact]
             counted: Counter[tuple[int, tuple[str, ...]]] = Counter()
             for node in nodes:
                 listed = node.replica.voter_list()
@@ -196,7 +201,7 @@ class VoterChoice(Workload):
 
     def _check_list(self, node: SimulatedNode, voters: Sequence[str]) -> None:
         cluster, size = self._cluster, _size(self._cluster)
-        former = _former_members(cluster, node)
+        former = [name for name in _former_members(cluster, node) if name in self._first]
         if len(voters) >= size and not former and node.replica.is_settled:
             self._unsynced.pop(node.name, None)
         has_crashed_unsynced = self._unsynced.get(node.name, node) is not node
@@ -223,7 +228,7 @@ class VoterChoice(Workload):
             yield self._rng.uniform(0.5, 2.0)
             while self._is_calm and unsettled(self._cluster):
                 yield SAMPLE_S
-            yield from self._rng.choice((self._evening, self._evening, self._outage, self._rollback))()
+            yield from self._rng.choice(self._kinds)()
             self._morning()
 
     def _happened(self, kind: str, names: Sequence[str]) -> None:
@@ -240,6 +245,17 @@ class VoterChoice(Workload):
         yield from self._stop_all(names, rng.choice(GAPS_S))
         if not has_power_cut:
             self._require_running_voters("evening")
+
+    def _night(self) -> Pauses:
+        names = self._rng.sample(self._cluster.names, len(self._cluster.names))
+        self._happened("night", names)
+        yield from self._stop_all(names, self._rng.choice(GAPS_S))
+
+    def _join(self) -> Pauses:
+        """Adds a node, but only one, because two new nodes in a partition would form a second mesh."""
+        if len(self._cluster.names) == len(self._first) and (name := self._cluster.join()):
+            self._happened("node_joined", [name])
+            yield self._rng.choice(GAPS_S)
 
     def _cut_power(self, node: SimulatedNode) -> None:
         if not self._is_stopped:

@@ -19,14 +19,18 @@ def sometimes_limited(plan: RunPlan, rng: random.Random, *, may_grow: bool) -> R
     Left out are the plans whose faults or checks assume that every node adds itself to the voter list.
     """
     is_forged = plan.hostile is not None and plan.hostile.mutate > 0
-    has_stocktaking = plan.messages is not None and plan.messages.has_stocktaking
-    changes_list = plan.faults.list_changes or plan.faults.additions or plan.old_disk
-    if plan.is_fault_free or is_forged or has_stocktaking or changes_list or rng.random() >= LIMITED_RUNS:
+    changes_list = plan.faults.list_changes or plan.faults.additions
+    if plan.is_fault_free or is_forged or changes_list or rng.random() >= LIMITED_RUNS:
         return plan
     voters_max = rng.choice((1, 3, 3, 3)) if may_grow or plan.nodes > 3 else 1
+    if plan.old_disk:  # it may be refused, and a sole voter's disk must not be lost
+        voters_max = 3
     if may_grow and voters_max > 1:
         plan = replace(plan, nodes=max(plan.nodes, NODES_MIN))
-    plan = replace(plan, preferred=rng.choice((0, 1)))
+    preferred = rng.choice((0, 1))
+    if plan.messages is not None and plan.messages.has_stocktaking:
+        preferred = voters_max // 2 + 1  # as the manual tells a shop
+    plan = replace(plan, preferred=preferred, episodes=("night", "join") if plan.faults.joins else ("night",))
     return limited(calm(plan) if rng.random() < CALM else plan, voters_max)
 
 
@@ -45,4 +49,5 @@ def limited(plan: RunPlan, voters_max: int) -> RunPlan:
 
 def is_calm(plan: RunPlan) -> bool:
     """Whether a limited plan has no faults but its own."""
-    return plan == limited(calm(plan), plan.voters_max)
+    has_nights = plan.messages is not None and plan.messages.nights > 0
+    return not (plan.old_disk or has_nights) and plan == limited(calm(plan), plan.voters_max)

@@ -15,7 +15,16 @@ _MILLION: Final = 1_000_000
 class MachineClock:
     """The clocks of one machine."""
 
-    __slots__ = ("_drift_ppm", "_frozen_ms", "_latest_ms", "_offset_ms", "_own_ns", "_scheduler", "_since_ns")
+    __slots__ = (
+        "_drift_ppm",
+        "_frozen_ms",
+        "_latest_ms",
+        "_offset_ms",
+        "_own_ns",
+        "_scheduler",
+        "_since_ns",
+        "_suspended_ns",
+    )
 
     def __init__(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
@@ -25,19 +34,26 @@ class MachineClock:
         self._offset_ms = 0
         self._frozen_ms: int | None = None
         self._latest_ms = 0
+        self._suspended_ns = 0
 
     def monotonic_ns(self) -> int:
         """Returns the monotonic time, which never decreases."""
         elapsed_ns = self._scheduler.now_ns - self._since_ns
+        if elapsed_ns < 0:  # the machine is suspended
+            return self._own_ns
         if self._drift_ppm:
             elapsed_ns += elapsed_ns * self._drift_ppm // _MILLION
         return self._own_ns + elapsed_ns
+
+    def uptime_ns(self) -> int:
+        """Returns the monotonic time plus the time for which the machine has been suspended."""
+        return self.monotonic_ns() + self._suspended_ns - self._suspend_left_ns()
 
     def wall_ms(self) -> int:
         """Returns Unix milliseconds by this machine's wall clock."""
         if self._frozen_ms is not None:
             return self._frozen_ms
-        return WALL_BASE_MS + self._offset_ms + self.monotonic_ns() // MILLISECOND_NS
+        return WALL_BASE_MS + self._offset_ms + self.uptime_ns() // MILLISECOND_NS
 
     def error_ms(self) -> int:
         """Returns how far the wall clock is ahead of the true time; negative if it is behind."""
@@ -58,8 +74,23 @@ class MachineClock:
     def drift(self, ppm: int) -> None:
         """Makes the clocks run faster by `ppm` parts per million, or slower if it is negative."""
         self._own_ns = self.monotonic_ns()
-        self._since_ns = self._scheduler.now_ns
+        self._since_ns = max(self._since_ns, self._scheduler.now_ns)
         self._drift_ppm = ppm
+
+    def suspend(self, duration_ns: int) -> None:
+        """Stops the monotonic clock for a while."""
+        self._own_ns = self.monotonic_ns()
+        self._since_ns = self._scheduler.now_ns + duration_ns
+        self._suspended_ns += duration_ns
+
+    def resume(self) -> None:
+        """Ends a suspend early."""
+        left_ns = self._suspend_left_ns()
+        self._since_ns -= left_ns
+        self._suspended_ns -= left_ns
+
+    def _suspend_left_ns(self) -> int:
+        return max(0, self._since_ns - self._scheduler.now_ns)
 
     def jump(self, delta_ms: int) -> None:
         """Moves the wall clock."""

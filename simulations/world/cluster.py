@@ -180,17 +180,20 @@ class Cluster:
             self.failed(f"{name} was refused, although it has never run on an old copy of its disk")
         self.scheduler.after(0, partial(self._replace, self.nodes.get(name), wipe=True))
 
-    def empty_smaller_side(self) -> bool:
+    def empty_old_side(self) -> bool:
         """Follows the warning about conflicting disks, if peers have copied the old disk. Returns whether they have."""
         old = self.nodes.get(self._old_disks.name)
         if old is None or not old.conflicting_peers or not old.replica.succession.has_links:
             return False
-        others = sorted(old.conflicting_peers)
-        smaller = min(others, sorted(self.nodes.keys() - others), key=len)
-        self.trace.note("empty_side", ",".join(smaller))
-        for name in smaller:
+        named = {tuple(node.nodes_to_empty) for node in self.nodes.values()} - {()}
+        if len(named) > 1:
+            self.failed(f"the nodes name different sides to empty: {sorted(named)}")
+        # If the ledger cannot tell, the operator knows which disk was put back.
+        side = min(named, default=tuple(sorted(self.nodes.keys() - old.conflicting_peers)))
+        self.trace.note("empty_side", ",".join(side))
+        for name in side:
             self.crash(name, wipe=True)
-        for name in smaller:
+        for name in side:
             self.restart(name)
         return True
 
@@ -241,6 +244,7 @@ class Cluster:
         if host is not None:
             host.loop.kill()
         node.crash()
+        self._machines[name].clock.resume()
         for reader in self.readers:
             reader.lost(node)
         self.history.ended(name, self.scheduler.now_ns)
@@ -332,6 +336,16 @@ class Cluster:
             return False
         node.loop.stop_for(duration_ns)
         self._record_stall(name, duration_ns)
+        return True
+
+    def sleep(self, name: str, duration_ns: int, *, is_suspend: bool) -> bool:
+        """Stops a node and its host. During a suspend, the machine's monotonic clock stops too."""
+        if not self.pause(name, duration_ns):
+            return False
+        if name in self._hosts:
+            self._hosts[name].loop.stop_for(duration_ns)
+        if is_suspend:
+            self._machines[name].clock.suspend(duration_ns)
         return True
 
     def slow_down(self, name: str, lag_ns: int, duration_ns: int) -> bool:

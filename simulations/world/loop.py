@@ -155,6 +155,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self._ready.clear()
         running = events._get_running_loop()
         events._set_running_loop(self)
+        ended = [task for task in self._tasks if task.done()]
         try:
             while self._tasks:  # closing a task may start others
                 tasks, self._tasks = self._tasks, []
@@ -162,6 +163,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
                     if not task.done():
                         _take_exceptions(task)
                         _close(task)
+            self._report_forgotten(ended)
             for sock in self._connected:
                 sock.close()
         finally:
@@ -217,7 +219,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         task._log_destroy_pending = False  # type: ignore[attr-defined]  # a kill is no mistake
         self._tasks.append(task)
         if len(self._tasks) >= self._tasks_max:
-            self._tasks = [task for task in self._tasks if not task.done()]
+            self._tasks = [task for task in self._tasks if not task.done() or _is_forgotten(task)]
             self._tasks_max = max(TASKS_KEPT_MIN, 2 * len(self._tasks))
         return task
 
@@ -332,6 +334,13 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         if ready:
             self._scheduler.after(self.lag_ns, self._turn)
 
+    def _report_forgotten(self, tasks: list[asyncio.Task[Any]]) -> None:
+        """Reports unretrieved exceptions. asyncio would leave that to the garbage collector, which may run too late."""
+        for task in filter(_is_forgotten, tasks):
+            self.call_exception_handler(
+                {"message": "Task exception was never retrieved", "exception": task.exception()}
+            )
+
     def _raised(self, due: Due, error: Exception) -> None:
         source = format_helpers._format_callback_source(due.callback, due.args)
         self.call_exception_handler({"message": f"Exception in callback {source}", "exception": error})
@@ -340,6 +349,11 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self._stops -= 1
         if not self._stops and self._is_due and not self._is_gone:
             self._scheduler.after(0, self._turn)
+
+
+def _is_forgotten(task: asyncio.Task[Any]) -> bool:
+    """Whether a task has ended with an exception that nobody has retrieved."""
+    return bool(task._log_traceback)
 
 
 def _take_exceptions(task: asyncio.Task[Any]) -> None:

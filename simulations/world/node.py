@@ -240,6 +240,15 @@ class SimulatedNode:
         """The peers that `status` names because their disks conflict with this node's."""
         return self._admitted.conflicting if self._is_ready else []
 
+    @property
+    def nodes_to_empty(self) -> list[str]:
+        """The nodes that `status` names as the side of an old disk."""
+        return self._admitted.nodes_to_empty() if self._is_ready else []
+
+    def watch_sleep(self) -> None:
+        """Makes the node notice when it has slept."""
+        self.engine.watch_sleep(self._clock.uptime_ns)
+
     def watch_store(self) -> None:
         """Makes the node step aside while its store does not work."""
         health = Health(self.name, self.engine, self.store, self.gossip, partial(setattr, self, "fitness"))

@@ -44,3 +44,18 @@ async def test_till_sells_its_share_alone_after_a_rolling_restart(nodes: Nodes) 
         await sell(till, 75)
     with pytest.raises(SoldOut):
         await sell(till, 76)
+
+
+async def test_till_that_keeps_its_stock_opens_alone_after_an_orderly_stop(nodes: Nodes) -> None:
+    office = await nodes.start("a")
+    till = await nodes.start("b", "--keep-stock", "--disk-never-copied", join=office)
+    assert await eventually(lambda: linked([office, till]))
+    async with Client(till.grpc) as client:
+        await client.counter("shop", "tea", kind="BoundedCounter", write="all").increment(30)
+
+    await till.stop()
+    with pytest.raises(RightsUnreachable):
+        await sell(office, 1)
+    await office.stop()
+    await till.start()
+    await sell(till, 30)

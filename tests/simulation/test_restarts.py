@@ -12,7 +12,7 @@ def test_history_with_hundreds_of_restarts_has_no_violation() -> None:
 
 
 @pytest.mark.long
-def test_mesh_that_an_old_disk_has_split_recovers_when_the_smaller_side_is_emptied() -> None:
+def test_mesh_that_an_old_disk_has_split_recovers_when_the_old_side_is_emptied() -> None:
     kinds = set()
 
     result = simulate(309213, RunOptions(actors=True, size="mixed"), observer=lambda note: kinds.add(note.kind))

@@ -200,13 +200,13 @@ class Handoffs:
         elif response.failure is None:
             wait.idle_ns[peer] = now_ns
             self._cleared(wait, peer)
-        elif self._awaits_link(wait, peer):
+        elif self._awaits_link(wait, peer, response.failure.code):
             self._poll_later(wait, peer)
         else:
             wait.is_unanswered = True
             self._cleared(wait, peer)
 
-    def _awaits_link(self, wait: _Wait, peer: str) -> bool:
+    def _awaits_link(self, wait: _Wait, peer: str, code: ErrorCode) -> bool:
         """Whether to repeat a failed poll, because this node has no majority or has just got one."""
         now_ns, lease = self._kernel.now_ns, self._lease
         if lease.lacks_majority:
@@ -216,7 +216,8 @@ class Handoffs:
             return False
         if now_ns < self._linking_until_ns:
             return True
-        patience_ns = _RETRANSMIT_WAIT_NS if self._offers.is_live(peer) else LINK_WAIT_NS
+        may_be_delayed = self._offers.is_live(peer) and code is not ErrorCode.DRAINING
+        patience_ns = _RETRANSMIT_WAIT_NS if may_be_delayed else LINK_WAIT_NS
         if lease.is_current and now_ns >= lease.since_ns + patience_ns:
             return False
         # Other activations go ahead, or a voter that is switched off would delay the first calls after each start.

@@ -206,3 +206,17 @@ def test_work_for_a_thread_is_done_in_a_later_turn_and_its_error_comes_back() ->
     bench.loop.call_soon(bench.seen.append, "others")
     bench.run(1)
     assert ["others", "3", "refused"] == bench.seen
+
+
+def test_exception_of_a_task_that_is_still_referenced_is_reported_at_the_kill() -> None:
+    bench = Bench()
+
+    async def fail() -> None:
+        raise ValueError("forgotten")
+
+    task = bench.loop.create_task(fail())
+    bench.run(1)
+    bench.loop.kill()
+    assert task.done()
+    assert 1 == len(bench.failures)
+    assert "forgotten" in bench.failures[0]

@@ -167,3 +167,22 @@ def test_one_check_computes_a_bounded_number_of_digests(monkeypatch: pytest.Monk
     assert 4 == digest_of.call_count
     mesh.wait(*[100] * 6)
     assert all(mesh.replicas[name].succession.is_confirmed for name in "bcdefg")
+
+
+@pytest.mark.parametrize(("has_seal", "totals"), [(True, 1), (False, 2)])
+def test_run_is_folded_only_after_every_member_has_read_its_seal(has_seal: bool, totals: int) -> None:
+    mesh = RestartingMesh(1, ReplicationOptions(shards=1), lag=1)
+    for name in "ab":
+        mesh.join(name)
+    mesh.update("a", STOCK, increment())
+    mesh.heal()
+    mesh.start("a")
+    mesh.link("a")
+    for _ in range(10):
+        mesh.wait(1_000)
+        ledger = mesh.replicas["b"].succession.ledger
+        ledger.refresh()
+        if not has_seal:  # as if the claim had overtaken the page, which may be in another shard
+            ledger.seals.clear()
+    mesh.update("a", STOCK, increment())
+    assert totals == len(mesh.replicas["a"].read(STOCK).store)
