@@ -118,6 +118,17 @@ class StateFastPath:
             request: the prefix that the serialized requests share.
         """
         method = path.removeprefix("/")
+        aliases, take = self._aliases.stored, self._resolve(method, request)
+
+        def serve(number: int, rest: bytes, timeout_ms: int) -> bool:
+            nonlocal aliases, take
+            if aliases is not self._aliases.stored:  # a rename may have given the key another stored name
+                aliases, take = self._aliases.stored, self._resolve(method, request)
+            return take is not None and take(number, rest, timeout_ms)
+
+        return None if take is None else serve
+
+    def _resolve(self, method: str, request: bytes) -> Take | None:
         try:
             if method == _UPDATE:
                 return self._updates(state_pb2.UpdateStateRequest.FromString(request))

@@ -30,7 +30,7 @@ class Aliases:
     """Translates names to stored names.
 
     Attributes:
-        stored: the stored name for each alias.
+        stored: the stored name for each alias. A change replaces the dictionary, so a cache can compare its identity.
     """
 
     def __init__(self, replica: Replica) -> None:

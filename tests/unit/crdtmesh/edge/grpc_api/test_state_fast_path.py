@@ -23,6 +23,7 @@ from crdtmesh.persistence.base import Record
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.options import RuntimeOptions
+from crdtmesh.runtime.registry.aliases import Alias
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.wire import values
@@ -295,3 +296,13 @@ async def test_large_update_is_not_decoded_while_it_waits(node: Node, monkeypatc
     assert 1 == decode.call_count
     assert (await first).response
     assert (await second).response
+
+
+async def test_open_stream_follows_a_new_alias(node: Node) -> None:
+    await node.answered(asked("increment", 40, key="hits"))
+    head = state_pb2.GetStateRequest(key=state_pb2.StateKey(key="visits", type="PNCounter"), without_token=True)
+    take = node.quick.begin(f"/{PATHS[type(head)]}", head.SerializeToString())
+    node.engine.woken().instances.aliases.add({Alias("shops", "", "visits"): "hits"}, wall_ms=2 * 10**12)
+    assert take(1, b"", 0)
+    node.quick.settle()
+    assert state_pb2.GetStateResponse.FromString((await node.answers.get()).response).found
