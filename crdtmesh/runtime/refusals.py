@@ -29,6 +29,10 @@ _FINAL: Final = "\x1e"
 # The suffix that marks a host's report that it cannot read a state or an argument.
 _UNREADABLE: Final = "\x1d"
 
+# The suffix that keeps the last character of a handler's own message from being taken for one of these markers.
+_LITERAL: Final = "\x1c"
+_MARKERS: Final = (_FINAL, _UNREADABLE, _LITERAL)
+
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
 """The machine-readable error for an update that exceeds this node's share (its *rights*) of a bounded counter."""
@@ -48,6 +52,8 @@ def with_refusal(message: str, refusal: str) -> str:
     A refusal that is empty or longer than `REFUSAL_CHARS_MAX` is left out.
     """
     if not refusal or len(refusal) > REFUSAL_CHARS_MAX:
+        if message[:HANDLER_MESSAGE_CHARS_MAX].endswith(_MARKERS):
+            return message[: HANDLER_MESSAGE_CHARS_MAX - len(_LITERAL)] + _LITERAL
         return message
     return f"{message[: HANDLER_MESSAGE_CHARS_MAX - len(refusal) - 1]}{_SEPARATOR}{refusal}"
 
@@ -80,8 +86,8 @@ def for_caller(failure: CallFailure) -> CallFailure:
     """
     if (cause := unreadable_cause(failure.message)) is not None:
         return failure._replace(code=ErrorCode.HANDLER_ERROR, message=cause)
-    if is_final(failure):
-        return failure._replace(message=failure.message.removesuffix(_FINAL))
+    if failure.message.endswith((_FINAL, _LITERAL)):
+        return failure._replace(message=failure.message[:-1])
     message, separator, refusal = failure.message.rpartition(_SEPARATOR)
     reason = _reason(refusal) if separator else ""
     if not reason:

@@ -24,6 +24,7 @@ from crdtmesh.runtime.registry.records import Caller, CallTuple, Peer, Turn
 from crdtmesh.runtime.routing.peer_codec import (
     MESSAGE_BYTES_MAX,
     MESSAGE_ITEMS_MAX,
+    METADATA_MAX,
     TEXT_CHARS_MAX,
     PeerReplies,
     encode_calls,
@@ -122,8 +123,8 @@ class PeerCalls:
             return
         if not fits(turn.as_call()):
             message = (
-                f"a call to another node is limited to {TEXT_CHARS_MAX} characters per text and {MESSAGE_BYTES_MAX} "
-                "bytes in all; send less at a time, or ask the actor's own node"
+                f"a call to another node is limited to {METADATA_MAX} metadata keys, {TEXT_CHARS_MAX} characters per "
+                f"text and {MESSAGE_BYTES_MAX} bytes in all; send less at a time, or ask the actor's own node"
             )
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return

@@ -22,7 +22,7 @@ from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.placement import NOWHERE
 from crdtmesh.runtime.registry.records import CallTuple, Turn
 from crdtmesh.runtime.registry.remote_systems import site_id
-from crdtmesh.runtime.routing.peer_codec import MESSAGE_BYTES_MAX, TEXT_CHARS_MAX, fits
+from crdtmesh.runtime.routing.peer_codec import MESSAGE_BYTES_MAX, METADATA_MAX, TEXT_CHARS_MAX, fits
 from crdtmesh.runtime.routing.peers import ITEM_BYTES, MESSAGE_BYTES_SOFT, MS_NS, PeerCalls
 from crdtmesh.runtime.routing.targets import may_wait
 from crdtmesh.runtime.routing.unplaced import Unplaced
@@ -237,6 +237,6 @@ def _size_problem(call: CallTuple) -> str | None:
     if fits(call):
         return None
     return (
-        f"a call to a remote system is limited to {TEXT_CHARS_MAX} characters per text and {MESSAGE_BYTES_MAX} bytes "
-        "in all; send less at a time"
+        f"a call to a remote system is limited to {METADATA_MAX} metadata keys, {TEXT_CHARS_MAX} characters per text "
+        f"and {MESSAGE_BYTES_MAX} bytes in all; send less at a time"
     )

@@ -46,3 +46,9 @@ def test_handler_message_is_not_mistaken_for_a_refusal(words: str) -> None:
 
 def test_insufficient_rights_are_reported_as_an_invalid_operation() -> None:
     assert ErrorCode.INVALID_OPERATION is for_caller(failure(with_refusal("no", INSUFFICIENT_RIGHTS))).code
+
+
+@pytest.mark.parametrize("last", ["\x1c", "\x1d", "\x1e"])
+def test_last_character_of_a_handlers_message_is_not_taken_for_a_marker(last: str) -> None:
+    message = f"unknown barcode 0104{last}"
+    assert message == for_caller(failure(with_refusal(message, ""))).message
