@@ -141,19 +141,19 @@ func isUntrusted(err error) bool {
 
 // client prepares calls of a method such as "crdtmesh.v1.State/Get".
 func client[Q, A any](c *connection, method string) *connect.Client[Q, A] {
-	return connect.NewClient[Q, A](c.http.Load(), c.url+"/"+method, connect.WithGRPC())
+	return connect.NewClient[Q, A](c.observed(), c.url+"/"+method, connect.WithGRPC())
 }
 
 // bidiStream opens a bidirectional call. Its context must be cancelled when the call is no longer used.
 func bidiStream[Q, A any](ctx context.Context, c *connection, method string) *connect.BidiStreamForClient[Q, A] {
-	call := connect.NewClient[Q, A](cancellable{c.http.Load()}, c.url+"/"+method, connect.WithGRPC()).CallBidiStream(ctx)
+	call := connect.NewClient[Q, A](cancellable{c.observed()}, c.url+"/"+method, connect.WithGRPC()).CallBidiStream(ctx)
 	c.authorize(call.RequestHeader())
 	return call
 }
 
 // cancellable closes a response when its request's context ends. net/http does not watch the context while it waits for
 // more of a request's body, so a read of an idle bidirectional call would block until the node sends something.
-type cancellable struct{ client *http.Client }
+type cancellable struct{ client connect.HTTPClient }
 
 func (c cancellable) Do(request *http.Request) (*http.Response, error) {
 	response, err := c.client.Do(request)

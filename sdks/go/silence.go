@@ -3,6 +3,7 @@ package crdtmesh
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -48,6 +49,36 @@ func newSilenceDetector(mesh *Mesh, node *connection) *silenceDetector {
 	detector := &silenceDetector{mesh: mesh, node: node}
 	detector.abandoned, detector.abandon = context.WithCancel(context.Background())
 	return detector
+}
+
+// observedClient counts each piece of a response as a response, so that a node whose large reply is still arriving does
+// not look silent.
+type observedClient struct {
+	client *http.Client
+	node   *connection
+}
+
+func (c *connection) observed() observedClient { return observedClient{c.http.Load(), c} }
+
+func (c observedClient) Do(request *http.Request) (*http.Response, error) {
+	response, err := c.client.Do(request)
+	if err == nil {
+		response.Body = observedBody{response.Body, c.node}
+	}
+	return response, err
+}
+
+type observedBody struct {
+	io.ReadCloser
+	node *connection
+}
+
+func (b observedBody) Read(buffer []byte) (int, error) {
+	count, err := b.ReadCloser.Read(buffer)
+	if detector := b.node.silence.Load(); detector != nil && count > 0 {
+		detector.responses.Add(1)
+	}
+	return count, err
 }
 
 // waitForReplacement waits until the node is silent, and returns a node that responds. It returns nil if the context
