@@ -35,7 +35,8 @@ _REDIAL_TICKS: Final = 2
 # A client that only watches probes less often, because a node may have thousands of such clients.
 _WATCHING_TICKS: Final = 15
 
-_OTHER_TIMEOUT_S: Final = 1.0
+# For the handshakes and a request, which are five round trips.
+_OTHER_TIMEOUT_S: Final = 1.25
 # The client's own node may respond for as long as others are asked, because a congested line delays them all.
 _OWN_TIMEOUT_S: Final = 10.0
 
@@ -99,7 +100,7 @@ class SilenceDetector:
 
     async def _probe_on_new_connection(self, first: asyncio.Task[bool]) -> None:
         await asyncio.sleep(_REDIAL_TICKS * TICK_S)
-        if await _responds_at(self._address, _OWN_TIMEOUT_S):
+        if await _responds_at(self._address):
             first.cancel()
 
     async def _replacement(self, probe: asyncio.Task[None], others: Sequence[str]) -> str | None:
@@ -112,7 +113,7 @@ class SilenceDetector:
         for _ in range(_PROBE_TICKS):
             await asyncio.wait({probe}, timeout=TICK_S)
         for address in others:
-            if is_silent() and await _responds_at(address, _OTHER_TIMEOUT_S) and is_silent():
+            if is_silent() and await _responds_soon_at(address) and is_silent():
                 return address
         return None
 
@@ -128,11 +129,18 @@ async def _responds(channel: Any, timeout_s: float | None = None) -> bool:
     return True
 
 
-async def _responds_at(address: str, timeout_s: float) -> bool:
+async def _responds_soon_at(address: str) -> bool:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(_OTHER_TIMEOUT_S):
+            return await _responds_at(address)
+    return False
+
+
+async def _responds_at(address: str) -> bool:
     with contextlib.suppress(CallError):
-        channel = await open_channel(address, timeout_s=timeout_s)
+        channel = await open_channel(address, timeout_s=_OWN_TIMEOUT_S)
         try:
-            return await _responds(channel, timeout_s)
+            return await _responds(channel, _OWN_TIMEOUT_S)
         finally:
             await close_channel(channel)
     return False
