@@ -40,7 +40,7 @@ _TEXT: Final = """
 # The disk and the node itself
 
 storage.failed
-    The disk refused a write, or another program has locked the store.
+    The disk refused a write. It is full or broken, or another program has locked the store.
     The node [steps aside](operations/storage.md#when-the-store-does-not-work) meanwhile.
   > Free space, fix the disk or end that program. Restart the node only if `crdtmesh status` says so.
 
@@ -147,7 +147,7 @@ member.apart
   > Start it with `--bind` or `--advertise` set to its address in this network.
 
 address.changed address.lost
-    The machine's address has changed, or it has no address.
+    The machine's address has changed, its peers reach only another of its addresses, or it has none.
   > Nothing; the node announces a new address as soon as it has one.
 
 link.closed

@@ -213,8 +213,9 @@ class NodeStorage:
         """The warning about a store that does not work, but may recover; empty without one."""
         store = self.store
         if store.is_refusing and store.failure is None:
-            condition = Condition.STORE_LOCKED if store.is_locked else Condition.DISK_REFUSES
-            return condition.says(directory=self.config.data_path, reason=store.outage)
+            if store.is_locked:
+                return Condition.STORE_LOCKED.says(directory=self.config.data_path, reason=store.outage)
+            return Condition.DISK_REFUSES.says(directory=self.config.data_path, reason=store.outage)
         if self._url is None and store.silent_s >= OUTAGE_S:
             return Condition.DISK_HANGS.says(directory=self.config.data_path, seconds=round(store.silent_s))
         if store.failure is not None or store.silent_s < OUTAGE_S:
