@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from gossip.config import Versions as Versions
     from gossip.discovery.base import Announcement as Announcement
     from gossip.discovery.base import Discovery as Discovery
+    from gossip.discovery.base import OnCandidate as OnCandidate
     from gossip.discovery.dns import DnsDiscovery as DnsDiscovery
     from gossip.discovery.mdns import MdnsDiscovery as MdnsDiscovery
     from gossip.discovery.static import StaticDiscovery as StaticDiscovery
@@ -91,7 +92,7 @@ _HOMES = {
     "agent": ("Agent",),
     "agent_config": ("AgentConfig",),
     "config": ("LAN", "LOCAL", "WAN", "SwimConfig", "Versions"),
-    "discovery.base": ("Announcement", "Discovery"),
+    "discovery.base": ("Announcement", "Discovery", "OnCandidate"),
     "discovery.dns": ("DnsDiscovery",),
     "discovery.mdns": ("MdnsDiscovery",),
     "discovery.static": ("StaticDiscovery",),

@@ -213,6 +213,13 @@ class Agent:
         """The member of that name."""
         return self._running()[0].member(name)
 
+    def contacts(self) -> dict[str, set[Endpoint]]:
+        """Returns the endpoints of each other member by name: the announced one, and those that discovery has found.
+
+        An endpoint that has accepted a join, and belongs to no known member, is listed under its own `HOST:PORT`.
+        """
+        return {} if self._seeker is None else self._seeker.contacts()
+
     def events(self) -> "EventStream":
         """Returns a single-reader stream of all later events. It ends when the agent is closed."""
         stream = EventStream(self._streams)
@@ -246,10 +253,9 @@ class Agent:
         return joined
 
     async def move(self, host: str) -> None:
-        """Announces a new IP address for this node, after the previous address has become unavailable.
+        """Announces a new IP address for this node.
 
-        The other members treat this like a restart at the new address, and accept it once they have declared the old
-        address dead.
+        The other members treat this like a restart at the new address: they see the node leave or die, and join again.
 
         Raises:
             ConfigError: `host` is not an IP address. Nothing was changed.
@@ -452,6 +458,8 @@ class Agent:
         self._recorder.record(event, local_health=self.local_health)
         match event:
             case JoinFinished(endpoint, error):
+                if error is None and self._seeker is not None:
+                    self._seeker.on_joined(endpoint)
                 for future in self._joins.pop(endpoint, []):
                     if not future.done():
                         future.set_result(error)

@@ -6,11 +6,12 @@ Source: SWIM (Das, Gupta, Motivala 2002), section 4.2; memberlist for rejoining 
 from collections.abc import Iterable
 from dataclasses import replace
 
+from gossip.codec import encode
 from gossip.config import to_ns
 from gossip.dissemination import Disseminator
 from gossip.identity import INCARNATION_MAX, Endpoint, host_of
 from gossip.kernel import Kernel, TimerKind
-from gossip.messages import Alive, MemberState, NodeState
+from gossip.messages import Alive, Dead, MemberState, NodeState
 from gossip.outputs import NameConflict, Refuted
 
 REFUTATIONS_BURST = 8
@@ -28,20 +29,33 @@ class Refuter:
         self._tokens = REFUTATIONS_BURST
         self._token_ns = kernel.now_ns
         self._owed: int | None = None
+        self._former: Endpoint | None = None
+        self._is_name_contested = False
 
     def announce(self) -> None:
         """Queues an alive message with this node's current entry."""
         self._disseminator.spread(self._kernel.local.announcement())
 
-    def on_moved(self) -> None:
+    def on_moved(self, former: Endpoint) -> None:
         """Announces this node after an address change.
 
-        Other members refuse the new address until they have declared the old address dead. A push/pull exchange is
-        therefore scheduled too, which repeats the announcement later.
+        Other members refuse the new address until the former one has left or is dead. A push/pull exchange is therefore
+        scheduled too, which repeats the announcement later.
         """
+        self._former = former
+        if self._kernel.is_established or not self._is_name_contested:  # a leave must not evict another node
+            self._leave_former_address()
         self._kernel.is_established = False
         self.announce()
         self._exchange_soon()
+
+    def _leave_former_address(self) -> None:
+        """Sends each member a leave and the new entry. A former address that still responds would never be dead."""
+        local = self._kernel.local
+        parts = [encode(Dead(local.incarnation - 1, local.name, local.name)), encode(local.announcement())]
+        for member in self._kernel.members:
+            if member.is_present and member.name != local.name:
+                self._kernel.send(member.endpoint, parts)
 
     def on_alive(self, claim: Alive) -> None:
         """Handles an alive message with our name. It is our own echo, predates a restart, or is another node's."""
@@ -90,15 +104,19 @@ class Refuter:
         return has_one
 
     def on_table(self, states: Iterable[NodeState]) -> None:
-        """Checks a peer's member table for our name at another address, in the state suspect.
+        """Checks a peer's member table for our name at another address.
 
-        That is usually this node's entry from before a restart. It blocks the name until it is declared dead.
+        A suspect entry is usually this node's from before a restart. It blocks the name until it is declared dead. An
+        entry from before a move shows that the peer has missed the leave.
         """
         for state in states:
-            if state.node == self._kernel.name and state.state is MemberState.SUSPECT:
-                endpoint = Endpoint(host_of(state.address), state.port)
-                if endpoint != self._kernel.local.endpoint:
-                    self._on_name_conflict(endpoint)
+            if state.node != self._kernel.name or state.state not in (MemberState.ALIVE, MemberState.SUSPECT):
+                continue
+            endpoint = Endpoint(host_of(state.address), state.port)
+            if endpoint == self._former and not self.is_leaving:
+                self._leave_former_address()
+            if endpoint != self._kernel.local.endpoint and state.state is MemberState.SUSPECT:
+                self._on_name_conflict(endpoint)
 
     def _on_name_conflict(self, other: Endpoint) -> None:
         """Reports that another address uses our name. It is another node, or this node before a restart.
@@ -109,9 +127,13 @@ class Refuter:
         """
         kernel = self._kernel
         home = kernel.local.endpoint
+        if other == self._former:
+            self._exchange_soon()
+            return
         if kernel.is_established:
             kernel.emit(NameConflict(kernel.name, home, other))
             return
+        self._is_name_contested = True
         kernel.emit(NameConflict(kernel.name, other, home))
         self._exchange_soon()
 

@@ -29,10 +29,26 @@ class Seeker:
         self._is_leaving = is_leaving
         self._candidates = Candidates()
 
-    def on_candidate(self, endpoint: Endpoint) -> None:
+    def on_candidate(self, endpoint: Endpoint, alias_of: str = "") -> None:
         """Records an endpoint that discovery has found, and contacts it if it is new."""
-        if endpoint != self._swim.local.endpoint and self._candidates.offer(endpoint, now_ns=self._driver.now_ns()):
+        if endpoint == self._swim.local.endpoint:
+            return
+        if self._candidates.offer(endpoint, now_ns=self._driver.now_ns(), alias_of=alias_of):
             self._contact_candidates()
+
+    def on_joined(self, endpoint: Endpoint) -> None:
+        """Records a successful join."""
+        self._candidates.responded(endpoint)
+
+    def contacts(self) -> dict[str, set[Endpoint]]:
+        """Returns the known endpoints of the other nodes; see `Agent.contacts`."""
+        members = self._swim.members()
+        contacts: dict[str, set[Endpoint]] = {member.name: {member.endpoint} for member in members}
+        names = {member.endpoint: member.name for member in members}
+        for endpoint, alias_of in self._candidates.attributed(set(contacts)):
+            contacts.setdefault(alias_of or names.get(endpoint, str(endpoint)), set()).add(endpoint)
+        del contacts[self._swim.local.name]
+        return contacts
 
     def reset_backoff(self) -> None:
         """Has the next round contact all candidates."""
@@ -65,8 +81,9 @@ class Seeker:
 
     def _contact_candidates(self) -> None:
         swim, driver = self._swim, self._driver
-        present = {member.endpoint for member in swim.members() if member.is_present}
-        due = self._candidates.take_due(now_ns=driver.now_ns(), is_member=present.__contains__)
+        present = {member.name: member.endpoint for member in swim.members() if member.is_present}
+        endpoints = set(present.values())
+        due = self._candidates.take_due(now_ns=driver.now_ns(), is_member=endpoints.__contains__, present=present)
         if due:
             swim.join(due, now_ns=driver.now_ns())
             driver.wake()

@@ -282,7 +282,7 @@ class Swim:
         self._members.put(
             replace(old, endpoint=endpoint, address=address_of(endpoint.host), incarnation=old.incarnation + 1)
         )
-        self._refuter.on_moved()
+        self._refuter.on_moved(old.endpoint)
 
     def set_state(self, state: Callable[[], bytes]) -> None:
         """Sets the application state that is sent with each push/pull. Peers receive it as a `UserState`."""

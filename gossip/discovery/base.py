@@ -7,13 +7,17 @@ forge them, so a candidate is not trusted, and gets only a bounded number of con
 import abc
 import asyncio
 import contextlib
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
 from gossip.identity import Endpoint
 
-OnCandidate = Callable[[Endpoint], None]
+
+class OnCandidate(Protocol):
+    """Receives the candidates of a discovery."""
+
+    def __call__(self, endpoint: Endpoint, /, alias_of: str = "") -> None:
+        """Takes one candidate. `alias_of` names a node that listens there, but announces another address."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,7 +3,7 @@
 This module does no I/O; `seeker` drives it.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Container, Iterator
 from dataclasses import dataclass
 
 from gossip.identity import Endpoint
@@ -15,7 +15,8 @@ CONTACTS_PER_CALL_MAX = 8
 """Maximum number of endpoints that `take_due` returns. `Seeker` calls it periodically and for each new candidate."""
 
 BACKOFF_FIRST_NS = 1_000_000_000
-BACKOFF_MAX_NS = 60_000_000_000
+BACKOFF_MAX_NS = 30_000_000_000
+"""Bounds the time that two nodes need to meet once the network between them works."""
 
 _ATTEMPTS_REPLACEABLE = 3
 
@@ -24,6 +25,8 @@ _ATTEMPTS_REPLACEABLE = 3
 class _Candidate:
     attempts: int
     due_ns: int
+    alias_of: str = ""
+    has_responded: bool = False
 
 
 class Candidates:
@@ -40,32 +43,49 @@ class Candidates:
     def __len__(self) -> int:
         return len(self._candidates)
 
-    def offer(self, endpoint: Endpoint, *, now_ns: int) -> bool:
+    def offer(self, endpoint: Endpoint, *, now_ns: int, alias_of: str = "") -> bool:
         """Adds a candidate. Returns False if it is already known or the table is full and has none to replace."""
-        if endpoint in self._candidates:
+        known = self._candidates.get(endpoint)
+        if known is not None:
+            known.alias_of = alias_of
             return False
         if len(self._candidates) >= CANDIDATES_MAX:
             worst = max(self._candidates, key=lambda e: self._candidates[e].attempts)
             if self._candidates[worst].attempts < _ATTEMPTS_REPLACEABLE:
                 return False
             del self._candidates[worst]
-        self._candidates[endpoint] = _Candidate(0, now_ns)
+        self._candidates[endpoint] = _Candidate(0, now_ns, alias_of)
         return True
+
+    def responded(self, endpoint: Endpoint) -> None:
+        """Records that a node of the cluster has accepted a join at this endpoint."""
+        if endpoint in self._candidates:
+            self._candidates[endpoint].has_responded = True
+
+    def attributed(self, members: Container[str]) -> Iterator[tuple[Endpoint, str]]:
+        """Yields the aliases of these members and the candidates that have responded, each with its `alias_of`."""
+        for endpoint, candidate in self._candidates.items():
+            if candidate.has_responded or candidate.alias_of in members:
+                yield endpoint, candidate.alias_of
 
     def reset_backoff(self, *, now_ns: int) -> None:
         """Makes all candidates due."""
-        self._candidates = {endpoint: _Candidate(0, now_ns) for endpoint in self._candidates}
+        for candidate in self._candidates.values():
+            candidate.attempts, candidate.due_ns = 0, now_ns
 
-    def take_due(self, *, now_ns: int, is_member: Callable[[Endpoint], bool]) -> list[Endpoint]:
+    def take_due(
+        self, *, now_ns: int, is_member: Callable[[Endpoint], bool], present: Container[str] = ()
+    ) -> list[Endpoint]:
         """Returns the discovered addresses to contact now, and counts an attempt for each.
 
-        An address that belongs to a member is skipped, and its back-off is reset.
+        An address that belongs to a member is skipped, and its back-off is reset. So is an alias of a member whose
+        name is in `present`.
 
         Complexity: O(candidates).
         """
         due: list[Endpoint] = []
         for endpoint, candidate in self._candidates.items():
-            if is_member(endpoint):
+            if is_member(endpoint) or candidate.alias_of in present:
                 candidate.attempts, candidate.due_ns = 0, now_ns
             elif candidate.due_ns <= now_ns and len(due) < CONTACTS_PER_CALL_MAX:
                 candidate.due_ns = now_ns + min(BACKOFF_FIRST_NS << min(candidate.attempts, 6), BACKOFF_MAX_NS)

@@ -4,13 +4,20 @@ One address is used for each interface and address family, because a group is jo
 addresses are excluded, because an announced address must have the same meaning on every machine.
 """
 
+import contextlib
 import ipaddress
+import sys
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 import ifaddr
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
+
+# Linux only.
+_INTERFACES = Path("/sys/class/net")
+_MEMBERSHIPS_MAX = Path("/proc/sys/net/ipv4/igmp_max_memberships")
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +39,9 @@ class Interfaces:
 
 
 def in_use(chosen: Sequence[str], adapters: Iterable[ifaddr.Adapter] | None = None) -> Interfaces:
-    """Returns the interfaces of this machine.
+    """Returns the interfaces of this machine, real adapters first.
+
+    Linux lets a socket join an IPv4 group on only 20 interfaces by default. Those beyond the limit get no sender.
 
     Args:
         chosen: the sender addresses to use, which select their interfaces. If empty, all interfaces are used.
@@ -43,13 +52,38 @@ def in_use(chosen: Sequence[str], adapters: Iterable[ifaddr.Adapter] | None = No
     """
     senders: dict[str, int] = {}
     networks: list[Network] = []
-    for adapter in ifaddr.get_adapters() if adapters is None else adapters:
+    for adapter in sorted(ifaddr.get_adapters() if adapters is None else adapters, key=_rank):
         own = [ipaddress.ip_interface(f"{_text(ip)}/{ip.network_prefix}") for ip in adapter.ips]
         found = [each for each in chosen if _is_on(each, own)] if chosen else _sender_addresses(own)
         if found:
             senders.update(dict.fromkeys(found, adapter.index or 0))
             networks += [each.network for each in own if not _is_scoped(each)]
+    for address in [each for each in senders if ":" not in each][_memberships_max() :]:
+        del senders[address]
     return Interfaces(senders, tuple(networks))
+
+
+def _rank(adapter: ifaddr.Adapter) -> int:
+    """Orders interfaces: loopback and hardware, then tunnels and the like, then the bridges and ports of containers."""
+    folder = _INTERFACES / adapter.name
+    with contextlib.suppress(OSError):  # the interface has just gone, or a sandbox hides the folder
+        if adapter.name == "lo" or _has_hardware(folder):
+            return 0
+        if (folder / "bridge").exists() or (folder / "brport").exists():
+            return 2
+    return 1
+
+
+def _has_hardware(folder: Path) -> bool:
+    """Whether an interface is a network card, or a bridge, bond or VLAN on top of one."""
+    return (folder / "device").exists() or any(map(_has_hardware, folder.glob("lower_*")))
+
+
+def _memberships_max() -> int:
+    try:
+        return int(_MEMBERSHIPS_MAX.read_text())
+    except (OSError, ValueError):
+        return sys.maxsize
 
 
 def _sender_addresses(own: Sequence[ipaddress.IPv4Interface | ipaddress.IPv6Interface]) -> list[str]:

@@ -5,6 +5,10 @@ that its name is free. To avoid that wait, the node registers in the background,
 
 Packets are sent over both IPv4 and IPv6. Interfaces that are added, removed or reconnected are tracked.
 
+The library's browser asks four times with growing pauses, and then stops. After that, a node asks whenever nobody has
+asked for `QUERY_INTERVAL_S`. All nodes hear all responses, so a network carries one query in each interval, and one
+response from each node.
+
 Multicast responses can be forged. Records are therefore ignored if they belong to another cluster, exceed the limit on
 the number of names, or have addresses outside the networks of our interfaces.
 """
@@ -14,6 +18,7 @@ import contextlib
 import hashlib
 import ipaddress
 import logging
+import random
 import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -42,6 +47,12 @@ RESOLVE_TIMEOUT_MS = 3_000
 FOLLOW_INTERVAL_S = 3.0
 """Time between two checks of the interfaces; each costs about a millisecond."""
 
+QUERY_INTERVAL_S = (20.0, 28.0)
+"""Bounds of the pause between two queries. It is random, so that one node's query spares the others theirs."""
+
+ALIASES_MAX = 6
+"""Maximum number of further addresses of a node. Six IPv6 addresses fit into one TXT string."""
+
 _INSTANCE_MAX = 63
 _PROPERTY_MAX = 255
 
@@ -52,18 +63,23 @@ class MdnsDiscovery:
     Args:
         interfaces: IP addresses of the interfaces to use; empty: all. `127.0.0.1` keeps it on this machine.
         service_type: the DNS-SD type.
+        uses_aliases: also publishes this node's addresses on its other interfaces, and offers those of other nodes.
+            Set it only for an agent that listens on all addresses.
 
     Raises:
         ConfigError: an interface is not an IP address, or the service type is malformed.
     """
 
-    def __init__(self, interfaces: Sequence[str] = (), *, service_type: str = SERVICE_TYPE) -> None:
+    def __init__(
+        self, interfaces: Sequence[str] = (), *, service_type: str = SERVICE_TYPE, uses_aliases: bool = False
+    ) -> None:
         for interface in interfaces:
             address_of(interface)
         if not re.fullmatch(r"_[a-z0-9-]{1,15}\._(tcp|udp)\.local\.", service_type):
             raise ConfigError(f"expected a service type like {SERVICE_TYPE}, got {service_type[:64]!r}")
         self._interfaces = tuple(interfaces)
         self._type = service_type
+        self._uses_aliases = uses_aliases
         self._loop: asyncio.AbstractEventLoop
         self._zeroconf: AsyncZeroconf | None = None
         self._browser: AsyncServiceBrowser | None = None
@@ -73,7 +89,7 @@ class MdnsDiscovery:
         self._used = Interfaces({}, ())
         self._interface_task: asyncio.Task[None] | None = None
         self._announcement: Announcement | None = None
-        self._on_candidate: OnCandidate = lambda endpoint: None
+        self._on_candidate: OnCandidate = lambda endpoint, alias_of="": None
         self._has_warned_of_versions = False
         self.trouble: str | None = None
         """The reason why nodes on other machines currently cannot be discovered, or None."""
@@ -97,7 +113,7 @@ class MdnsDiscovery:
                 "name an interface address, or use static discovery"
             ) from error
         self._browser = AsyncServiceBrowser(self._zeroconf.zeroconf, self._type, handlers=[self._on_change])
-        self._registration = self._loop.create_task(self._register(self._zeroconf, announcement))
+        self._registration = self._loop.create_task(self._publish(self._zeroconf, announcement))
         self._interface_task = self._loop.create_task(self._track_interfaces(self._zeroconf))
 
     async def close(self) -> None:
@@ -129,7 +145,10 @@ class MdnsDiscovery:
                     # The kernel drops the multicast groups of a removed interface, even if it returns with the same
                     # address. Close its sockets first, so that they are recreated.
                     await zeroconf.async_update_interfaces(kept)
+                has_changed = used != self._used
                 self._used = used
+                if has_changed:
+                    self._offer_cached(zeroconf.zeroconf)
                 await zeroconf.async_update_interfaces(list(used.senders))
                 self._update_trouble({str(sender.sock_name[0]) for sender in zeroconf.zeroconf.engine.senders})
             except (Error, OSError, RuntimeError) as error:  # an interface disappeared, or no file descriptor is free
@@ -149,23 +168,60 @@ class MdnsDiscovery:
             if before is None:
                 _LOG.warning("discovery.mute meaning=%r", self.trouble)
 
-    async def _register(self, zeroconf: "AsyncZeroconf", announcement: Announcement) -> None:
+    async def _publish(self, zeroconf: "AsyncZeroconf", announcement: Announcement) -> None:
+        """Registers this node, and then keeps its aliases current and repeats the query."""
         from zeroconf import Error
-        from zeroconf.asyncio import AsyncServiceInfo
 
-        instance = instance_name(announcement.cluster, announcement.node)
-        info = AsyncServiceInfo(
-            self._type,
-            f"{instance}.{self._type}",
-            addresses=[address_of(announcement.endpoint.host)],
-            port=announcement.endpoint.port,
-            properties={"cluster": announcement.cluster, "node": announcement.node, "version": "1"},
-            server=f"{instance}.local.",
-        )
+        info = self._record(announcement, f"{instance_name(announcement.cluster, announcement.node)}.{self._type}")
         try:
             await (await zeroconf.async_register_service(info, allow_name_change=True))
         except (Error, OSError) as error:
             _LOG.warning("discovery.unregistered error=%r", error)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._keep_asking(zeroconf.zeroconf, info))
+            while self._uses_aliases:
+                await asyncio.sleep(FOLLOW_INTERVAL_S)
+                current = self._record(announcement, info.name)
+                if current.text != info.text:
+                    info = current
+                    await (await zeroconf.async_update_service(info))
+
+    def _record(self, announcement: Announcement, name: str) -> "AsyncServiceInfo":
+        from zeroconf.asyncio import AsyncServiceInfo
+
+        host = announcement.endpoint.host
+        properties = {"cluster": announcement.cluster, "node": announcement.node, "version": "1"}
+        aliases = [each for each in self._used.senders if each != host and _can_stand_for(each, host)]
+        if aliases and self._uses_aliases:
+            # Not in address records, because a receiver would keep contacting them as if they were further nodes.
+            properties["aliases"] = ",".join(aliases[:ALIASES_MAX])
+        return AsyncServiceInfo(
+            self._type,
+            name,
+            addresses=[address_of(host)],
+            port=announcement.endpoint.port,
+            properties=properties,
+            server=f"{instance_name(announcement.cluster, announcement.node)}.local.",
+        )
+
+    async def _keep_asking(self, zeroconf: "Zeroconf", own: "AsyncServiceInfo") -> None:
+        """Repeats the query, unless this node has just heard its own response to another node's query."""
+        from zeroconf import DNSOutgoing, DNSQuestion, current_time_millis
+
+        pointer = own.dns_pointer()
+        asked_ms = current_time_millis()
+        while True:
+            pause_s = random.SystemRandom().uniform(*QUERY_INTERVAL_S)
+            await asyncio.sleep(pause_s - (current_time_millis() - asked_ms) / 1_000)
+            response = zeroconf.cache.get(pointer)
+            if response is not None and response.created > asked_ms:
+                asked_ms = response.created
+                continue
+            # It lists no known answers, because a known node may have changed its address during a partition.
+            query = DNSOutgoing(flags=0)
+            query.add_question(DNSQuestion(self._type, pointer.type, pointer.class_))
+            zeroconf.async_send(query)
+            asked_ms = current_time_millis()
 
     def _on_change(
         self, zeroconf: "Zeroconf", service_type: str, name: str, state_change: "ServiceStateChange"
@@ -193,10 +249,40 @@ class MdnsDiscovery:
         try:
             info = AsyncServiceInfo(service_type, name)
             if await info.async_request(zeroconf, RESOLVE_TIMEOUT_MS):
-                for endpoint in self._candidates_in(info):
-                    self._on_candidate(endpoint)
+                self._offer(info)
         except (Error, OSError, ValueError) as error:
             _LOG.debug("discovery.unresolved name=%.64r error=%r", name, error)
+
+    def _offer_cached(self, zeroconf: "Zeroconf") -> None:
+        """Checks the known records again, because one that was ignored may be on a local network now."""
+        from zeroconf import DNSPointer, ServiceStateChange
+
+        for record in zeroconf.cache.entries_with_name(self._type):
+            if isinstance(record, DNSPointer):
+                self._on_change(zeroconf, self._type, record.alias, ServiceStateChange.Updated)
+
+    def _offer(self, info: "AsyncServiceInfo") -> None:
+        for endpoint in self._candidates_in(info):
+            self._on_candidate(endpoint)
+        node = (info.properties.get(b"node") or b"").decode()
+        for endpoint in self._aliases_in(info):
+            self._on_candidate(endpoint, alias_of=node)
+
+    def _aliases_in(self, info: "AsyncServiceInfo") -> list[Endpoint]:
+        """Returns a node's further addresses on the local networks, except those that this machine has too.
+
+        Raises:
+            ValueError: an alias is not an IP address.
+        """
+        own, aliases = self._announcement, info.properties.get(b"aliases")
+        if not (own and aliases and info.port and self._uses_aliases and _is_of(info, own.cluster)):
+            return []
+        hosts = [str(ipaddress.ip_address(each)) for each in aliases.decode().split(",")[:ALIASES_MAX]]
+        return [
+            Endpoint(host, info.port)
+            for host in hosts
+            if self._is_local(host) and _can_stand_for(host, own.endpoint.host) and host not in self._used.senders
+        ]
 
     def _candidates_in(self, info: "AsyncServiceInfo") -> list[Endpoint]:
         """Returns the addresses in an mDNS record that are worth contacting.
@@ -204,10 +290,7 @@ class MdnsDiscovery:
         They must be on a local network and have this node's IP version. Other clusters and this node are ignored.
         """
         own = self._announcement
-        if own is None or not info.port:
-            return []
-        cluster = (info.properties.get(b"cluster") or b"")[:_PROPERTY_MAX]
-        if cluster != own.cluster.encode()[:_PROPERTY_MAX]:
+        if own is None or not info.port or not _is_of(info, own.cluster):
             return []
         own_version = ipaddress.ip_address(own.endpoint.host).version
         hosts = [host for host in info.parsed_addresses() if self._is_local(host)]
@@ -223,6 +306,15 @@ class MdnsDiscovery:
     def _is_local(self, host: str) -> bool:
         address = ipaddress.ip_address(host)
         return any(address in network for network in self._used.networks)
+
+
+def _is_of(info: "AsyncServiceInfo", cluster: str) -> bool:
+    return (info.properties.get(b"cluster") or b"")[:_PROPERTY_MAX] == cluster.encode()[:_PROPERTY_MAX]
+
+
+def _can_stand_for(alias: str, host: str) -> bool:
+    """Whether an address is usable from other machines, and has the IP version of `host`."""
+    return is_beyond(alias) and (":" in alias) == (":" in host)
 
 
 def is_beyond(host: str) -> bool:

@@ -7,10 +7,12 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 
 import pytest
+from zeroconf import Zeroconf
 from zeroconf.asyncio import AsyncServiceInfo
 
 import gossip
 from gossip import Agent, AgentConfig, Announcement, Endpoint, MdnsDiscovery, StaticDiscovery
+from gossip.discovery import mdns
 from gossip.discovery.interfaces import Interfaces
 from gossip.discovery.mdns import SERVICE_TYPE, instance_name
 from gossip.identity import address_of
@@ -108,3 +110,32 @@ def test_instance_names_are_labels_and_differ_between_clusters() -> None:
     assert 63 >= len(long)
     assert "." not in long
     assert instance_name("a", "n") != instance_name("b", "n")
+
+
+async def test_nodes_meet_although_all_their_first_packets_were_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(mdns, "QUERY_INTERVAL_S", (0.1, 0.2))
+    send, repeating = Zeroconf.async_send, set()
+
+    def send_late(self, packet, *destination, **options) -> None:
+        if packet.is_query() and (destination or packet.authorities):  # the library's own queries and probes
+            return
+        if packet.is_query():
+            repeating.add(self)
+        if len(repeating) == 2:
+            send(self, packet, *destination, **options)
+
+    monkeypatch.setattr(Zeroconf, "async_send", send_late)
+    first, second = (agent(name, "shops", "_gossiptest5._tcp.local.") for name in "ab")
+    async with first, second:
+        await until(lambda: "b" in present(first))
+
+
+def test_aliases_are_offered_only_on_a_local_network_and_if_this_machine_lacks_them() -> None:
+    sender, receiver = (MdnsDiscovery(uses_aliases=True) for _ in range(2))
+    sender._used = Interfaces({"127.0.0.1": 1, "10.8.0.2": 2, "10.9.0.2": 3, "10.1.0.2": 4, "10.1.7.1": 5}, ())
+    receiver._used = Interfaces({"10.1.7.1": 2}, tuple(map(ipaddress.ip_network, ("10.1.0.0/16", "127.0.0.0/8"))))
+    receiver._announcement = OWN
+    other = replace(OWN, node="b", endpoint=Endpoint("10.8.0.2", 7946))
+
+    assert [Endpoint("10.1.0.2", 7946)] == receiver._aliases_in(sender._record(other, f"b.{SERVICE_TYPE}"))
+    assert [] == receiver._aliases_in(sender._record(replace(other, cluster="other"), f"b.{SERVICE_TYPE}"))

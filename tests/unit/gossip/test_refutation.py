@@ -70,3 +70,23 @@ def test_a_node_whose_address_changes_is_known_at_the_new_one_when_the_old_one_i
     world.run(60)
     assert is_back()
     assert {"n1", "n2", "n3"} == present(c)
+
+
+@pytest.mark.parametrize("is_first_notice_lost", [False, True])
+def test_new_address_is_accepted_although_the_former_one_still_responds(is_first_notice_lost: bool) -> None:
+    world = World()
+    a, b, c = world.cluster(3)
+    world.run(10)
+    moved = Endpoint("10.0.7.7", 7946)
+    world.nodes[moved] = c
+
+    def move(now_ns: int) -> None:
+        c.move(moved, now_ns=now_ns)
+        if is_first_notice_lost:
+            c.take_outgoing()
+
+    world.act(c, move)
+    world.run(5)
+
+    assert [moved, moved] == [swim.member("n3").endpoint for swim in (a, b)]
+    assert {"n1", "n2", "n3"} == present(a)

@@ -18,7 +18,7 @@ def test_a_candidate_is_tried_at_once_and_then_ever_more_rarely() -> None:
 
     tried = [second for second in range(200) if due(candidates, second)]
 
-    assert [0, 1, 3, 7, 15, 31, 63, 123, 183] == tried
+    assert [0, 1, 3, 7, 15, 31, 61, 91, 121, 151, 181] == tried
 
 
 def test_a_member_is_not_contacted_and_starts_afresh_when_it_is_gone() -> None:
@@ -63,3 +63,22 @@ def test_offering_again_changes_nothing() -> None:
 
     assert not candidates.offer(endpoint(1), now_ns=0)
     assert [] == due(candidates, 0.5)
+
+
+def test_alias_is_contacted_only_while_its_node_is_absent() -> None:
+    candidates, alias = Candidates(), Endpoint("10.0.1.2", 7946)
+    candidates.offer(alias, now_ns=0, alias_of="till")
+
+    assert [] == candidates.take_due(now_ns=0, is_member=lambda _: False, present={"till"})
+    assert [alias] == candidates.take_due(now_ns=0, is_member=lambda _: False, present={"office"})
+
+
+def test_only_members_and_nodes_that_have_responded_count_as_contacts() -> None:
+    candidates = Candidates()
+    alias, foreign, seed = (Endpoint("10.0.1.2", port) for port in (1, 2, 3))
+    candidates.offer(alias, now_ns=0, alias_of="till")
+    candidates.offer(foreign, now_ns=0, alias_of="neighbour")
+    candidates.offer(seed, now_ns=0)
+    candidates.responded(seed)
+
+    assert [(alias, "till"), (seed, "")] == list(candidates.attributed({"till"}))

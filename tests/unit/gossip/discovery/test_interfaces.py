@@ -2,6 +2,7 @@ import ipaddress
 
 import ifaddr
 
+from gossip.discovery import interfaces
 from gossip.discovery.interfaces import in_use
 
 
@@ -37,3 +38,16 @@ def test_an_adapter_that_was_plugged_in_again_is_another_one() -> None:
     after = in_use((), [LOOPBACK, adapter("eth0", 9, "10.0.0.5/24", "fd00::5/64")])
 
     assert ["127.0.0.1"] == after.kept_from(before)
+
+
+def test_container_bridges_leave_the_multicast_memberships_to_real_adapters(tmp_path, monkeypatch) -> None:
+    for path in ("docker0/bridge", "docker1/bridge", "br0/bridge", "br0/lower_bond0/lower_eth1/device"):
+        (tmp_path / path).mkdir(parents=True)
+    (tmp_path / "limit").write_text("4\n")
+    monkeypatch.setattr(interfaces, "_INTERFACES", tmp_path)
+    monkeypatch.setattr(interfaces, "_MEMBERSHIPS_MAX", tmp_path / "limit")
+    names = ("docker0", "docker1", "tun0", "br0")
+
+    found = in_use((), [LOOPBACK, *(adapter(name, at, f"10.0.{at}.1/24") for at, name in enumerate(names, 2))])
+
+    assert ["127.0.0.1", "10.0.5.1", "10.0.4.1", "10.0.2.1"] == list(found.senders)
