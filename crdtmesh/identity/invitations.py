@@ -12,9 +12,10 @@ import hashlib
 import hmac
 import json
 import re
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import locked, read_secret, write_secret
@@ -26,10 +27,12 @@ ID_SIZE_BYTES: Final = 8
 TRIES_MAX: Final = 5
 # Maximum number of open invitations. Each takes 300 bytes on disk.
 INVITATIONS_MAX: Final = 64
+# Further addresses in a token. Each makes it longer, and may cost the new machine a timeout.
+ALIASES_MAX: Final = 6
 
 _PREFIX: Final = "crdtmesh-join-1."
 _TOKEN_CHARS_MAX: Final = 1_024
-_TOKEN: Final = re.compile(re.escape(_PREFIX) + r"[\w-]+", re.ASCII)
+_TOKEN: Final = re.compile(re.escape(_PREFIX) + r"(?P<fields>[\w-]+)(?:\.(?P<aliases>[\w-]+))?", re.ASCII)
 _IN_NO_TOKEN: Final = re.compile(r"[^!-~]|[=>]")  # line breaks, and the quoting marks that mail programs add
 
 
@@ -48,6 +51,7 @@ class Token:
         id: the invitation's id, in hexadecimal.
         secret: the invitation's secret, in hexadecimal.
         expires_s: expiry time, in seconds since 1970.
+        aliases: HOST:PORT of the same node on its other networks.
     """
 
     address: str
@@ -56,15 +60,15 @@ class Token:
     id: str
     secret: str
     expires_s: int
+    aliases: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
         return f"Token(address={self.address!r}, id={self.id!r})"
 
     def encode(self) -> str:
-        """The token as text."""
-        body = json.dumps(list(asdict(self).values()), separators=(",", ":")).encode()
-        check = hashlib.sha256(body).digest()[:4]
-        return _PREFIX + base64.urlsafe_b64encode(check + body).decode().rstrip("=")
+        """The token as text. The aliases follow a full stop, at which earlier releases stop reading."""
+        *fields, aliases = asdict(self).values()
+        return _PREFIX + _pack(fields) + (f".{_pack(aliases)}" if aliases else "")
 
     @classmethod
     def decode(cls, text: str) -> Token:
@@ -73,29 +77,46 @@ class Token:
         Raises:
             IdentityError: the text contains no complete token.
         """
-        for each in (text, _IN_NO_TOKEN.sub("", text)):
-            match = _TOKEN.search(each)
-            found = None if match is None else _decode(match[0])
-            if found is not None:
-                return found
-        raise IdentityError("a token of crdtmesh invite expected, whole and unchanged")
+        matches = [_TOKEN.search(each) for each in (text, _IN_NO_TOKEN.sub("", text))]
+        tokens = [token for match in matches if match and (token := _decode(match["fields"], match["aliases"] or ""))]
+        if not tokens:
+            raise IdentityError("a token of crdtmesh invite expected, whole and unchanged")
+        return max(tokens, key=lambda token: len(token.aliases))  # a line break may have cut off only the aliases
 
 
-def _decode(text: str) -> Token | None:
+def _pack(values: Sequence[object]) -> str:
+    body = json.dumps(values, separators=(",", ":")).encode()
+    return base64.urlsafe_b64encode(hashlib.sha256(body).digest()[:4] + body).decode().rstrip("=")
+
+
+def _unpack(text: str) -> list[Any]:
+    """Returns the values that `_pack` was given, or an empty list if the text is damaged."""
     if len(text) > _TOKEN_CHARS_MAX:
-        return None
-    coded = text.removeprefix(_PREFIX)
+        return []
     try:
-        raw = base64.b64decode(coded + "=" * (-len(coded) % 4), altchars=b"-_", validate=True)
-        address, mark, cluster, number, secret, expires_s = json.loads(raw[4:])
-        sizes = [len(bytes.fromhex(value)) for value in (mark, number, secret)]
+        raw = base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
+        values = list(json.loads(raw[4:]))
     except (ValueError, TypeError, RecursionError):
+        return []
+    return values if hashlib.sha256(raw[4:]).digest()[:4] == raw[:4] else []
+
+
+def _decode(fields: str, aliases: str) -> Token | None:
+    try:
+        address, mark, cluster, number, secret, expires_s = _unpack(fields)
+        sizes = [len(bytes.fromhex(value)) for value in (mark, number, secret)]
+    except (ValueError, TypeError):
         return None
-    is_whole = hashlib.sha256(raw[4:]).digest()[:4] == raw[:4]
-    if not is_whole or sizes != [32, ID_SIZE_BYTES, SECRET_SIZE_BYTES] or not isinstance(expires_s, int):
+    if sizes != [32, ID_SIZE_BYTES, SECRET_SIZE_BYTES] or not isinstance(expires_s, int):
         return None
     return Token(
-        address=str(address), fingerprint=mark, cluster=str(cluster), id=number, secret=secret, expires_s=expires_s
+        address=str(address),
+        fingerprint=mark,
+        cluster=str(cluster),
+        id=number,
+        secret=secret,
+        expires_s=expires_s,
+        aliases=tuple(map(str, _unpack(aliases)[:ALIASES_MAX])),
     )
 
 

@@ -23,7 +23,7 @@ import socket
 import ssl
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -257,8 +257,12 @@ class JoinServer:
             logs.event(_LOG, logging.WARNING, "identity.invitation_refused", host=host, reason=reason[:200])
 
 
+class _Declined(Exception):
+    """The right node has refused the token, so its other addresses would do the same."""
+
+
 async def redeem(token: Token, name: str, request: Request) -> Granted:
-    """Redeems a token for an identity at the node that issued it.
+    """Redeems a token for an identity at the node that issued it, trying its addresses in turn.
 
     Args:
         token: the invitation's token.
@@ -267,6 +271,22 @@ async def redeem(token: Token, name: str, request: Request) -> Granted:
     Raises:
         IdentityError: the server does not respond, does not match the token, or refuses.
     """
+    failures = []
+    for address in (token.address, *token.aliases):
+        try:
+            granted = await _redeem_at(replace(token, address=address), name, request)
+        except _Declined as refused:
+            raise IdentityError(str(refused)) from None
+        except IdentityError as error:
+            failures.append(str(error))
+            continue
+        if address == token.address:
+            return granted
+        return replace(granted, gossip=f"{address.rpartition(':')[0]}:{granted.gossip.rpartition(':')[2]}")
+    raise IdentityError("\n".join(failures))
+
+
+async def _redeem_at(token: Token, name: str, request: Request) -> Granted:
     host, _, port = token.address.rpartition(":")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -301,7 +321,7 @@ async def _ask(
     )
     answer = await _receive(reader, _GRANT_SIZE_BYTES_MAX)
     if "error" in answer:
-        raise IdentityError(
+        raise _Declined(
             f"the node at {token.address} refuses; its log says why: the token is used up or too old, or the name "
             f"{name!r:.64} is taken"
         )

@@ -7,13 +7,15 @@ import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, Protocol
 
+from crdtmesh.common.networks import joined
 from crdtmesh.common.terminal_text import entry_text
-from crdtmesh.config.settings import NodeConfig
+from crdtmesh.config.settings import NodeConfig, split_address
 from crdtmesh.crdts.core.dots import REPLICA_CAPACITY_MAX
 from crdtmesh.edge.grpc_api.cluster import PeerSilent, TypeUnclear
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.links.manager import LinkManager
 from crdtmesh.node.members.membership import Membership
+from crdtmesh.node.members.own_address import other_addresses
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.voters import Voters
@@ -72,12 +74,19 @@ def listeners(node: Listening, joining: Sequence[str]) -> list[str]:
     return [
         f"gossip {node.gossip_address}",
         *joining,
+        *(alias for listener in joining for alias in _join_aliases(node.config, listener)),
         f"links {node.link_address}",
         f"grpc {node.grpc_address}",
         f"grpc unix:{node.config.socket_path}",
         f"http {node.http_address}",
         f"http unix:{node.config.http_socket_path}",
     ]
+
+
+def _join_aliases(config: NodeConfig, listener: str) -> list[str]:
+    """Returns the invitation port at the machine's other addresses, which `invite` adds to its tokens."""
+    host, port = split_address("listener", listener.removeprefix("join "))
+    return [f"join {joined(each, port)}" for each in other_addresses(config, host)]
 
 
 def own_ports(node: Listening, joining: Sequence[str]) -> frozenset[int]:

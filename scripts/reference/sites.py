@@ -32,7 +32,7 @@ It can call the actions that an actor declares, at once or later. It cannot use 
 
 A node sends about one second of the line's measured speed ahead, and at least 16 KiB. A larger call travels in parts. A receiver of version 0.3.0 cannot join parts, so a single call that takes over five seconds can break its connection.
 
-A reply above 64 KiB also travels in parts, each of which counts as a response to the probes below. A receiver of version 0.4.0 sends it whole, so it must arrive within 15 seconds.
+A reply above 64 KiB also travels in parts, each of which counts as a response to the probes below.
 
 A node probes the receiver every five seconds. It moves to another listed address if the receiver does not respond within 15 seconds, is stopping, or cannot write. If the receiver has no majority or reaches no host, it moves only to a node that reports no such problem.
 

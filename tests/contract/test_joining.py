@@ -289,3 +289,23 @@ async def test_damaged_line_in_the_list_of_certificates_hides_no_other_line(host
     assert b"keys" == (await redeem(host.invite(), "hall", new_request("hall"))).gossip_keys
     with pytest.raises(IdentityError, match="refuses"):
         await redeem(host.invite(), "kitchen", new_request("kitchen"))
+
+
+async def test_alias_is_used_if_the_first_address_leads_to_another_cluster(host: Host, tmp_path: Path) -> None:
+    other, token = Host(tmp_path / "other"), host.invite()
+    other.port = await other.server.start("127.0.0.1", 0)
+    foreign = other.invite().address
+    try:
+        granted = await redeem(replace(token, address=foreign, aliases=(token.address,)), "hall", new_request("hall"))
+    finally:
+        await other.server.aclose()
+
+    assert "127.0.0.1:7946" == granted.gossip
+
+
+async def test_refused_token_is_not_tried_at_an_alias(host: Host) -> None:
+    token = host.invite()
+    with pytest.raises(IdentityError, match="refuses"):
+        await redeem(replace(token, secret="00" * 16, aliases=(token.address,)), "hall", new_request("hall"))
+
+    assert 1 == host.server.refused

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from crdtmesh.common.cron_times import CronInvalid, parse_cron
@@ -32,7 +33,7 @@ def _token_seeds() -> list[bytes]:
     token = Token(
         address="10.0.0.1:7948", fingerprint="ab" * 32, cluster="c", id="00" * 8, secret="11" * 16, expires_s=9
     )
-    return [token.encode().encode()]
+    return [each.encode().encode() for each in (token, replace(token, aliases=("10.0.1.1:7948",)))]
 
 
 _SITE: Final = f"{'a' * 16}-{'b' * 16}"

@@ -49,7 +49,7 @@ async def command(
     """
     from crdtmesh.cli.security.certs import load_authority, name_of
     from crdtmesh.identity.authority import fingerprint
-    from crdtmesh.identity.invitations import ID_SIZE_BYTES, SECRET_SIZE_BYTES, InvitationBook, Token
+    from crdtmesh.identity.invitations import ALIASES_MAX, ID_SIZE_BYTES, SECRET_SIZE_BYTES, InvitationBook, Token
 
     status = await client.status()
     config = load_config({"identity_dir": identity_dir, "file": file, "cluster": status.cluster})
@@ -70,6 +70,7 @@ async def command(
     number, secret = secrets.token_bytes(ID_SIZE_BYTES), secrets.token_bytes(SECRET_SIZE_BYTES)
     token = Token(
         address=addresses[0],
+        aliases=tuple(addresses[1:][:ALIASES_MAX]),
         fingerprint=fingerprint(authority.certificate),
         cluster=status.cluster,
         id=number.hex(),

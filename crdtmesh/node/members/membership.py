@@ -26,6 +26,7 @@ from crdtmesh.node.members.gossip_port import GossipPort
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.lags import QUERY, Lags
 from crdtmesh.node.members.own_address import OwnAddress
+from crdtmesh.node.members.reachability import Peer, Reachability
 from crdtmesh.node.members.remembered_peers import RememberedPeers
 from crdtmesh.node.members.retrying_mdns import RetryingMdns
 from crdtmesh.node.mesh_tag import TAG, UNLINKED_MAX, MeshTag, decode
@@ -96,6 +97,10 @@ class Membership:
         self._ignores_outages = True
         # A node without discovery does not contact the peers of its last run either.
         self._remembered = None if config.discovery == "none" else RememberedPeers(files or NodeFiles(config.data_path))
+        if self._remembered is not None and self._own.is_free:
+            self._own.resume(self._remembered.proven_host())
+        # Whether a member has probed this node at its present address.
+        self._was_probed = False
         # A trial cluster uses the faster timing, because it runs on one machine and users wait for it to detect faults.
         timing = gossip.LAN if cuts is None else gossip.LOCAL
         agent_config = _agent_config(config, tag, security.keyring, self._remembered, timing=timing, own=self._own)
@@ -378,6 +383,8 @@ class Membership:
                 # Any member can send this query, so a failed response is ignored.
                 with contextlib.suppress(gossip.GossipError):
                     event.respond(self._lags.answer(event.payload))
+            elif isinstance(event, gossip.Established):
+                self._was_probed = True
             elif isinstance(event, gossip.KeyringChanged):
                 self._security.keys_changed()
             elif isinstance(event, gossip.JoinFinished) and event.error and len(self._failed_joins) < _FAILED_JOINS_MAX:
@@ -427,18 +434,33 @@ class Membership:
         }
 
     async def _follow_address(self, rebind: Callable[[str], Awaitable[None]]) -> None:
+        own, reachability = self._own, Reachability(self._config.gossip_allow)
         refutations = 0
         while True:
             # A node whose address is unreachable still hears from its peers, but has to refute their suspicions.
-            is_reached = bool(self.peers()) and refutations == self._agent.counters.refutations
+            is_reached = self._was_probed and refutations == self._agent.counters.refutations
             refutations = self._agent.counters.refutations
+            knows_peers = any(member.name != self._config.name for member, _ in self._nodes())
             # If too many files are open or the address can't be bound yet, the next check retries.
             with contextlib.suppress(OSError, gossip.GossipError):
-                await self._update_address(self._own.best(is_reached=is_reached), rebind)
+                await self._update_address(own.best(knows_peers=knows_peers), rebind)
+                if own.is_free and not own.is_missing:
+                    peers = self._contacts(is_reached=is_reached)
+                    if better := await reachability.better_than(own.host, peers, now_s=time.monotonic()):
+                        await self._update_address(better, rebind, is_proven=True)
             self._warnings.check_api_address(self._config.api_address)
             await asyncio.sleep(ADDRESS_CHECK_S)
 
-    async def _update_address(self, host: str | None, rebind: Callable[[str], Awaitable[None]]) -> None:
+    def _contacts(self, *, is_reached: bool) -> list[Peer]:
+        linked = set(self._replica.lease.linked_peers()) if self._replica is not None else set()
+        return [
+            Peer(frozenset(endpoints), self.is_present(name), is_troubled=not (is_reached and name in linked))
+            for name, endpoints in self._agent.contacts().items()
+        ]
+
+    async def _update_address(
+        self, host: str | None, rebind: Callable[[str], Awaitable[None]], *, is_proven: bool = False
+    ) -> None:
         own = self._own
         if host is None:
             if own.is_missing:
@@ -451,7 +473,9 @@ class Membership:
                 await self._port.rebind(host)
                 await rebind(host)
             logs.event(_LOG, logging.WARNING, "address.changed", before=own.host, now=host)
-            own.moved(host)
+            own.moved(host, is_proven=is_proven)
+            self._was_probed = False
+            self._remember()
             for discovery in self._discoveries:
                 if isinstance(discovery, RetryingMdns):
                     discovery.use(_mdns_interfaces(own))
@@ -462,7 +486,8 @@ class Membership:
     def _remember(self) -> None:
         if self._remembered is not None:
             own = self._config.name
-            self._remembered.note((each.name, str(each.endpoint)) for each, _ in self._present() if each.name != own)
+            peers = [(each.name, str(each.endpoint)) for each, _ in self._present() if each.name != own]
+            self._remembered.note(peers, proven_host=self._own.host if self._own.is_proven else "")
 
 
 def _agent_config(
@@ -478,7 +503,7 @@ def _agent_config(
     advertise = config.advertise or (own.host if own.is_wildcard else None)
     discoveries: tuple[gossip.Discovery, ...] = ()
     if config.discovery == "mdns":
-        discoveries = (RetryingMdns(_mdns_interfaces(own)),)
+        discoveries = (RetryingMdns(_mdns_interfaces(own), uses_aliases=own.is_free),)
     contacts = tuple(gossip.Endpoint(*split_address("join", address)) for address in config.join)
     if config.discovery == "dns":
         discoveries, contacts = (gossip.DnsDiscovery(contacts),), ()

@@ -36,6 +36,7 @@ class OwnAddress:
     Attributes:
         host: the address in use.
         is_missing: whether `host` is only the loopback address that stands in for a real one.
+        is_proven: whether a test has shown that peers need `host`; see `Reachability`.
 
     Raises:
         ConfigError: there is no address, and the node can't start without one.
@@ -45,6 +46,7 @@ class OwnAddress:
         self._config = config
         self._target = BindTarget.parse(config.bind)
         self._interface: str | None = None
+        self.is_proven = False
         self.is_missing = False
         try:
             self.host = self._first()
@@ -62,21 +64,27 @@ class OwnAddress:
         return self._target.is_wildcard
 
     @property
+    def is_free(self) -> bool:
+        """Whether the settings leave the choice of the network to the node."""
+        return self.is_wildcard and not self._config.advertise
+
+    @property
     def listen_host(self) -> str:
         """The address to bind the ports to."""
         return self._config.bind if self.is_wildcard else self.host
 
-    def best(self, *, is_reached: bool) -> str | None:
+    def best(self, *, knows_peers: bool) -> str | None:
         """Returns the address to use now, or None if there is none.
 
         Args:
-            is_reached: whether peers reach the node at `host`. It then stays there, even if a VPN takes over the route.
+            knows_peers: whether the node has met peers, even if they are down now. It then stays on its interface,
+                also if a VPN takes over the route, until `Reachability` finds a better address.
 
         Raises:
             OSError: the interfaces can't be listed.
         """
-        if self.is_wildcard and not (self.is_missing or self._config.advertise):
-            return self._follow(is_reached=is_reached)
+        if self.is_free and not self.is_missing:
+            return self._follow(knows_peers=knows_peers)
         if not self.is_missing and not _is_link_local(self.host) and is_here(self.host):
             return self.host
         try:
@@ -84,10 +92,16 @@ class OwnAddress:
         except ConfigError:
             return None
 
-    def moved(self, host: str) -> None:
-        """Records that the node uses the address that `best` has returned."""
+    def moved(self, host: str, *, is_proven: bool = False) -> None:
+        """Records that the node uses another address."""
+        self.is_proven = is_proven
         self.host = host
         self.is_missing = False
+
+    def resume(self, proven: str) -> None:
+        """Starts at the address that was proven in the last run, if the machine still has it."""
+        if self.is_free and proven in _usable(self._target.version, addresses()):
+            self.moved(proven, is_proven=True)
 
     def _first(self) -> str:
         config, target = self._config, self._target
@@ -106,13 +120,15 @@ class OwnAddress:
             )
         return min(matching, key=_is_link_local)
 
-    def _follow(self, *, is_reached: bool) -> str | None:
+    def _follow(self, *, knows_peers: bool) -> str | None:
         known, version = addresses(), self._target.version
         # Looked up each time, because an address moves to a bridge when its interface joins one.
         self._interface = known.get(self.host, self._interface)
         kept = successor(self.host, self._interface, known)
+        if self.is_proven and kept == self.host:
+            return kept
         is_makeshift = _is_makeshift(kept or self.host, self._interface or "")
-        if kept is not None and is_reached and not is_makeshift:
+        if kept is not None and knows_peers and not is_makeshift:
             return kept
         if routed := _from_route(version):
             return routed
@@ -150,11 +166,27 @@ def guess_address(version: int) -> str:
     raise ConfigError(message)
 
 
+def other_addresses(config: NodeConfig, host: str) -> list[str]:
+    """Returns the addresses besides the announced `host` at which other machines may find the node."""
+    target = BindTarget.parse(config.bind)
+    if config.advertise or not target.is_wildcard:
+        return []
+    try:
+        known = addresses()
+    except OSError:
+        return []
+    return [each for each in _usable(target.version, known) if each != host and not _is_bridge(known[each])]
+
+
 def _from_route(version: int) -> str | None:
-    """Returns the source address that the kernel would use, or None if other machines can't use it."""
-    family = socket.AF_INET if version == 4 else socket.AF_INET6
+    return route_source(*_PROBE_ADDRESSES[version])
+
+
+def route_source(host: str, port: int) -> str | None:
+    """Returns the source address that the kernel would use for a host, or None if other machines can't use it."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with contextlib.suppress(OSError), contextlib.closing(socket.socket(family, socket.SOCK_DGRAM)) as probe:
-        probe.connect(_PROBE_ADDRESSES[version])
+        probe.connect((host, port))
         found = str(probe.getsockname()[0])
         if _is_externally_usable(found):
             return found
@@ -163,16 +195,19 @@ def _from_route(version: int) -> str | None:
 
 def _on_an_interface(version: int, known: Mapping[str, str]) -> str | None:
     """Returns an address of an interface that is up. Bridges and link-local addresses are the last choice."""
-    usable = [
+    return min(
+        _usable(version, known),
+        key=lambda address: (_is_bridge(known[address]), ipaddress.ip_address(address).is_link_local),
+        default=None,
+    )
+
+
+def _usable(version: int, known: Mapping[str, str]) -> list[str]:
+    return [
         address
         for address, name in known.items()
         if ipaddress.ip_address(address).version == version and _is_externally_usable(address) and _is_up(name)
     ]
-    return min(
-        usable,
-        key=lambda address: (_is_bridge(known[address]), ipaddress.ip_address(address).is_link_local),
-        default=None,
-    )
 
 
 def _is_externally_usable(host: str) -> bool:

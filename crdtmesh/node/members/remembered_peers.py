@@ -2,7 +2,7 @@
 
 The cache is one of the node's auxiliary files, and is rewritten one second after the members change. Its addresses are
 treated like candidates from discovery: they are not trusted, and a stale address is retried less and less often.
-`leave` deletes the cache.
+`leave` deletes the cache. It also holds this node's own address, if the peers were shown to need that one.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import json
 import logging
 import threading
 from collections.abc import Callable, Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 import gossip
 from crdtmesh.config.settings import split_address
@@ -34,13 +34,18 @@ PEERS_MAX: Final = 64
 WRITE_DELAY_S: Final = 1.0
 
 
+class _Cache(NamedTuple):
+    peers: dict[str, str]
+    proven_host: str = ""
+
+
 class RememberedPeers:
     """A `gossip.Discovery` that offers the peers of the last run, and stores the peers of this run."""
 
     def __init__(self, files: NodeFiles) -> None:
         self._files = files
-        self._written: dict[str, str] = {}
-        self._wanted: dict[str, str] = {}
+        self._written = _Cache({})
+        self._wanted = _Cache({})
         self._task: asyncio.Task[None] | None = None
         self._is_forgotten = False
         # A write continues in its thread even if its task is cancelled, and must not recreate a deleted file.
@@ -49,7 +54,7 @@ class RememberedPeers:
     async def start(self, announcement: gossip.Announcement, on_candidate: Callable[[gossip.Endpoint], None]) -> None:
         """Offers the peers in the file, once."""
         self._written = await asyncio.to_thread(self._read)
-        for address in self._written.values():
+        for address in self._written.peers.values():
             with contextlib.suppress(ConfigError, ValueError):
                 host, port = split_address("address", address)
                 endpoint = gossip.Endpoint(str(ipaddress.ip_address(host)), port)
@@ -61,10 +66,14 @@ class RememberedPeers:
         await end_task(self._task)
         self._task = None
 
-    def note(self, peers: Iterable[tuple[str, str]]) -> None:
+    def proven_host(self) -> str:
+        """Reads the address that was last passed to `note`; empty without one."""
+        return self._read().proven_host
+
+    def note(self, peers: Iterable[tuple[str, str]], *, proven_host: str = "") -> None:
         """Schedules a write of these peers (name, address). An empty list leaves the stored peers unchanged."""
-        wanted = dict(sorted(peers)[:PEERS_MAX])
-        if wanted and not self._is_forgotten:
+        wanted = _Cache(dict(sorted(peers)[:PEERS_MAX]), proven_host)
+        if wanted.peers and not self._is_forgotten:
             self._wanted = wanted
             if wanted != self._written and (self._task is None or self._task.done()):
                 self._task = start_task(self._write_soon(), name="remembered peers")
@@ -78,28 +87,31 @@ class RememberedPeers:
     async def _write_soon(self) -> None:
         while self._wanted != self._written:
             await asyncio.sleep(WRITE_DELAY_S)
-            peers = self._wanted
+            cache = self._wanted
             try:
-                await asyncio.to_thread(self._write, peers)
+                await asyncio.to_thread(self._write, cache)
             except OSError as error:
                 # The cache is optional: the join list still works, and peers also look for this node.
                 logs.event(_LOG, logging.WARNING, "peers.not_written", reason=str(error.strerror))
-            self._written = peers
+            self._written = cache
 
-    def _write(self, peers: dict[str, str]) -> None:
+    def _write(self, cache: _Cache) -> None:
+        fields = {name: value for name, value in cache._asdict().items() if value}
         with self._lock:
             if not self._is_forgotten:
-                self._files.write(PEERS, json.dumps({"peers": peers}).encode())
+                self._files.write(PEERS, json.dumps(fields).encode())
 
     def _remove(self) -> None:
         with self._lock, contextlib.suppress(OSError):
             self._files.write(PEERS, None)
 
-    def _read(self) -> dict[str, str]:
+    def _read(self) -> _Cache:
         try:
             data = self._files.read(PEERS)
-            peers = ({} if data is None else json.loads(data)["peers"]).items()
+            fields = {"peers": {}} if data is None else json.loads(data)
+            peers = fields["peers"].items()
         except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
             logs.event(_LOG, logging.WARNING, "peers.unreadable", path=self._files.where(PEERS), reason=str(error))
-            return {}
-        return {name: address for name, address in list(peers)[:PEERS_MAX] if isinstance(address, str)}
+            return _Cache({})
+        addresses = {name: address for name, address in list(peers)[:PEERS_MAX] if isinstance(address, str)}
+        return _Cache(addresses, str(fields.get("proven_host", "")))

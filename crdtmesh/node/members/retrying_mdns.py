@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 import gossip
 from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)
-
-_OnCandidate = Callable[[gossip.Endpoint], None]
 
 
 class RetryingMdns(gossip.MdnsDiscovery):
@@ -20,12 +18,12 @@ class RetryingMdns(gossip.MdnsDiscovery):
     The agent restarts discovery when the node's address changes, which is when interfaces come and go.
     """
 
-    def __init__(self, interfaces: Sequence[str]) -> None:
-        super().__init__(interfaces)
+    def __init__(self, interfaces: Sequence[str], *, uses_aliases: bool) -> None:
+        super().__init__(interfaces, uses_aliases=uses_aliases)
         self._has_started = False
-        self._failed_restart: tuple[gossip.Announcement, _OnCandidate] | None = None
+        self._failed_restart: tuple[gossip.Announcement, gossip.OnCandidate] | None = None
 
-    async def start(self, announcement: gossip.Announcement, on_candidate: _OnCandidate) -> None:
+    async def start(self, announcement: gossip.Announcement, on_candidate: gossip.OnCandidate) -> None:
         """Starts or restarts discovery.
 
         Raises:

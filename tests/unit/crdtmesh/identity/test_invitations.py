@@ -164,3 +164,11 @@ def test_corrupt_invitation_file_admits_nobody(tmp_path: Path, text: str) -> Non
     assert not book.has_open(NOW_S)
     with pytest.raises((IdentityError, Refused)):
         redeem(book)
+
+
+def test_aliases_extend_a_token_and_survive_a_line_break_anywhere() -> None:
+    token = dataclasses.replace(TOKEN, aliases=("[fd00::1]:7948",))
+    text = token.encode()
+
+    assert text.startswith(f"{TOKEN.encode()}.")
+    assert {token} == {Token.decode(f"{text[:at]}\n> {text[at:]}.") for at in range(len(text))}

@@ -7,8 +7,9 @@ import pytest
 
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError
-from crdtmesh.node.members import own_address
-from crdtmesh.node.members.own_address import OwnAddress, addresses, guess_address, successor
+from crdtmesh.node.members import own_address, remembered_peers
+from crdtmesh.node.members.own_address import OwnAddress, addresses, guess_address, other_addresses, successor
+from crdtmesh.persistence.node_files import NodeFiles
 
 BEFORE = {"127.0.0.1": "lo", "192.168.1.10": "eth0", "172.17.0.1": "docker0", "fe80::1": "eth0"}
 
@@ -102,10 +103,10 @@ def test_only_a_node_with_data_starts_without_an_address(network: Network, bind:
         OwnAddress(NodeConfig(bind=bind))
     own = OwnAddress(NodeConfig(bind=bind), has_data=True)
     assert own.is_missing
-    assert own.best(is_reached=False) is None
+    assert own.best(knows_peers=False) is None
 
     network.known.update(BEFORE)
-    assert "192.168.1.10" == own.best(is_reached=False)
+    assert "192.168.1.10" == own.best(knows_peers=False)
 
 
 @pytest.mark.parametrize("routed", [None, "192.168.1.10"])
@@ -116,17 +117,17 @@ def test_node_leaves_a_makeshift_address_when_dhcp_responds(network: Network, ea
     network.known.update(BEFORE)
     network.routed = routed
 
-    assert "192.168.1.10" == own.best(is_reached=True)
+    assert "192.168.1.10" == own.best(knows_peers=True)
 
 
-def test_node_follows_a_new_default_route_only_if_no_peer_reaches_it(network: Network) -> None:
+def test_node_follows_a_new_default_route_only_if_it_knows_no_peer(network: Network) -> None:
     network.known.update(BEFORE)
     own = OwnAddress(NodeConfig(bind="0.0.0.0"))
     network.known["10.8.0.2"] = "tun0"
     network.routed = "10.8.0.2"
 
-    assert "192.168.1.10" == own.best(is_reached=True)
-    assert "10.8.0.2" == own.best(is_reached=False)
+    assert "192.168.1.10" == own.best(knows_peers=True)
+    assert "10.8.0.2" == own.best(knows_peers=False)
 
 
 @pytest.mark.parametrize("bind", ["192.168.1.0/24", "eth0"])
@@ -137,6 +138,46 @@ def test_subnet_or_interface_excludes_other_networks(network: Network, bind: str
     assert "192.168.1.10" == own.listen_host
 
     del network.known["192.168.1.10"]
-    assert own.best(is_reached=False) is None
+    assert own.best(knows_peers=False) is None
     network.known["192.168.1.77"] = "eth0"
-    assert "192.168.1.77" == own.best(is_reached=False)
+    assert "192.168.1.77" == own.best(knows_peers=False)
+
+
+def test_node_stays_on_a_bridge_that_its_peers_need(network: Network) -> None:
+    network.known.update(BEFORE)
+    own = OwnAddress(NodeConfig(bind="0.0.0.0"))
+    own.moved("172.17.0.1", is_proven=True)
+
+    assert "172.17.0.1" == own.best(knows_peers=False)
+
+
+def test_other_cards_are_offered_only_if_the_settings_name_no_address(network: Network) -> None:
+    network.known.update({"10.8.0.2": "tun0", **BEFORE})
+
+    assert ["192.168.1.10"] == other_addresses(NodeConfig(bind="0.0.0.0"), "10.8.0.2")
+    assert [] == other_addresses(NodeConfig(bind="0.0.0.0", advertise="10.8.0.2"), "10.8.0.2")
+    assert [] == other_addresses(NodeConfig(bind="tun0"), "10.8.0.2")
+
+
+@pytest.mark.parametrize(
+    ("bind", "proven", "expected"),
+    [
+        ("0.0.0.0", "192.168.1.10", "192.168.1.10"),
+        ("0.0.0.0", "192.168.1.99", "10.8.0.2"),
+        ("tun0", "192.168.1.10", "10.8.0.2"),
+    ],
+)
+async def test_node_restarts_at_its_proven_address_unless_it_is_gone_or_overridden(
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bind: str, proven: str, expected: str
+) -> None:
+    monkeypatch.setattr(remembered_peers, "WRITE_DELAY_S", 0)
+    network.known.update({"10.8.0.2": "tun0", **BEFORE})
+    network.routed = "10.8.0.2"
+    cache = remembered_peers.RememberedPeers(NodeFiles(tmp_path))
+    cache.note([("till", "192.168.1.11:7946")], proven_host=proven)
+    await cache._task
+
+    own = OwnAddress(NodeConfig(bind=bind))
+    own.resume(cache.proven_host())
+
+    assert expected == own.host
