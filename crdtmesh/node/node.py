@@ -740,7 +740,8 @@ class Node:
 
     def _counts(self) -> Counts:
         counters = self._engine.counters
-        return Counts(counters.calls - sum(counters.failures.values()), self._counters())
+        actions = list(self._engine.runtime.action_stats.counts.values())
+        return Counts(counters.calls - sum(counters.failures.values()), self._counters(), actions)
 
     def _gauges(self) -> Gauges:
         engine = self._engine

@@ -1,7 +1,7 @@
 """Metrics in the Prometheus text format. Names follow OpenTelemetry's conventions, in Prometheus spelling.
 
 This module defines names, labels and buckets. Label values come from closed sets, and never contain a key, an address
-or text from a request. Only the gauges of `work` name actors, and only a bounded number of them.
+or text from a request. Only `actions` and `work` name actors, and only a bounded number of them.
 
 The node's counters are read at each scrape. Only durations are recorded as they happen.
 """
@@ -22,7 +22,9 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
+from crdtmesh.common.action_counts import ActionCounts
 from crdtmesh.common.operating_system import resident_bytes
+from crdtmesh.observability.actions import action_families
 from crdtmesh.observability.remotes import RemoteRow, remote_families
 from crdtmesh.observability.work import Work, work_families
 
@@ -98,10 +100,12 @@ class Counts(NamedTuple):
     Attributes:
         calls_ok: the number of successful calls.
         totals: all other counters, under the dotted names that `status` shows.
+        actions: the calls of each declared action.
     """
 
     calls_ok: int
     totals: Mapping[str, int]
+    actions: Sequence[ActionCounts] = ()
 
 
 class _Family(NamedTuple):
@@ -330,6 +334,7 @@ def _counter_families(counts: Counts) -> Iterator[Metric]:
         for label, count in samples:
             metric.add_metric((label,) if family.label else (), count)
         yield metric
+    yield from action_families(counts.actions)
 
 
 def _family(name: str) -> tuple[_Family, str]:

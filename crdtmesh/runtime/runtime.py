@@ -82,6 +82,7 @@ class Runtime:
         dead_letters, crons: the dead letters and the cron schedules.
         calls: the operator commands for durable calls.
         jobs: durable calls whose results are stored.
+        action_stats: the outcomes and durations of the calls of each declared action.
         queue_stats: the delay and the refusals of the node's queues. The endpoints add theirs.
         instances: resolves addresses to actors and their templates.
         liveness: says whether another node has failed.
@@ -144,6 +145,7 @@ class Runtime:
         self._conflicts = parts.conflicts
         self._type_rules = parts.type_rules
         self.jobs = parts.jobs
+        self.action_stats = parts.replies.action_stats
         self.queue_stats = parts.turns.backlogs.stats
         self.renames = parts.renames
         self.publishing = parts.publishing
@@ -253,6 +255,9 @@ class Runtime:
         self._retire_replaced()
         if keeps_state and not is_reader:  # an HTTP host (no cached state) is never the host that this node starts
             self._router.validator.awaits_host = False
+        if not is_reader:  # clients choose the names of their subscriptions
+            for definition in definitions:
+                self.action_stats.declare(definition, self.renames.names_of(definition.address))
         self._channels.declared(definitions)
         now_ns = self._kernel.now_ns
         self._lifecycle.redefine(definitions, now_ns=now_ns)

@@ -6,6 +6,7 @@ from typing import Final
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from crdtmesh.common.action_counts import ActionCounts
 from crdtmesh.observability.metrics import LABELLED, TOTALS, Counts, Gauges, Metrics
 from crdtmesh.observability.remotes import RemoteRow
 from reference.markdown import code, table
@@ -13,6 +14,7 @@ from reference.markdown import code, table
 _HEAD: Final = """
 `/metrics` serves these metrics, as OpenMetrics or text. No label holds a key, an address or the name of an
 instance. The gauges of [durable work](../operations/monitoring.md#durable-work) name at most 100 actors each.
+`crdtmesh_action_*` covers the first 1,024 actions that the hosts of a node declare.
 `crdtmesh status --format json` has the totals as `counters`, under names with dots, such as `engine.turns`; those that
 are zero may be missing.
 """
@@ -36,7 +38,9 @@ def metrics() -> str:
     """Returns the page of all metrics with their labels, and the corresponding names in `status`."""
     gauges = ("queue.delay_ms", "replication.expiry.waiting")
     totals = dict.fromkeys((*TOTALS, *(f"{name}x" for name in LABELLED), *gauges), 0)
-    node = Metrics(node="", version="", gauges=lambda: _GAUGES, counts=lambda: Counts(0, totals))
+    action = ActionCounts(("", "", ""))
+    action.durations[0] = 1
+    node = Metrics(node="", version="", gauges=lambda: _GAUGES, counts=lambda: Counts(0, totals, [action]))
     node.observe_request("GET", "", 200, 0.0)
     node.observe_callback("ok", 0.0)
     rows = []

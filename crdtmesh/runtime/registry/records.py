@@ -91,6 +91,7 @@ class Turn:
         is_void: the host's result will be discarded, because the turn saw the changes of an earlier turn that the node
             rejected.
         is_recalled: its host or peer was asked to give it back (`durable.recalls`).
+        is_counted: its outcome is in the metrics of its action.
         has_written: it changed the state. The change is not necessarily committed yet.
         type_url, payload, failure: the reply, while it waits for the commit.
         update: the update of an UPDATE turn; None otherwise.
@@ -126,6 +127,7 @@ class Turn:
     is_existing_only = False
     is_void = False
     is_recalled = False
+    is_counted = False
     has_written = False
     type_url = ""
     payload = b""

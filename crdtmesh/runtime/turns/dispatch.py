@@ -446,6 +446,7 @@ class Turns:
         own.transition(LifecycleEvent.BOUND)
         own.transition(LifecycleEvent.REDEFINED)
         turn.activation = own
+        turn.queued_ns = turn.queued_ns or now_ns
         host.concurrent.setdefault((definition.address, turn.action), []).append(own)
         self._dispatch(own, turn, now_ns)
         if turn.is_one_way:

@@ -18,6 +18,7 @@ from crdtmesh.runtime.messages import CallerId, CallFailure, ReplyColumns
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
+from crdtmesh.runtime.turns.action_stats import ActionStats
 from crdtmesh.runtime.turns.site_receipts import with_policy
 
 # The consistency levels below a majority: at these levels a write may be acknowledged before a majority has it.
@@ -31,6 +32,7 @@ class Replies:
         kernel: the runtime's shared state. Turns that end are removed from its `live` table.
 
     Attributes:
+        action_stats: counts the outcomes of calls.
         awaiting_relay: committed turns whose reply waits until their outbox calls have been moved out of the state.
             `durable.outbox_relay` takes them.
         awaiting_workflow: committed turns whose further calls or broadcast must now start.
@@ -39,6 +41,8 @@ class Replies:
     """
 
     def __init__(self, kernel: Kernel) -> None:
+        self.action_stats = ActionStats()
+        self._kernel = kernel
         self._replica = kernel.replica
         self._live = kernel.live
         self._callers: dict[CallerId, Caller] = {}
@@ -96,6 +100,8 @@ class Replies:
             return
         self._live.pop(turn.number, None)
         turn.phase = TurnPhase.DONE
+        if turn.activation is not None:  # otherwise a peer ran the call, or it was only stored for later
+            self.action_stats.add(turn, "", self._kernel.now_ns)
         caller = turn.caller
         if caller is not None:
             turn.caller = None
@@ -115,6 +121,7 @@ class Replies:
 
     def report_failure(self, turn: Turn, code: ErrorCode, outcome: Outcome, message: str) -> None:
         """Reports an error to the turn's caller, if any, without ending the turn."""
+        self.action_stats.failed(turn, code, self._kernel.now_ns)
         caller = turn.caller
         if caller is not None:
             turn.caller = None
