@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import logging
-from typing import Final
+from typing import Any, Final
 
 from crdtmesh.engine.ports import Counters, Hooks
 from crdtmesh.observability import logs
+from crdtmesh.observability.call_fields import call_fields
 from crdtmesh.replication.outputs import (
     Alarm,
     CaughtUp,
@@ -39,6 +40,8 @@ class Reports:
         self._hooks = hooks
         self._counters = counters
         self._limit = logs.RateLimit(5.0)
+        self._is_rare = logs.RepeatFilter()
+        self._rare_limit = logs.RateLimit(20.0)
 
     def client_rejected(self, reason: str, detail: str) -> None:
         """Counts and logs a protocol violation by a client or host. `reason` becomes part of the counter's name."""
@@ -79,6 +82,21 @@ class Reports:
             if self._limit():
                 logs.event(_LOG, logging.WARNING, f"replication.{event.kind}", detail=event.detail)
 
+    def _call_failed(self, event: OneWayCallFailed) -> None:
+        failure = for_caller(event.failure)
+        code = failure.code.name.lower()
+        self._counters.calls += 1
+        self._counters.failures[code] = self._counters.failures.get(code, 0) + 1
+        fields = call_fields(event.actor, event.action, event.metadata) | {"attempt": event.attempt}
+        if self._may_log_call(fields, code):
+            what = f"{event.action} of {event.actor}"
+            logs.event(_LOG, logging.WARNING, "call.failed", call=what, code=code, detail=failure.message, **fields)
+
+    def _may_log_call(self, fields: dict[str, Any], cause: str) -> bool:
+        """Whether to log a failed call. The first of its kind in a minute does not compete with frequent lines."""
+        is_rare = self._is_rare(fields.get("actor", ""), fields.get("action", ""), cause)
+        return (is_rare and self._rare_limit()) or self._limit()
+
     def runtime_event(self, event: Event) -> None:
         """Counts or logs a notification from the actor runtime, or passes it to the node's hook for it."""
         if isinstance(event, OffersChanged):
@@ -90,8 +108,9 @@ class Reports:
             if self._limit():
                 logs.event(_LOG, logging.WARNING, "actor.definition_conflict", detail=event.message)
         elif isinstance(event, TurnAbandoned):
-            if self._limit():
-                logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message)
+            fields = call_fields(event.actor, event.action, event.metadata)
+            if self._may_log_call(fields, "abandoned"):
+                logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message, **fields)
         elif isinstance(event, PeerLost):
             if self._limit():
                 reason = "refused" if event.is_refused else "silent"
@@ -101,13 +120,7 @@ class Reports:
             if self._limit():
                 logs.event(_LOG, logging.WARNING, "actor.state_conflict", actor=str(event.actor), losers=event.losers)
         elif isinstance(event, OneWayCallFailed):
-            failure = for_caller(event.failure)
-            code = failure.code.name.lower()
-            self._counters.calls += 1
-            self._counters.failures[code] = self._counters.failures.get(code, 0) + 1
-            if self._limit():
-                what = f"{event.action} of {event.actor}"
-                logs.event(_LOG, logging.WARNING, "call.failed", call=what, code=code, detail=failure.message)
+            self._call_failed(event)
         else:
             self._counters.rejected[event.reason] = self._counters.rejected.get(event.reason, 0) + 1
             if self._limit():

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final
 
 from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_ENDED_METADATA, JOB_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
@@ -12,7 +12,7 @@ from crdtmesh.observability.tracing import TRACEPARENT
 _TRACEPARENT: Final = re.compile(r"[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}(-[!-~]{1,256})?")
 
 
-def call_fields(actor: tuple[str, str, str], action: str, metadata: Mapping[str, str]) -> dict[str, str | int]:
+def call_fields(actor: tuple[str, str, str], action: str, metadata: Mapping[str, str]) -> dict[str, Any]:
     """Returns the fields of a call, without those that it does not have.
 
     Args:
@@ -20,7 +20,7 @@ def call_fields(actor: tuple[str, str, str], action: str, metadata: Mapping[str,
     """
     system, name, template = actor
     attempt = metadata.get(ATTEMPT_METADATA, "")
-    fields: dict[str, str | int] = {
+    fields = {
         "system": system,
         "actor": template or name,
         "instance": name if template else "",

@@ -1,5 +1,6 @@
 """Events that the actor runtime, which does no I/O itself, reports to the node's engine."""
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from crdtmesh.runtime.address import ActorAddress
@@ -56,11 +57,14 @@ class TurnAbandoned(NamedTuple):
     Attributes:
         actor: the actor whose turn hung.
         hosts: the host to notify.
+        action, metadata: those of the call that hung.
     """
 
     actor: ActorAddress
     hosts: tuple[HostId, ...]
     message: str
+    action: str
+    metadata: Mapping[str, str]
 
 
 class OneWayCallFailed(NamedTuple):
@@ -69,6 +73,8 @@ class OneWayCallFailed(NamedTuple):
     actor: ActorAddress
     action: str
     failure: CallFailure
+    metadata: Mapping[str, str]
+    attempt: int = 1
 
 
 class RemoteCallsQueued(NamedTuple):

@@ -23,6 +23,7 @@ from crdtmesh.edge.user_functions.client import PATH, NoAnswer, Unreachable, Use
 from crdtmesh.edge.user_functions.response import Answer, MalformedAnswer
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
+from crdtmesh.observability.call_fields import call_fields
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
@@ -245,7 +246,8 @@ class HttpHost:
             outcome = self._fail(host, turn, ErrorCode.INVALID_OPERATION, f"the state can't be sent: {error}")
         except Exception:
             # The last handler in the turn's task: the actor must not wait forever for a turn that failed here.
-            logs.event(_LOG, logging.ERROR, "callback.failed", host=self._target.authority, exc_info=True)
+            fields = call_fields(turn.actor, turn.action, {} if turn.extra is None else turn.extra.metadata)
+            logs.event(_LOG, logging.ERROR, "callback.failed", host=self._target.authority, exc_info=True, **fields)
             outcome = self._fail(host, turn, ErrorCode.HOST_LOST, "the node failed in the call; see its log")
         self._on_callback(outcome, self._loop.time() - began_s)
 

@@ -83,9 +83,14 @@ class Completions:
             self._removed[task.key] = removed
 
     def fail(
-        self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = (), calls: Sequence[Part] = ()
+        self,
+        task: ScheduledCall,
+        failure: CallFailure,
+        others: Sequence[Part] = (),
+        calls: Sequence[Part] = (),
+        attempt: int = 1,
     ) -> None:
-        """Makes a task a dead letter, and emits `OneWayCallFailed`.
+        """Makes a task a dead letter, and emits `OneWayCallFailed` for its last attempt.
 
         If the task is a message or a job's submission with a reply action, also stores a call that reports the failure.
 
@@ -94,7 +99,7 @@ class Completions:
         """
         self._reply(task, failure, b"")
         answer_submission(self._kernel, self._calls, task, failure)
-        self._kernel.emit(OneWayCallFailed(task.actor, task.action, failure))
+        self._kernel.emit(OneWayCallFailed(task.actor, task.action, failure, task.metadata, attempt))
         self._dead_letters.add(task, reason_of(failure), others, calls, wall_ms=self._kernel.wall_ms)
 
     def flush(self, *, is_urgent: bool) -> list[ScheduledCall]:

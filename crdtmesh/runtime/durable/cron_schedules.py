@@ -298,7 +298,7 @@ class CronSchedules:
 
     def _report(self, key: EntryKey, schedule: CronSchedule | None, failure: CallFailure) -> None:
         if key not in self.problems and schedule is not None:
-            self._kernel.emit(OneWayCallFailed(schedule.actor, schedule.action, failure))
+            self._kernel.emit(OneWayCallFailed(schedule.actor, schedule.action, failure, schedule.metadata))
         self.problems[key] = failure.message
 
     # --- occurrences

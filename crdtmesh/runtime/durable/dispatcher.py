@@ -564,7 +564,7 @@ class Dispatcher:
             self._forget(task)
             with suppress(ReplicationError):  # the node is read-only, and the next owner runs the task again
                 if is_open:
-                    self._completions.fail(task, failure)
+                    self._completions.fail(task, failure, attempt=failures.attempts + 1)
         else:
             failures.attempts, failures.reason = retry.attempts, reason_of(failure)
             if failure.code is ErrorCode.HANDLER_ERROR:

@@ -508,10 +508,10 @@ class Projections:
     def _retry_later(self, task: Task, failure: CallFailure, failed: tuple[int, int] | None) -> None:
         (actor, follow), source = task
         before, owned = self._problems.get(task, _Problem("")), self.sources.owned.get(actor)
-        if failure.code not in _RETRIED_AT_ONCE and before.reason != failure.message:
-            self._kernel.emit(OneWayCallFailed(actor, follow.action, failure))
         is_same = failed is None or failed == before.event
         attempts = before.attempts if is_same else 0
+        if failure.code not in _RETRIED_AT_ONCE and before.reason != failure.message:
+            self._kernel.emit(OneWayCallFailed(actor, follow.action, failure, {}, attempts + 1))
         declared = None if owned is None else owned.definition.retry_policy(follow.action)
         retry = decide(EVENT_DEFAULTS, declared, failure, attempts=attempts, age_ms=0, name=id_of(task))
         delay_ns = (declared or EVENT_DEFAULTS.policy).max_backoff_ms * MS_NS if retry is None else retry.delay_ns

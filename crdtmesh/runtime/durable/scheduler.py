@@ -353,14 +353,19 @@ class Scheduler:
         self._replies.hold_stored(turn, key, now_ns=now_ns)
 
     def add_dead_letter(
-        self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = (), calls: Sequence[Part] = ()
+        self,
+        task: ScheduledCall,
+        failure: CallFailure,
+        others: Sequence[Part] = (),
+        calls: Sequence[Part] = (),
+        attempt: int = 1,
     ) -> None:
         """Makes a task of any kind a dead letter; see `DeadLetters.add`.
 
         Raises:
             ReplicationError: nothing was changed.
         """
-        self._completions.fail(task, failure, others, calls)
+        self._completions.fail(task, failure, others, calls, attempt)
 
     # --- verbs
 

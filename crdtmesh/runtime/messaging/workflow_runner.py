@@ -59,7 +59,7 @@ class WorkflowRunner:
         self._confirming: set[EntryKey] = set()
         self._reads: dict[int, Callable[[bytes], None]] = {}
         self._routes = RouteRunner(self._caller, replies, router, outbox.pending_routes)
-        self._one_way: dict[int, tuple[ActorAddress, str]] = {}
+        self._one_way: dict[int, tuple[ActorAddress, str, CallExtra]] = {}
 
     def run(self, *, now_ns: int) -> None:
         """Makes the calls and broadcasts that finished turns requested, until none is left.
@@ -91,7 +91,7 @@ class WorkflowRunner:
         if done is not None:
             self._done[number] = done
         else:
-            self._one_way[number] = (actor, action)
+            self._one_way[number] = (actor, action, extra)
         call = (number, actor, action, type_url, payload, timeout_ms, extra)
         self._router.take(self._caller, (call,), now_ns=now_ns)
         return number
@@ -217,7 +217,8 @@ class WorkflowRunner:
         for failure in out.failures:
             self._routes.failed(failure)
             if one_way := self._one_way.get(failure.id):
-                self._kernel.emit(OneWayCallFailed(*one_way, failure))
+                actor, action, extra = one_way
+                self._kernel.emit(OneWayCallFailed(actor, action, failure, extra.metadata))
             self._notify(failure.id, failure)
 
     def _notify(self, number: int, answer: CallFailure | str, payload: bytes = b"") -> None:

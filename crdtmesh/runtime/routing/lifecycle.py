@@ -403,7 +403,9 @@ class Lifecycle:
                 f"actor {activation.definition.address}: action {first.action[:256]!r} did not end long after its "
                 "deadline and was abandoned; let handlers end when they are cancelled, and block in threads only"
             )
-            self._kernel.emit(TurnAbandoned(activation.definition.address, (host.id,), message))
+            self._kernel.emit(
+                TurnAbandoned(activation.definition.address, (host.id,), message, first.action, first.metadata)
+            )
             self._turns.unblock(host, now_ns=now_ns)
             self._place_again(waiting, now_ns)
 

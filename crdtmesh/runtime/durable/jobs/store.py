@@ -25,8 +25,11 @@ TTL_MS_DEFAULT: Final = 24 * 3_600_000
 
 _CLEAR: Final = (Operation("clear"),)
 
-AddDeadLetter: TypeAlias = Callable[[ScheduledCall, CallFailure, Sequence[Part], Sequence[Part]], None]
-"""A function that replaces a job's call by a dead letter, and makes the given further changes atomically with it."""
+AddDeadLetter: TypeAlias = Callable[[ScheduledCall, CallFailure, Sequence[Part], Sequence[Part], int], None]
+"""A function that replaces a job's call by a dead letter, and makes the given further changes atomically with it.
+
+The last argument is the number of the attempt that failed.
+"""
 
 
 class JobStore:
@@ -284,7 +287,7 @@ class JobStore:
             return
         about = call.about._replace(notes={**call.about.notes, GENERATION_NOTE: job.generation + 1})
         try:
-            self._add_dead_letter(call._replace(about=about), failure, [(key, operations)], answers)
+            self._add_dead_letter(call._replace(about=about), failure, [(key, operations)], answers, job.attempt)
         except ReplicationError:
             return
         self.refresh(job.id)
