@@ -55,6 +55,8 @@ type handler struct {
 	argument, answer reflect.Type
 	// retriesOn is [Retry.On] of the action's policy; nil if there is none.
 	retriesOn func(error) bool
+	// limit is [ActorType.Limit]; 0 if there is none.
+	limit int
 	// repeatsCalls is [Retry.RepeatCalls] of the policy.
 	repeatsCalls bool
 }
@@ -303,6 +305,7 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 		limits := [][2]any{}
 		for _, action := range sortedKeys(a.limits) {
 			limits = append(limits, [2]any{action, a.limits[action]})
+			a.handlers[action].limit = a.limits[action]
 		}
 		text, err := json.Marshal(limits)
 		if err != nil {

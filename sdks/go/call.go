@@ -38,7 +38,8 @@ func (m *Mesh) named(id *wire.ActorId) Actor {
 
 type terms struct {
 	metadata  map[string]string
-	scheduled int64 // milliseconds from now or since 1970; 0 for immediately
+	identity  map[string]string // the part of metadata that withIdentity has set
+	scheduled int64             // milliseconds from now or since 1970; 0 for immediately
 	err       error
 }
 
@@ -61,7 +62,7 @@ const operationMetadata = "crdtmesh.operation"
 // WithOperationID sets an idempotency key. A retry with the same id, at the same node and within ten minutes, is not
 // applied again and returns the first result. A result above 256 bytes is not stored, so the retry returns the zero
 // value. Use a pointer type with [Call] if you need to tell that apart from a real result.
-func WithOperationID(id string) CallOption { return WithMetadata(operationMetadata, id) }
+func WithOperationID(id string) CallOption { return withIdentity(operationMetadata, id) }
 
 const existingMetadata = "crdtmesh.existing"
 
@@ -83,11 +84,13 @@ func WithMetadata(name, text string) CallOption {
 // for []byte and protobuf messages. If the context has no deadline, the timeout is ten seconds.
 func Call[T any](ctx context.Context, actor Actor, action string, argument any, options ...CallOption) (T, error) {
 	var result T
-	next, err := actor.prepare(ctx, action, argument, traced(ctx, options))
+	options, ended := clientOptions(ctx, actor, action, argument, options)
+	next, err := actor.prepare(ctx, action, argument, options)
 	if err != nil {
 		return result, err
 	}
 	reply := actor.mesh.invoke(ctx, next)
+	ended(reply.err)
 	if reply.err != nil {
 		return result, reply.err
 	}

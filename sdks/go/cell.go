@@ -157,6 +157,10 @@ func (c *cell) do(next *task, handle *handler) error {
 	if c.broken != nil {
 		return c.broken
 	}
+	if handle.limit > 0 && next.context.progress != nil {
+		release := c.turns.slots.acquire(next.context, actorAction{nameOf(c.id), next.action}, handle.limit)
+		defer release()
+	}
 	if next.context.hasEnded() {
 		return errNotStarted
 	}

@@ -49,7 +49,7 @@ type Step struct {
 }
 
 // WithJobID sets the ID of a job. Submitting the same ID again refers to the same job.
-func WithJobID(id string) CallOption { return WithMetadata(jobMetadata, id) }
+func WithJobID(id string) CallOption { return withIdentity(jobMetadata, id) }
 
 // WithPriority sets the priority of a job, 0 by default. Among the waiting jobs of one action at one node, a higher priority starts first.
 func WithPriority(priority int) CallOption {
@@ -76,6 +76,7 @@ func withMilliseconds(name string, length time.Duration) CallOption {
 // Submit submits a job, and returns when it is on disk. The actor must be stateless. The job runs concurrently with the
 // actor's other calls, for as long as it takes. If its host is stopped or lost, it starts again with the same ID.
 func Submit(ctx context.Context, actor Actor, action string, argument any, options ...CallOption) (Job, error) {
+	options = TurnOf(ctx).withoutIdentity(options)
 	isNew := termsOfCall(options).metadata[jobMetadata] == ""
 	id, options := jobOptions(options)
 	if isNew {
@@ -100,7 +101,7 @@ func Submit(ctx context.Context, actor Actor, action string, argument any, optio
 // Submit submits a job after this turn is committed, and returns the job's ID. See [Submit]. It panics, which fails
 // the turn, if the node would refuse the ID, a duration or the priority.
 func (t *Turn) Submit(actor Actor, action string, argument any, options ...CallOption) string {
-	id, options := jobOptions(options)
+	id, options := jobOptions(t.withoutIdentity(options))
 	if err := checkJobLimits(termsOfCall(options).metadata); err != nil {
 		panic(err.Error())
 	}

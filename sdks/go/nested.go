@@ -30,7 +30,7 @@ func (t *Turn) Call(ctx context.Context, actor Actor, action string, argument, r
 	if target := reflect.ValueOf(result); result != nil && (target.Kind() != reflect.Pointer || target.IsNil()) {
 		return notApplied("invalid_request", "the result of %s: expected the address of a variable or nil, got %T", action, result)
 	}
-	next, err := actor.prepare(ctx, action, argument, append(slices.Clip(options), t.passTrace, t.passWaiting))
+	next, err := actor.prepare(ctx, action, argument, append(slices.Clip(t.withoutIdentity(options)), t.passTrace, t.passWaiting))
 	if err != nil {
 		return err
 	}

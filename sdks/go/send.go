@@ -35,7 +35,7 @@ func AtTime(due time.Time) CallOption {
 // WithCallID makes a call durable, and names it for [Mesh.CancelCall] and [Turn.CancelCall]. It replaces a waiting call with this ID.
 func WithCallID(id string) CallOption {
 	return func(t *terms) {
-		WithMetadata("crdtmesh.call-id", id)(t)
+		withIdentity(callIDMetadata, id)(t)
 		t.scheduled = max(1, t.scheduled)
 	}
 }
@@ -61,8 +61,10 @@ func requireStored(level, confirmed string) error {
 // Send makes a one-way call, and returns when the call is in the actor's mailbox. With [After] or [AtTime], the call is
 // durable, and Send returns when it is on disk. The node that has the actor at the due time makes the call, and it is
 // retried if that node fails.
-func Send(ctx context.Context, actor Actor, action string, argument any, options ...CallOption) error {
-	request, err := actor.invocation(action, argument, traced(ctx, options))
+func Send(ctx context.Context, actor Actor, action string, argument any, options ...CallOption) (err error) {
+	options, ended := clientOptions(ctx, actor, action, argument, options)
+	defer func() { ended(err) }()
+	request, err := actor.invocation(action, argument, options)
 	if err != nil {
 		return notApplied("invalid_request", "%v", err)
 	}

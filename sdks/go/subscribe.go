@@ -58,6 +58,9 @@ func (m *Mesh) publish(ctx context.Context, request *wire.PublishRequest, messag
 	if request.Value, err = anyOf(message); err != nil {
 		return notApplied("invalid_request", "the message for %s: %v", request.GetTopic(), err)
 	}
+	if turn := TurnOf(ctx); turn != nil {
+		request.Traceparent = turn.Traceparent()
+	}
 	response, err := ask[wire.PublishRequest, wire.PublishResponse](ctx, m, "crdtmesh.v1.Actors/Publish", request)
 	if err != nil {
 		return err

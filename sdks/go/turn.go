@@ -29,9 +29,10 @@ type Turn struct {
 
 	// For nested calls.
 	turns        *turns
-	number       uint64         // identifies the turn at its node
-	repeatsCalls bool           // see Retry.RepeatCalls
-	callCounts   map[string]int // guarded by turns.mutex
+	number       uint64            // identifies the turn at its node
+	repeatsCalls bool              // see Retry.RepeatCalls
+	callCounts   map[string]int    // guarded by turns.mutex
+	failedCalls  map[string]string // see swapFailed; guarded by turns.mutex
 }
 
 type turnKey struct{}
@@ -68,7 +69,7 @@ func (t *Turn) ActorIn(system, name string) Actor { return t.self.mesh.Actor(sys
 // Effect requests a one-way call, which starts after this turn is committed. With [After] or [AtTime], the call is
 // durable and survives restarts and node failures.
 func (t *Turn) Effect(actor Actor, action string, argument any, options ...CallOption) {
-	request, err := actor.invocation(action, argument, options)
+	request, err := actor.invocation(action, argument, t.withoutIdentity(options))
 	if err != nil {
 		panic(err.Error())
 	}

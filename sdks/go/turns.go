@@ -30,6 +30,7 @@ type turns struct {
 	nodeRun     string // identifies the node's process
 	aliases     aliases
 	failures    failureLog
+	slots       actionSlots
 
 	shutdown *latch      // closed when the host or its node begins to shut down
 	hasLeft  atomic.Bool // the node sends no further turns

@@ -17,7 +17,7 @@ import type { Progress } from './progress.js'
 import { own, Unreadable } from './releases.js'
 import { isExcluded } from './retry.js'
 import { Replicated } from './states.js'
-import { inTrace } from './tracing.js'
+import { inTurn } from './tracing.js'
 import { fromData } from './values.js'
 import type { StateUpdate } from './wire/crdtmesh/v1/actors_pb.js'
 
@@ -121,7 +121,9 @@ export class Cell {
       if (this.#state instanceof Opaque) this.#begin(this.#state)
       else if (this.#state instanceof Replicated && this.#state.done.length) this.#undoStray(this.#state)
       const argument = argumentOf(task, this.hosted, handler)
-      const result = inTrace(task.context.metadata, () => handler(this.#state as never, argument, task.context))
+      const result = inTurn(this.actor, task.context.metadata, () =>
+        handler(this.#state as never, argument, task.context),
+      )
       if (isAwaited(result)) {
         return Promise.resolve(result)
           .then(

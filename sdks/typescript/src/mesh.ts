@@ -20,17 +20,19 @@ import { Entries } from './entries.js'
 import { defaultAddress } from './environment.js'
 import { MeshError as Failure, type MeshError, needsNewerNode, notApplied, Untrusted } from './errors.js'
 import type { ActorName } from './handles.js'
+import { actorKey } from './handles.js'
 import { type HistoryEvent, type HistoryOptions, history } from './history.js'
 import { Host } from './host.js'
 import { anyOf, EXISTING, invocation, type SendTerms } from './invocations.js'
 import { JOB_METADATA, JOB_NEW_METADATA, Job, type JobOptions, jobMetadata, patiently } from './jobs.js'
 import { type KeptCall, keptCalls, type ScheduleOptions, schedule } from './kept.js'
 import { type Lock, type LockOptions, withLock } from './locks.js'
+import { withoutIdentity } from './passed.js'
 import { waitForReplacement } from './silence.js'
 import { StateEntry } from './state.js'
 import { openStream, type Stream } from './stream.js'
 import { type ConsumeOptions, consume, type KeptMessage, type Message, subscribe } from './subscribe.js'
-import { withTrace } from './tracing.js'
+import { runningCalls, withTrace } from './tracing.js'
 import type { Transport } from './transport.js'
 import type { Value } from './values.js'
 import { Actors, type CallBatchSchema, PublishRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
@@ -157,7 +159,8 @@ export class Mesh implements Transport {
   /** Returns a proxy for an actor, such as `home/shopping`. Its actions are methods with one argument. */
   actor<T = Untyped>(path: string, options: CallOptions = {}): Remote<T> {
     const actor = actorAt(path, options)
-    const call = (action: string) => (argument?: unknown) => this.#call(actor, action, argument, options)
+    const call = (action: string) => (argument?: unknown) =>
+      asClientCall(actor, action, argument, options, (own) => this.#call(actor, action, argument, own))
     // A proxy with a method `then` would be taken for a promise.
     return new Proxy(
       {},
@@ -182,11 +185,12 @@ export class Mesh implements Transport {
     const nodes = [...(found?.nodes ?? []), ...(found?.lost ?? [])]
     if (!nodes.length) throw notApplied('unknown_actor', `no node has a host of actor ${path}`)
     const actor = { system, name, parent: options.template ?? '' }
-    const ask = (node: string) =>
-      this.#call(actor, action, argument, { ...options, node, timeout: (until - performance.now()) / 1_000 }).catch(
+    const ask = (node: string, own: CallOptions) =>
+      this.#call(actor, action, argument, { ...own, node, timeout: (until - performance.now()) / 1_000 }).catch(
         (error) => error,
       )
-    return Object.fromEntries(await Promise.all(nodes.map(async (node) => [node, await ask(node)])))
+    const askAll = (own: CallOptions) => Promise.all(nodes.map(async (node) => [node, await ask(node, own)]))
+    return Object.fromEntries(await asClientCall(actor, action, argument, options, askAll))
   }
 
   /**
@@ -195,6 +199,12 @@ export class Mesh implements Transport {
    * is retried if that node fails.
    */
   async send(path: string, action: string, argument?: unknown, options: SendOptions = {}): Promise<void> {
+    return asClientCall(actorAt(path, options), action, argument, options, (own) =>
+      this.#send(path, action, argument, own),
+    )
+  }
+
+  async #send(path: string, action: string, argument: unknown, options: SendOptions): Promise<void> {
     const request = requestOf(path, action, argument, options)
     if (options.existing) await this.#requireExistingSupport(options)
     if (options.write) {
@@ -218,7 +228,8 @@ export class Mesh implements Transport {
     argument?: unknown,
     options: JobOptions & StoreOptions = {},
   ): Promise<Job<T>> {
-    const metadata = withTrace(jobMetadata(options))
+    const given = withoutIdentity(options.metadata, runningCalls()?.metadata)
+    const metadata = withTrace(jobMetadata({ ...options, metadata: given }))
     if (options.write) metadata[STORE_METADATA] = options.write
     const { template, at, delay = at ? undefined : 0 } = options
     const request = requestOf(path, action, argument, {
@@ -316,9 +327,17 @@ export class Mesh implements Transport {
   ): Promise<void> {
     const [system, topic] = split(path)
     const { value } = anyOf(message)
+    const { traceparent = '' } = withTrace()
     const response = await this.ask(
       Actors.method.publish,
-      create(PublishRequestSchema, { system, topic, keep: keep || write !== '', write, ...(value && { value }) }),
+      create(PublishRequestSchema, {
+        system,
+        topic,
+        keep: keep || write !== '',
+        write,
+        traceparent,
+        ...(value && { value }),
+      }),
     )
     requireStored(write, response.write)
   }
@@ -584,6 +603,20 @@ export class Mesh implements Transport {
     for (const go of this.#waiting) go()
     for (const node of this.nodes) node.close()
   }
+}
+
+/** Makes a call with the options that it needs if a handler is making it; see `ClientCalls`. */
+function asClientCall<T, Options extends Pick<CallOptions, 'metadata'>>(
+  actor: ActorName,
+  action: string,
+  argument: unknown,
+  options: Options,
+  call: (options: Options) => Promise<T>,
+): Promise<T> {
+  const calls = runningCalls()
+  if (!calls || !options.metadata) return call(options)
+  const payloadOf = () => encodeArgument(action, argument)[1]
+  return calls.make(options.metadata, actorKey(actor), action, payloadOf, (metadata) => call({ ...options, metadata }))
 }
 
 function requestOf(path: string, action: string, argument: unknown, options: SendTerms): InvocationRequest {

@@ -4,6 +4,7 @@ import { decodeResult, encodeArgument } from './calls.js'
 import { MeshError } from './errors.js'
 import type { ActorName } from './handles.js'
 import { EXISTING } from './invocations.js'
+import { withoutIdentity } from './passed.js'
 import { withTrace } from './tracing.js'
 import type { Transport } from './transport.js'
 import type { NestedCallOptions, Turn, TurnHost } from './turn.js'
@@ -52,7 +53,7 @@ export class NestedCalls implements TurnHost {
   async call(turn: Turn, actor: ActorName, action: string, argument: unknown, options: NestedCallOptions) {
     const [typeUrl, payload] = encodeArgument(action, argument)
     const metadata = {
-      ...withTrace(options.metadata, turn.metadata),
+      ...withTrace(withoutIdentity(options.metadata, turn.metadata), turn.metadata),
       ...(options.existing && EXISTING),
       ...this.#idsOf(turn)?.next(actor, action, [typeUrl, payload], options.operationId),
       [WAITING_METADATA]: this.#waiting(turn),

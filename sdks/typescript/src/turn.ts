@@ -6,6 +6,7 @@ import { type ActorName, fullName } from './handles.js'
 import { anyOf, invocation, type SendTerms } from './invocations.js'
 import { checkJobLimits, JOB_METADATA, type JobOptions, jobMetadata } from './jobs.js'
 import type { LogFields } from './logging.js'
+import { withoutIdentity } from './passed.js'
 import { traceIdOf } from './tracing.js'
 import { BroadcastSchema, SideEffectSchema, type Workflow, WorkflowSchema } from './wire/spawn/actors/protocol_pb.js'
 
@@ -197,7 +198,8 @@ export class Turn {
   effect(actor: string, action: string, argument?: unknown, options: SendTerms & { system?: string } = {}): void {
     const target = { ...this.#target(actor, action, options.template), system: options.system || this.self.system }
     if (options.existing && this.isNodeOlder) throw needsNewerNode('existing')
-    const request = invocation(target, action, argument, options)
+    const metadata = withoutIdentity(options.metadata, this.metadata)
+    const request = invocation(target, action, argument, { ...options, metadata })
     const { effects } = this.#asked()
     if (effects.length === EFFECTS_MAX) {
       throw new RangeError(`at most ${EFFECTS_MAX} effects a turn; use a broadcast, or fan out in several steps`)
@@ -218,7 +220,7 @@ export class Turn {
    *   way. Its argument is the result, or `undefined` if `turn.jobError` is set.
    */
   submit(actor: string, action: string, argument?: unknown, options: JobOptions & { answers?: string } = {}): string {
-    const metadata = jobMetadata(options)
+    const metadata = jobMetadata({ ...options, metadata: withoutIdentity(options.metadata, this.metadata) })
     checkJobLimits(options)
     if (options.answers) {
       if (this.isNodeOlder) throw needsNewerNode('answers')

@@ -7,6 +7,7 @@ import { Cell, type Task } from './cell.js'
 import { type ActorName, actorKey } from './handles.js'
 import { type Arrival, Inbox } from './inbox.js'
 import { JOB_METADATA } from './jobs.js'
+import { ActionSlots } from './limits.js'
 import { warn } from './logging.js'
 import { NestedCalls, type NodeLink } from './nested.js'
 import { Progress } from './progress.js'
@@ -25,6 +26,7 @@ export class Turns {
   readonly #open = new Map<bigint, Task>()
   /** The turns of jobs that are running and not cancelled. */
   readonly #jobs = new Set<bigint>()
+  readonly #slots = new ActionSlots()
   readonly #shutdown = new AbortController()
   #stage: 'serving' | 'finishing' | 'leaving' = 'serving'
   #isNodeOlder = false
@@ -141,6 +143,8 @@ export class Turns {
     const terms = { number: isJob ? undefined : turn, deadline, repeatCalls }
     const calls = new NestedCalls(this.#link, cell.actor, action, terms)
     const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal, this.#isNodeOlder, calls)
+    const limit = isJob ? cell.hosted?.options.limits?.[action] : undefined
+    const slot = limit ? `${actorKey(cell.actor)}/${action}` : ''
     const task: Task = {
       turn,
       action,
@@ -154,10 +158,12 @@ export class Turns {
       onEnd: () => {
         this.#open.delete(turn)
         if (isJob) this.#jobEnded(turn)
+        if (limit) this.#slots.release(slot)
       },
     }
     this.#open.set(turn, task)
-    cell.add(task)
+    if (limit) this.#slots.acquire(slot, limit, () => cell.add(task))
+    else cell.add(task)
   }
 
   /** Applies the parts of a batch that follow its turns. */
