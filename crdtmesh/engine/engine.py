@@ -461,7 +461,8 @@ class Engine:
         self._is_awake = False
         self.counters.turns += 1
         now_ns, wall_ms = self._clock_ns(), self._wall_ms()
-        replica, runtime = self.replica, self.runtime
+        replica = self.replica
+        runtime = self.runtime.at(now_ns, wall_ms)  # the replica's events can make it write before its tick
         replica.tick(now_ns=now_ns, wall_ms=wall_ms)
         # Deliver the replica's events before the runtime checks its deadlines. If a quorum timed out, the caller then
         # gets the replica's error, which says how many voters responded, instead of a bare timeout.

@@ -521,3 +521,13 @@ async def test_operation_id_is_remembered_if_its_update_ends_a_long_idle_period(
         engine.woken().update(caller, number, Update(KEY, (Operation("increment", (5,)),), operation_id="once"))
         await engine.flushed()
     assert 5 == engine.replica.read(KEY).value()
+
+
+async def test_runtime_knows_the_time_when_the_first_pass_delivers_a_change(bench: Bench) -> None:
+    # A job that such a change made a dead letter was dated 1970, and expired at once.
+    times_ms = []
+    bench.engine.hooks.changed = lambda key: times_ms.append(bench.engine.runtime._kernel.wall_ms)
+    began_ms = time.time_ns() // 1_000_000
+    bench.engine.replica.update(KEY, (Operation("increment", (1,)),), ticket=None, wall_ms=began_ms)
+    await bench.engine.flushed()
+    assert began_ms <= min(times_ms)
