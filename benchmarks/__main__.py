@@ -29,6 +29,7 @@ BENCHMARKS: Final = (
     "live_copy",
     "states",
     "sdks",
+    "shared_state",
     "kept_work",
     "checkpoints",
     "growth",

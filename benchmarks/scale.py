@@ -7,7 +7,7 @@ empty node next to a real node with these keys, and reports keys per second from
 entries. The digests must then be equal, and each shard must have arrived in one stream. `spread` simulates 15 nodes
 with a total of 10,000 updates per second, links of 0.5 to 2 ms and disks of 0.5 to 5 ms, and measures the time until
 the last node has an update. `spread_copies` is how often each node receives an event.
-`written_memory_bytes` is described in `written_keys`.
+`written_memory_bytes` and `node_memory_bytes` are described in `written_keys`.
 """
 
 from __future__ import annotations
@@ -49,6 +49,7 @@ CASES: Final = (
     "first_use",
     "join",
     "written_memory_bytes",
+    "node_memory_bytes",
     "spread",
     "spread_copies",
 )
@@ -93,6 +94,8 @@ def run(children: Children, options: Options) -> Iterator[Line]:
             yield _joined(children, options, folder)
     if options.wants("written_memory_bytes"):
         yield from written_keys.measure(children, options.keys)
+    if options.wants("node_memory_bytes"):
+        yield from written_keys.measure_growth(children, options.keys)
     if options.wants("spread") or options.wants("spread_copies"):
         yield from _spread(options)
 

@@ -4,6 +4,8 @@ One node takes the writes, one receives them as pushes and serves the reads, and
 node's whole resident memory, divided by the number of keys. The goal is under 1 GB for two million keys:
 
     python -m benchmarks scale --case written_memory_bytes --keys 2000000
+
+`node_memory_bytes` is the whole resident memory of one node that has only taken such writes.
 """
 
 import asyncio
@@ -30,28 +32,41 @@ def measure(children: Children, keys: int) -> Iterator[Line]:
     seeds = [str(writer.ready["gossip"])]
     reader = start_node(children, "reader", join=seeds)
     progress(f"scale: writing {keys:,} keys")
-    run_loop(_for_each_key(str(writer.ready["grpc"]), keys, _write))
+    run_loop(_for_each_key(str(writer.ready["grpc"]), range(keys), _write))
     run_loop(_catch_up(str(reader.ready["grpc"]), keys))
     progress(f"scale: reading {keys:,} keys")
-    run_loop(_for_each_key(str(reader.ready["grpc"]), keys, _read))
+    run_loop(_for_each_key(str(reader.ready["grpc"]), range(keys), _read))
     joiner = start_node(children, "joiner", join=seeds, timeout_s=_CATCH_UP_TIMEOUT_S)
     run_loop(_catch_up(str(joiner.ready["grpc"]), keys))
     for role, node in (("wrote", writer), ("received and read", reader), ("joined and fetched", joiner)):
         resident_bytes = psutil.Process(node.pid).memory_info().rss
         progress(f"scale: the node that {role} the keys has {resident_bytes // 10**6} MB")
-        yield Line(
-            bench="scale",
-            case="written_memory_bytes",
-            base=None,
-            subject=f"{role} {keys} keys: {resident_bytes // 10**6} MB",
-            concurrency=_IN_FLIGHT,
-            ratio=None,
-            base_rate=None,
-            subject_rate=resident_bytes / keys,
-            server_cpu=None,
-            p50_ms=None,
-            p99_ms=None,
-        )
+        yield _line("written_memory_bytes", f"{role} {keys} keys: {resident_bytes // 10**6} MB", resident_bytes / keys)
+
+
+def measure_growth(children: Children, keys: int) -> Iterator[Line]:
+    """Yields the resident memory of a single node after a tenth of the keys, and after all."""
+    node = start_node(children, "growing")
+    for numbers in (range(keys // 10), range(keys // 10, keys)):
+        progress(f"scale: writing {len(numbers):,} keys")
+        run_loop(_for_each_key(str(node.ready["grpc"]), numbers, _write))
+        yield _line("node_memory_bytes", f"{numbers.stop:,} keys", psutil.Process(node.pid).memory_info().rss)
+
+
+def _line(case: str, subject: str, size_bytes: float) -> Line:
+    return Line(
+        bench="scale",
+        case=case,
+        base=None,
+        subject=subject,
+        concurrency=_IN_FLIGHT,
+        ratio=None,
+        base_rate=None,
+        subject_rate=size_bytes,
+        server_cpu=None,
+        p50_ms=None,
+        p99_ms=None,
+    )
 
 
 async def _write(client: Client, number: int) -> None:
@@ -62,8 +77,8 @@ async def _read(client: Client, number: int) -> None:
     verify(f"{number:022}", await client.register(_SYSTEM, f"item-{number:07}").get())
 
 
-async def _for_each_key(address: str, keys: int, request: Callable[[Client, int], Awaitable[None]]) -> None:
-    numbers = iter(range(keys))
+async def _for_each_key(address: str, keys: range, request: Callable[[Client, int], Awaitable[None]]) -> None:
+    numbers = iter(keys)
 
     async def work(client: Client) -> None:
         for number in numbers:

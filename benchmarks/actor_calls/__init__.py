@@ -1,4 +1,4 @@
-"""Actor calls on one node, beside Ray and Restate.
+"""Actor calls on one node and on three, beside Ray and Restate.
 
 An echo returns its argument. An increment changes one of 256 counters, each of which has a single writer. The systems
 differ in what they store before they reply:
@@ -8,6 +8,9 @@ differ in what they store before they reply:
 | crdtmesh | nothing | the actor's state, synced to disk |
 | Restate | the invocation, synced to disk | the invocation and the state, synced to disk |
 | Ray | nothing | nothing: the counters are in the memory of one actor |
+
+In the `shared` cases, crdtmesh has three nodes that all write and store the same CRDT states: 256 counters, or one map
+of 10,000 products. Ray and Restate keep their single node, so they do not pay for replication.
 
 `workloads` has the work and its checks. Each of the other modules has `start`, which returns the servers of its system
 and the address to call, and is also that system's client.
@@ -31,11 +34,12 @@ PEERS: Final = {"ray": peers.RAY, "restate": peers.RESTATE}
 
 
 class Case(NamedTuple):
-    """A comparison: the kind of work, the load, and whether the latency at a fixed rate is measured too."""
+    """A comparison: the work, the load, whether the latency at a fixed rate is measured too, and our side's module."""
 
     work: str
     in_flight: int
     with_fixed_rate: bool = False
+    module: str = OURS
 
 
 COMPARISONS: Final = {
@@ -43,6 +47,9 @@ COMPARISONS: Final = {
     "actor_echoes": Case("echo", 64),
     "single_actor_increment": Case("increment", 1),
     "single_actor_echo": Case("echo", 1),
+    "shared_map_calls": Case("put", 64, module="three_nodes"),
+    "shared_counter_calls": Case("increment", 64, module="three_nodes"),
+    "single_shared_map_call": Case("put", 1, module="three_nodes"),
 }
 CASES: Final = tuple(COMPARISONS)
 
@@ -57,20 +64,20 @@ def run(children: Children, options: Options) -> Iterator[Line]:
         installed.remove("restate")
     if not installed:
         return
-    started = {name: importlib.import_module(f"{__name__}.{name}").start(children) for name in (*installed, OURS)}
+    modules = dict.fromkeys([*installed, *(case.module for case in cases.values())])
+    started = {name: importlib.import_module(f"{__name__}.{name}").start(children) for name in modules}
     for name, case in cases.items():
         side = functools.partial(Side, case=case.work, with_fixed_rate=case.with_fixed_rate)
         sides = {
             system: side(command=(f"{__name__}.{system}",), servers=servers, address=address)
             for system, (servers, address) in started.items()
         }
-        ours = sides.pop(OURS)
         yield from compare_sides(
             children,
             options,
             bench="actor_calls",
             case=name,
-            bases=sides,
-            subject=(OURS, ours),
+            bases={peer: sides[peer] for peer in installed},
+            subject=(OURS, sides[case.module]),
             concurrency=case.in_flight,
         )

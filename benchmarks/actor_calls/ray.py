@@ -1,4 +1,4 @@
-"""Ray on loopback. One actor holds all counters in memory, because each Ray actor is a process.
+"""Ray on loopback. One actor holds all counters and products in memory, because each Ray actor is a process.
 
 With the argument `serve` this module runs the Ray node, and otherwise it is a client.
 """
@@ -31,6 +31,14 @@ class Accounts:
 
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()
+        self._products: dict[str, dict[str, object]] = {}
+        for number in range(workloads.PRODUCTS):
+            self.put(workloads.product_key(number), 0)
+
+    def put(self, key: str, cents: int) -> int:
+        """Replaces a product and returns its price."""
+        self._products[key] = {"name": key, "cents": cents}
+        return cents
 
     def increment(self, name: str) -> int:
         """Increments a counter and returns it."""
@@ -87,6 +95,8 @@ async def client(job: Job) -> Sample:
     ray = _import_ray()
     with ray.init(address=job.address, **_OPTIONS):
         actor = ray.get_actor(_ACTOR)
+        if job.case == "put":
+            return await workloads.price_changes(actor.put.remote, job)
         return await workloads.measure(job, echo=actor.echo.remote, increment=actor.increment.remote)
 
 

@@ -1,5 +1,7 @@
 """Restate on loopback, with its default of a sync before each reply. A counter is a virtual object.
 
+Each product is a virtual object too, because the calls of one object with all products would run one at a time.
+
 The handlers run under Hypercorn, and the client calls the HTTP ingress with aiohttp.
 With the arguments `serve PORT` this module runs the handlers, and otherwise it is a client.
 """
@@ -60,6 +62,11 @@ async def _increment(ctx: Any) -> int:
     return count
 
 
+async def _put(ctx: Any, cents: int) -> int:
+    ctx.set("product", {"name": ctx.key(), "cents": cents})
+    return cents
+
+
 async def _echo(_ctx: Any, text: str) -> str:
     return text
 
@@ -71,13 +78,15 @@ async def serve(port: str) -> None:
 
     account = restate.VirtualObject("account")
     account.handler(name="increment")(_increment)
+    product = restate.VirtualObject("product")
+    product.handler(name="put")(_put)
     worker = restate.Service("worker")
     worker.handler(name="echo")(_echo)
     # By default Hypercorn closes a connection after 1,000 requests, which would fail the invocations in flight.
     config = hypercorn.Config.from_mapping(
         bind=[f"{_HOST}:{port}"], keep_alive_max_requests=10**9, keep_alive_timeout=3600, graceful_timeout=0
     )
-    await hypercorn.asyncio.serve(restate.app([account, worker]), config)
+    await hypercorn.asyncio.serve(restate.app([account, product, worker]), config)
 
 
 async def client(job: Job) -> Sample:
@@ -93,6 +102,12 @@ async def client(job: Job) -> Sample:
             async with session.post(f"/account/{name}/increment", skip_auto_headers=["Content-Type"]) as response:
                 return int(await response.json())
 
+        async def put(key: str, cents: int) -> int:
+            async with session.post(f"/product/{key}/put", json=cents) as response:
+                return int(await response.json())
+
+        if job.case == "put":
+            return await workloads.price_changes(put, job)
         return await workloads.measure(job, echo=echo, increment=increment)
 
 

@@ -3,10 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from typing import Final
 
 from benchmarks.key_value.workloads import increments, key_of
 from benchmarks.load import Job, drive, payload, verify
 from benchmarks.measures import Sample
+
+PRODUCTS: Final = 10_000
+
+# A prime, so that consecutive calls change keys that are far apart, and all keys are reached.
+_STRIDE: Final = 7_919
+
+
+def product_key(number: int) -> str:
+    """Returns the key of a product."""
+    return f"product-{number:05}"
+
+
+async def price_changes(put: Callable[[str, int], Awaitable[int]], job: Job, products: int = PRODUCTS) -> Sample:
+    """Changes one product in each call. `put` takes the key and the new price, and returns that price."""
+
+    async def call(number: int) -> None:
+        verify(number, await put(product_key(number * _STRIDE % products), number))
+
+    return await drive(call, job)
 
 
 async def measure(

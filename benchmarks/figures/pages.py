@@ -8,9 +8,11 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from benchmarks import shared_state
 from benchmarks.figures.plan import COMPILED, PLAIN
 from benchmarks.figures.results import Fields, Run
 from benchmarks.harness import FIXED_RATE
@@ -48,6 +50,14 @@ class Table(NamedTuple):
 
 
 TABLES: Final = {
+    "shared_actors": Table(
+        (RATE, CPU, LATENCY),
+        {
+            "shared_map_calls": "Price changes, 64 in flight",
+            "shared_counter_calls": "Increments, 64 in flight",
+            "single_shared_map_call": "Price changes, one in flight on one core",
+        },
+    ),
     "actors": Table(
         (RATE, CPU, FIXED_RATE_P99), {"actor_increments": "Single-writer increments", "actor_echoes": "Echoes"}
     ),
@@ -76,17 +86,18 @@ TABLES: Final = {
         },
     ),
 }
-# Chosen by what users compare, and not by who is ahead. Each row shows all clients of its peer.
+# Chosen by what users compare, and not by who is ahead. Each row shows the peer or client with the best figure.
 HEADLINES: Final = (
+    ("Actor calls that change a CRDT map of 10,000 products, on three nodes", "shared_map_calls", RATE),
     ("Calls that change a single-writer actor, on one node", "actor_increments", RATE),
-    ("Latency of one such call", "single_actor_increment", LATENCY),
     ("Increments on three nodes", "increments", RATE),
-    ("Reads", "reads", RATE),
     ("Compare-and-set on three nodes", "compare_and_set", RATE),
-    ("CPU time of a job", "dramatiq_jobs", CPU),
-    ("Pause of single-writer actors after a crash", "writer_crash", PAUSE),
+    ("Jobs", "dramatiq_jobs", RATE),
     ("Pause of single-writer actors after a node falls silent", "writer_silence", PAUSE),
 )
+
+_LEVEL_BELOW: Final = 1.1
+"""Figures that differ by a smaller factor are called level, because runs of the same code differ by more."""
 
 _PEER_NAMES: Final = {
     "dramatiq": "Dramatiq",
@@ -107,11 +118,15 @@ def write(root: Path, runs: Sequence[Run]) -> list[Path]:
 
 def rendered(text: str, runs: Sequence[Run]) -> str:
     """Returns the text of a page with its blocks filled in."""
+    headlines = _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is"), _headlines(runs))
     blocks = {
         "setup": _setup(runs),
         **{name: _comparisons(runs, table) for name, table in TABLES.items()},
         "scale": _table(("Measurement", "Result"), _singles(runs)),
-        "headlines": _table(("Measurement", "crdtmesh", "Peer (crdtmesh's ratio)"), _headlines(runs)),
+        "large_states": _table(
+            ("State", "Calls per second, 64 in flight", "Median latency, ms, one in flight"), _large_states(runs)
+        ),
+        "headlines": f"{headlines}\n\n{_costs(runs)}",
     }
     return _BLOCK.sub(lambda found: f"{found[1]}\n{blocks[found[2]]}\n\n", text)
 
@@ -147,10 +162,14 @@ def _peer(line: Fields) -> str:
     return _PEER_NAMES.get(line["base"], str(line["base"]))
 
 
-def _ratio(line: Fields, measure: Measure) -> str:
-    """Formats the ratio of the two figures as they are printed. Above 1 means that crdtmesh is ahead."""
+def _advantage(line: Fields, measure: Measure) -> float:
+    """Returns the ratio of the two figures as they are printed. Above 1 means that crdtmesh is ahead."""
     ours, theirs = _rounded(line[measure.subject_field]), _rounded(line[measure.base_field])
-    ratio = ours / theirs if measure.is_more_better else theirs / ours
+    return ours / theirs if measure.is_more_better else theirs / ours
+
+
+def _ratio(line: Fields, measure: Measure) -> str:
+    ratio = _advantage(line, measure)
     return f"×{ratio:.{2 if ratio < 10 else 1}f}"
 
 
@@ -177,22 +196,52 @@ def _singles(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
     """Yields the table rows of the figures that are not compared with another system."""
     for title, case, field, unit in (
         ("Median time until a write on one of three nodes is visible on the others", "three", "p50_ms", " ms"),
-        ("Memory for each key", "restart_memory_bytes", "subject_rate", " bytes"),
         ("Keys that a restarting node loads", "restart", "subject_rate", "/s"),
         ("Keys that an empty node fetches from a peer, including its start", "join", "subject_rate", "/s"),
     ):
         yield title, next((number(line[field]) + unit for line in _lines(runs, case)), ABSENT)
+    yield "Resident memory of a node that has written registers of 22 bytes", _memory(runs)
+
+
+def _large_states(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
+    """Yields the rows that compare a large state with a small one. Each ratio is the first figure by the second."""
+    for case, title in shared_state.TITLES.items():
+        lines = {line["concurrency"]: line for line in _lines(runs, case)}
+        columns = ((shared_state.IN_FLIGHT, RATE), (1, LATENCY._replace(is_more_better=True)))
+        yield title, *(_cell(lines[in_flight], measure) if lines else ABSENT for in_flight, measure in columns)
 
 
 def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
     for title, case, measure in HEADLINES:
-        lines = _lines(runs, case)
-        ours = number(lines[0][measure.subject_field]) + measure.unit if lines else ABSENT
-        theirs = [
-            f"{_peer(line)}: {number(line[measure.base_field])}{measure.unit} ({_ratio(line, measure)})"
-            for line in lines
-        ]
-        yield title, ours, "<br>".join(theirs)
+        best = min(_lines(runs, case), key=partial(_advantage, measure=measure), default=None)
+        if best is None:
+            yield title, ABSENT, "", ""
+            continue
+        ours = number(best[measure.subject_field]) + measure.unit
+        theirs = number(best[measure.base_field]) + measure.unit
+        yield title, ours, f"{_peer(best)}: {theirs}", _verdict(_advantage(best, measure))
+
+
+def _verdict(advantage: float) -> str:
+    factor = max(advantage, 1 / advantage)
+    if factor < _LEVEL_BELOW:
+        return "level"
+    return f"{'ahead' if advantage > 1 else 'behind'} by a factor of {factor:.1f}"
+
+
+def _memory(runs: Sequence[Run]) -> str:
+    lines = _lines(runs, "node_memory_bytes")
+    return " and ".join(f"{number(line['subject_rate'] / 1e6)} MB with {line['subject']}" for line in lines) or ABSENT
+
+
+def _costs(runs: Sequence[Run]) -> str:
+    """Returns the sentences on the CPU time of plain cores and on a node's memory."""
+    text = f"A node's resident memory is {_memory(runs)}."
+    plain, compiled = _lines(runs, "increments", PLAIN), _lines(runs, "increments")
+    if not plain or not compiled:
+        return text
+    factor = plain[0][CPU.subject_field] / compiled[0][CPU.subject_field]
+    return f"With plain instead of compiled cores, an increment takes {factor:.1f} times the CPU time. {text}"
 
 
 def _table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

@@ -1,15 +1,14 @@
-"""The benchmarks that `make figures` runs, in order. Together they take about a quarter of an hour on two cores."""
+"""The benchmarks that `make figures` runs, in order. Together they take about 25 minutes on two cores."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import Final
 
-from benchmarks import actor_calls, key_value, peers
+from benchmarks import actor_calls, key_value, peers, shared_state
 
 COMPILED: Final = "compiled"
 PLAIN: Final = "plain"
-KEYS: Final = 200_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +23,7 @@ class Step:
         cores: the kinds of cores that are measured.
         pairs: counted rounds.
         seconds: the length of a sample.
+        keys: the number of keys, for the benchmark `scale`.
         is_offline: whether the step runs without a network (`benchmarks.offline`).
     """
 
@@ -34,13 +34,19 @@ class Step:
     cores: tuple[str, ...] = (COMPILED,)
     pairs: int = 3
     seconds: float = 1.5
+    keys: int = 200_000
     is_offline: bool = False
 
     def arguments(self, *, is_quick: bool) -> list[str]:
         """Returns the arguments of `python -m benchmarks`. A quick run only shows that the step works."""
-        pairs, seconds, keys = (1, 0.2, 1_000) if is_quick else (self.pairs, self.seconds, KEYS)
+        pairs, seconds, keys = (1, 0.2, 1_000) if is_quick else (self.pairs, self.seconds, self.keys)
         sizes = (f"--pairs={pairs}", f"--seconds={seconds}", f"--keys={keys}")
         return [self.bench, *(f"--case={case}" for case in self.cases), *sizes, "--json"]
+
+
+def _actor_calls(name: str, module: str) -> Step:
+    cases = tuple(each for each, case in actor_calls.COMPARISONS.items() if case.module == module)
+    return Step(name, "actor_calls", cases, (*peers.RAY, *peers.RESTATE, *peers.OFFLINE), seconds=1.0, is_offline=True)
 
 
 def _key_value(case: str, cores: tuple[str, ...] = (COMPILED,)) -> Step:
@@ -53,20 +59,16 @@ def _failover(case: str, needs: tuple[peers.Peer, ...] = ()) -> Step:
 
 # The most important come first, because a run with a budget may not reach the last steps.
 STEPS: Final = (
-    Step(
-        "actors",
-        "actor_calls",
-        actor_calls.CASES,
-        (*peers.RAY, *peers.RESTATE, *peers.OFFLINE),
-        seconds=1.0,
-        is_offline=True,
-    ),
+    _actor_calls("shared_actors", "three_nodes"),
+    _actor_calls("actors", actor_calls.OURS),
     _key_value("increments", (COMPILED, PLAIN)),
     _key_value("reads"),
     _key_value("compare_and_set"),
     Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ),
     _failover("writer_crash", peers.ETCD),
     _failover("writer_silence", peers.ETCD),
+    Step("memory", "scale", ("node_memory_bytes",), keys=500_000),
+    Step("large_states", "shared_state", shared_state.CASES, pairs=5, seconds=2.0),
     _failover("job_crash"),
     _failover("client_silence"),
     Step("messages", "other_systems", ("nats_messages",), peers.NATS),
@@ -75,5 +77,5 @@ STEPS: Final = (
     _key_value("single_increment"),
     _key_value("majority_increments"),
     Step("convergence", "convergence", ("three",), seconds=0.6),
-    Step("scale", "scale", ("restart", "restart_memory_bytes", "join"), pairs=1, seconds=0.6),
+    Step("scale", "scale", ("restart", "join"), pairs=1, seconds=0.6),
 )

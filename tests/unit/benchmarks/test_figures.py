@@ -41,14 +41,32 @@ def test_plain_cores_are_shown_beside_the_peer_of_their_own_run():
     assert "| Jobs, plain cores | Dramatiq | 500 vs 1,000 (×0.50) |" in block("queues", [RUN, plain])
 
 
-def test_headline_shows_every_client_of_the_peer():
-    lines = [
-        RUN.lines[0] | {"case": "reads", "base": base, "base_rate": rate} for base, rate in (("a", 6150), ("b", 24600))
-    ]
+def run_of(case, *lines, cores="compiled"):
+    return dataclasses.replace(RUN, cores=cores, lines=[RUN.lines[0] | {"case": case} | line for line in lines])
 
-    table = block("headlines", [dataclasses.replace(RUN, lines=lines)])
 
-    assert "| Reads | 12,300/s | a: 6,150/s (×2.00)<br>b: 24,600/s (×0.50) |" in table
+@pytest.mark.parametrize(
+    ("rate", "verdict"), [(24600, "behind by a factor of 2.0"), (12000, "level"), (4100, "ahead by a factor of 3.0")]
+)
+def test_headline_shows_the_best_peer_and_says_who_is_ahead(rate, verdict):
+    run = run_of("increments", {"base": "slow", "base_rate": 100}, {"base": "fast", "base_rate": rate})
+
+    assert f"| 12,300/s | fast: {rate:,}/s | {verdict} |" in block("headlines", [run])
+
+
+def test_headlines_end_with_the_cost_of_plain_cores_and_the_memory():
+    plain = run_of("increments", {"subject_cpu_us": 1200}, cores="plain")
+    memory = run_of("node_memory_bytes", {"subject": "50,000 keys", "subject_rate": 1.8e8})
+
+    text = block("headlines", [run_of("increments", {}), plain, memory])
+
+    assert "takes 1.5 times the CPU time. A node's resident memory is 180 MB with 50,000 keys." in text
+
+
+def test_large_state_is_shown_as_a_multiple_of_the_small_one():
+    run = run_of("set", {"subject_rate": 1000}, {"concurrency": 1, "p50_ms": 3, "base_p50_ms": 2})
+
+    assert "| `ORSet` | 1,000 vs 2,000 (×0.50) | 3 vs 2 (×1.50) |" in block("large_states", [run])
 
 
 def test_run_of_another_commit_is_named():
@@ -63,7 +81,7 @@ def test_rendering_replaces_only_the_blocks(page):
     text = (ROOT / page).read_text()
     once = pages.rendered(text, [RUN])
 
-    assert "(×0.50)" in once
+    assert "12,300" in once
     assert once == pages.rendered(once, [RUN])
     assert text.partition("<!--")[0] == once.partition("<!--")[0]
     assert text.rpartition("-->")[2] == once.rpartition("-->")[2]
