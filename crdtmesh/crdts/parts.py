@@ -4,7 +4,7 @@ See `core.divisible` for what a part is. All functions take time in proportion t
 that the first use of a store may build its index.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts import registry
@@ -26,12 +26,6 @@ def divisible(type_name: str) -> Divisible:
     data_type: object = registry.get(type_name)
     assert isinstance(data_type, Divisible)
     return data_type
-
-
-def part_of(type_name: str, store: Any, keys: Iterable[PlainValue]) -> PlainValue:
-    """Returns a store's value with only these elements or top-level keys. Keys must be text."""
-    data_type = divisible(type_name)
-    return registry.get(type_name).value(data_type.copy_parts(store, [data_type.part_name(key) for key in keys]))
 
 
 def keys_of(type_name: str, touched: Touched) -> list[PlainValue] | None:

@@ -179,12 +179,13 @@ class ShownParts(Shown):
     It collects the parts that change after it, so that the next version needs to decode only those.
     """
 
-    __slots__ = ("_content", "_touched", "_touched_version", "_type_name")
+    __slots__ = ("_content", "_touched", "_touched_bytes", "_touched_version", "_type_name")
 
     def __init__(self, view: EntryView, size_bytes: int, previous: Shown | None) -> None:
         super().__init__(view.version, size_bytes=_memory_of(view.store, size_bytes))
         self._type_name = view.key.type_name
         self._touched: set[bytes] | None = set()
+        self._touched_bytes = 0
         self._touched_version = view.version
         self.is_large = size_bytes > OFFLOAD_BYTES_MIN
         patch = None
@@ -216,9 +217,12 @@ class ShownParts(Shown):
         has_gap = version > self._touched_version + 1
         if touched is WHOLE or has_gap or len(self._touched) + len(touched) > TOUCHED_MAX:
             self._touched = None
-        else:
-            self._touched.update(touched)
-            self._touched_version = max(self._touched_version, version)
+            return
+        self._touched_bytes += sum([len(name) for name in touched if name not in self._touched])
+        self._touched.update(touched)
+        self._touched_version = max(self._touched_version, version)
+        if self._touched_bytes > self.size_bytes:  # the name of a set's element is the element, which may be large
+            self._touched = None
 
     def lacks_changes(self, version: int) -> bool:
         """Whether `record_change` has yet to be called for a change up to this version."""
