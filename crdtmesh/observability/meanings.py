@@ -249,7 +249,7 @@ rights.claimed_elsewhere rights.not_requested
 # Actors and their hosts
 
 turn.failed
-    A handler raised an exception; the traceback follows. The caller received the message.
+    A handler raised an exception, and the caller received its message. Each distinct traceback is logged once a second.
   > Fix the handler.
 
 turn.retried_call
