@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 
 from reference.markdown import ROOT, code, table
-from simulations.runs.record import RECORD, as_markdown
+from simulations.runs.record import as_markdown, read_record
 from tests.anomalies import ROWS
 from tests.attacks.__main__ import markdown
 
 
 def evidence() -> str:
     """Returns the page with the simulator record, the attacks and the anomalies."""
-    record = as_markdown(json.loads((ROOT / RECORD).read_text()))
+    record = as_markdown(read_record(ROOT))
     anomalies = table(("anomaly", "usual cause", "in crdtmesh", "tests"), _anomalies())
     return "\n".join((record, markdown(), f"## Anomalies\n\n{anomalies}"))
 

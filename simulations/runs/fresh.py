@@ -7,6 +7,7 @@ from typing import Final
 import click
 
 from simulations.runs.ranges import RangeOptions, run_range
+from simulations.runs.record import read_record, require_fresh, with_range, write_record
 from simulations.runs.results import ROOT, ResultFile, origin
 from simulations.runs.run import RunOptions
 from simulations.runs.workers import WorkerOptions, cores, run_seeds
@@ -14,7 +15,6 @@ from simulations.runs.workers import WorkerOptions, cores, run_seeds
 FIRST_SEED: Final = 200_001
 """The tests and the planted bugs use lower seeds."""
 
-NEXT_SEED_FILE: Final = ROOT / ".next-seed"
 TRACES: Final = Path("simulation-traces")
 
 # More than a core can run in a second, so that the budget ends the range.
@@ -25,22 +25,25 @@ _REPEAT_EVERY: Final = 97
 
 @click.command(name="fresh")
 @click.option("--budget", type=click.IntRange(min=1), default=900, show_default=True, help="Seconds.")
-@click.option("--first", type=click.IntRange(min=0), default=None, help="By default, after this checkout's last range.")
+@click.option("--first", type=click.IntRange(min=0), default=None, help="By default, after the record's highest seed.")
 @click.option("--jobs", type=click.IntRange(min=1), default=None, help="Processes; one for each core by default.")
-@click.option("--results", type=click.Path(dir_okay=False, path_type=Path), help="A file for `record --merge`.")
+@click.option("--results", type=click.Path(dir_okay=False, path_type=Path), help="A file for the result of each seed.")
 def fresh_command(*, budget: int, first: int | None, jobs: int | None, results: Path | None) -> None:
-    """Runs new seeds with actors, mostly with small plans, and prints their range."""
+    """Runs new seeds with actors, mostly with small plans, and adds them to the record."""
     options = RunOptions(actors=True, size="mixed")
     workers = WorkerOptions(repeat_every=_REPEAT_EVERY, traces=TRACES)
     how = RangeOptions(jobs=jobs or cores(), worker_options=workers, budget_s=budget, is_open_ended=True)
+    record, found = read_record(ROOT), origin(options)
+    if first is None:
+        first = max([FIRST_SEED, *(each.span.stop for each in record)])
+    seeds = range(first, first + budget * how.jobs * _SEEDS_PER_CORE_SECOND)
     try:
-        if first is None:
-            first = int(NEXT_SEED_FILE.read_text()) if NEXT_SEED_FILE.exists() else FIRST_SEED
-        result_file = None if results is None else ResultFile(results, origin(options))
+        require_fresh(record, seeds, found)
+        result_file = None if results is None else ResultFile(results, found)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     report, is_interrupted = run_range(
-        range(first, first + budget * how.jobs * _SEEDS_PER_CORE_SECOND),
+        seeds,
         options,
         how,
         runner=lambda seeds, may_begin: run_seeds(
@@ -48,7 +51,7 @@ def fresh_command(*, budget: int, first: int | None, jobs: int | None, results: 
         ),
         result_file=result_file,
     )
-    NEXT_SEED_FILE.write_text(f"{first + report.seeds}\n")
+    write_record(ROOT, with_range(read_record(ROOT), first, found, report, planned=0))
     click.echo(report.as_text())
     click.echo(f"seeds {first}:{first + report.seeds - 1}, {len(report.failed)} failed")
     if is_interrupted:

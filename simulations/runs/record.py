@@ -1,223 +1,201 @@
-"""The command `python -m simulations record`: runs a large range, and writes the record that the README quotes.
+"""The cumulative record of all fresh seeds that ran for a release, and its summaries for the README and the manual.
 
-The range may be run in pieces, on one machine or on many: results are kept in a file (`results`), and the record is
-written once all of them are there. The record names a commit, so the code must be committed.
+A range stays in the record whether it passed, failed or was abandoned. A bound on the failure rate is claimed only for
+the first range of each plan size whose length was fixed in advance. Stopping at a convenient time, or drawing ranges
+until one passes, would make any code look good.
 """
 
 import json
+import math
 import re
-import sys
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-import click
-
-from simulations.runs.ranges import RangeOptions, run_range
+from simulations.runs.fault_kinds import FAULT_KINDS
+from simulations.runs.marks import MARKS
 from simulations.runs.report import Report
-from simulations.runs.results import ROOT, Origin, ResultFile, merge, origin
-from simulations.runs.run import RunOptions
-from simulations.runs.seed_range import SeedRange
-from simulations.runs.small_plans import SIZES
-from simulations.runs.workers import WorkerOptions, cores, run_seeds
+from simulations.runs.results import Origin
 
 RECORD: Final = Path("tests", "simulation", "record.json")
 README_LINK: Final = "(docs/reference/evidence.md#record-of-the-simulator)"
-"""The link that identifies the record's row in the README."""
-README_BEFORE: Final = "| The same seed gives the same simulated run |"
-CONFIDENCE: Final = "95 %"
-EXIT_INCOMPLETE: Final = 3
-
-# Number of seeds, spread over the range, that are rerun with another hash seed. More would add little.
-REPEATED: Final = 20
+"""The link that identifies the record's line in the README."""
+CONFIDENCE: Final = 0.95
 
 
-class Incomplete(ValueError):
-    """Not all seeds of a range have been run."""
+@dataclass(frozen=True, kw_only=True)
+class RecordedRange:
+    """One range of fresh seeds on one version of the code.
 
-
-def record_of(seeds: Sequence[int], found: Origin, report: Report) -> dict[str, Any]:
-    """Returns the record as a JSON object.
-
-    Args:
-        seeds: the range.
-        found: the code and options that produced the results.
-        report: the report on all seeds.
-
-    Raises:
-        Incomplete: seeds are missing, or the code was not committed.
+    Attributes:
+        first_seed: None if the seeds were not consecutive. `note` then describes them.
+        seeds: how many have run.
+        planned: the length that was fixed in advance; 0 if none was.
+        failures: for each seed that failed, how it was fixed; empty while it is open.
+        is_compiled: compiled cores ran, whose calls of each other bypass most markers.
     """
-    if report.seeds < len(seeds):
-        raise Incomplete(f"{report.seeds} of {len(seeds)} seeds are done; the same command resumes from here")
-    if not found.is_clean:
-        raise Incomplete("these runs used uncommitted code; commit it and run them again")
-    options: dict[str, object] = {
-        "seconds": found.options.seconds,
-        "nodes": found.options.nodes,
-        "actors": found.options.actors,
-    }
-    options["size"] = found.options.size
-    head = {"commit": found.commit, "sources": found.sources, "first_seed": seeds[0], "last_seed": seeds[-1]}
-    return head | {"options": options} | report.as_dict()
+
+    commit: str = ""
+    sources: str = ""
+    size: str
+    actors: bool = True
+    first_seed: int | None = None
+    note: str = ""
+    seeds: int
+    planned: int = 0
+    failures: dict[str, str] = field(default_factory=dict)
+    is_compiled: bool = False
+    virtual_hours: float = 0.0
+    acknowledged: int = 0
+    lost: int = 0
+    faults: dict[str, int] = field(default_factory=dict)
+    reached: dict[str, int] = field(default_factory=dict)
+
+    @property
+    def span(self) -> range:
+        """The seeds that have run, if they were consecutive."""
+        return range(0) if self.first_seed is None else range(self.first_seed, self.first_seed + self.seeds)
+
+    @property
+    def fixed(self) -> int:
+        """The number of failures that are fixed."""
+        return sum(map(bool, self.failures.values()))
+
+    def is_resumed_by(self, first_seed: int, found: Origin) -> bool:
+        """Whether a run from this seed continues this range, because it has the same code and plans."""
+        has_same_plans = self.size == found.options.size and self.actors == found.options.actors
+        return self.first_seed == first_seed and self.sources == found.sources and has_same_plans
 
 
-def bound(record: Mapping[str, Any]) -> str:
-    """Returns the statistical bound on the failure rate, as text."""
-    seeds, failures = record["seeds"], record["failures"]
-    if failures:
-        return f"{failures} of {seeds:,} runs failed: {_percent(failures / seeds)} of the runs that were drawn."
+Record = Sequence[RecordedRange]
+
+
+def read_record(root: Path) -> list[RecordedRange]:
+    """Returns the ranges in the order in which they began."""
+    return [RecordedRange(**each) for each in json.loads((root / RECORD).read_text(encoding="utf-8"))]
+
+
+def write_record(root: Path, record: Record) -> None:
+    """Writes the JSON and the README's sentence."""
+    (root / RECORD).write_text(json.dumps([asdict(each) for each in record], indent=1) + "\n", encoding="utf-8")
+    readme = root / "README.md"
+    line = re.compile(rf"^.*{re.escape(README_LINK)}.*$", re.MULTILINE)
+    readme.write_text(line.sub(readme_sentence(record), readme.read_text(encoding="utf-8"), count=1), encoding="utf-8")
+
+
+def require_fresh(record: Record, seeds: range, found: Origin) -> None:
+    """Raises `ValueError` if one of these seeds has run in another range."""
+    for each in record:
+        common = range(max(seeds.start, each.span.start), min(seeds.stop, each.span.stop))
+        if common and not each.is_resumed_by(seeds.start, found):
+            raise ValueError(f"seeds {common[0]}:{common[-1]} are in the record already; replay them with `run`")
+
+
+def with_range(record: Record, first_seed: int, found: Origin, report: Report, *, planned: int) -> list[RecordedRange]:
+    """Returns the record with a new or resumed range. Resuming cannot change its planned length or shorten it."""
+    totals = report.as_dict()
+    new = RecordedRange(
+        commit=found.commit if found.is_clean else "",
+        sources=found.sources,
+        size=found.options.size,
+        actors=found.options.actors,
+        first_seed=first_seed,
+        seeds=report.seeds,
+        planned=planned,
+        failures=dict.fromkeys(map(str, report.failed), ""),
+        is_compiled=found.is_compiled,
+        **{name: totals[name] for name in ("virtual_hours", "acknowledged", "lost", "faults", "reached")},
+    )
+    old = next((each for each in record if each.is_resumed_by(first_seed, found)), None)
+    if old is None:
+        return [*record, new] if new.seeds else list(record)
+    resumed = replace(new, planned=old.planned, failures=new.failures | old.failures)
+    return [resumed if each is old and new.seeds > old.seeds else each for each in record]
+
+
+def first_attempts(record: Record) -> list[RecordedRange]:
+    """Returns the first planned range of each plan size, if it ran to its planned end."""
+    first: dict[str, RecordedRange] = {}
+    for each in record:
+        if each.planned:
+            first.setdefault(each.size, each)
+    return [each for each in first.values() if each.seeds == each.planned]
+
+
+def rate_bound(seeds: int, failures: int) -> float:
+    """Returns the one-sided Clopper-Pearson bound on the failure rate. Without failures it is about 3 / seeds."""
+    log_ways = [math.log(math.comb(seeds, count)) for count in range(failures + 1)]
+    low, high = 0.0, 1.0
+    while high - low > 1e-9:
+        rate = (low + high) / 2
+        logs = (ways + n * math.log(rate) + (seeds - n) * math.log1p(-rate) for n, ways in enumerate(log_ways))
+        if sum(map(math.exp, logs)) > 1 - CONFIDENCE:
+            low = rate
+        else:
+            high = rate
+    return high
+
+
+def readme_sentence(record: Record) -> str:
+    """Returns the README's summary."""
     return (
-        f"{seeds:,} independent runs without a failure bound the rate of failing runs of this fault mix by "
-        f"3/{seeds:,}, that is {_percent(3 / seeds)}, with {CONFIDENCE} confidence. The bound holds for these faults "
-        "and these checkers. It is no statement about faults that are not drawn, nor about how often data is lost in "
-        "production."
+        f"Of the {sum(each.seeds for each in record):,} [simulated runs with injected faults]{README_LINK} for this "
+        f"release, {sum(len(each.failures) for each in record):,} failed, and {sum(each.fixed for each in record):,} "
+        "of those failures are fixed."
     )
 
 
-def as_markdown(record: Mapping[str, Any]) -> str:
+def as_markdown(record: Record) -> str:
     """Returns the record's section of the reference, which `make reference` writes."""
-    seconds = record["convergence_s"]
-    rows = [
-        ("seeds", f"{record['first_seed']} to {record['last_seed']}: {record['seeds']:,}"),
-        ("runs that violated a guarantee", f"{record['failures']:,}"),
-        ("virtual time", f"{record['virtual_hours']:,.1f} hours"),
-        ("calls acknowledged", f"{record['acknowledged']:,}"),
-        ("of these, lost although their disks survived", f"{record['lost']:,}"),
-        ("calls refused, nothing applied", f"{record['refused']:,}"),
-        ("calls with unknown outcome", f"{record['unknown']:,}"),
-        ("convergence after the heal, p50", f"{seconds['p50']} s"),
-        ("convergence after the heal, p99", f"{seconds['p99']} s"),
-        ("convergence after the heal, longest", f"{seconds['max']} s"),
-        ("seeds run again in plain Python and with another hash seed", f"{record['repeated']:,}"),
-        ("faults", f"{sum(record['faults'].values()):,}"),
-        ("kinds of fault that never happened", ", ".join(record["faults_never"]) or "none"),
-        ("markers that no seed reached", ", ".join(record["reached_never"]) or "none"),
+    bounds = [
+        f"- The first attempt with {each.size} plans, seeds {_seeds(each)}, bounds the rate of failing runs at its "
+        f"commit by {100 * rate_bound(each.seeds, len(each.failures)):.2g} %, with {100 * CONFIDENCE:g} % confidence."
+        for each in first_attempts(record)
     ]
-    again = f"python -m simulations record --seeds {record['first_seed']}:{record['last_seed']}"
-    again += " --actors" if record["options"].get("actors") else ""
-    again += f" --size {record['options'].get('size', 'full')}"
+    failures = [f"| {seed} | {fix or '**Open**'} |" for each in record for seed, fix in each.failures.items()]
     parts = [
         "## Record of the simulator\n",
-        f"`{again}` wrote this record at commit `{record['commit']}`.",
-        "[The simulator](../../simulations/README.md) explains the runs.",
-        "[Faults](../internals/simulator.md) explains each fault.",
-        "`tests/simulation/record.json` also counts each kind of fault.\n",
-        "| | |\n|---|---|",
-        *(f"| {name} | {value} |" for name, value in rows),
-        f"\n{bound(record)}\n",
-        *(f"Failed: `{command}`\n" for command in record["replay"]),
+        "These are all fresh seeds that [the simulator](../../simulations/README.md) has run for this release.\n",
+        "| Seeds | Plans | Commit | Planned | Run | Failed | Fixed |\n|---|---|---|---|---|---|---|",
+        *map(_row, record),
+        (
+            "\nA bound is claimed only for the first range of each plan size whose length was planned. It holds for "
+            "these [faults and checks](../internals/simulator.md), not for other faults or for production.\n"
+        ),
+        *(bounds or ["- No such range is complete."]),
+        *(["\n| Failed seed | Cause and fix |\n|---|---|", *failures] if failures else []),
+        "\n| Ranges with detailed results | |\n|---|---|",
+        *(f"| {name} | {value} |" for name, value in _totals([each for each in record if each.faults]).items()),
     ]
     return "\n".join(parts) + "\n"
 
 
-def readme_row(record: Mapping[str, Any]) -> str:
-    """Returns the README's row that summarizes the record."""
-    claim = (
-        f"In {record['seeds']:,} simulated runs ({record['virtual_hours']:,.1f} virtual hours with faults of "
-        f"{sum(count > 0 for count in record['faults'].values())} kinds), {record['acknowledged']:,} calls were "
-        f"acknowledged. Of the calls whose disks survived, {record['lost']:,} were lost. "
-        f"{record['failures']:,} runs violated a guarantee"
-    )
-    if not record["failures"]:
-        share = _percent(3 / record["seeds"])
-        claim += f", so at most {share} of the runs of this fault mix fail ({CONFIDENCE} confidence)"
-    return f"| {claim} | [record]{README_LINK} |"
+def _seeds(each: RecordedRange) -> str:
+    return f"{each.span[0]} to {each.span[-1]}" if each.span else each.note
 
 
-def in_readme(text: str, record: Mapping[str, Any]) -> str:
-    """Returns the README's text with the record's row replaced or inserted."""
-    row = readme_row(record)
-    if README_LINK in text:
-        pattern = rf"^\|.*{re.escape(README_LINK)}.*$"
-        return re.sub(pattern, lambda _: row, text, count=1, flags=re.MULTILINE)
-    before = re.search(rf"^{re.escape(README_BEFORE)}.*$", text, re.MULTILINE)
-    if before is None:
-        raise Incomplete(f"the README has no row that begins with {README_BEFORE!r} to put the record after")
-    return f"{text[: before.end()]}\n{row}{text[before.end() :]}"
+def _row(each: RecordedRange) -> str:
+    plans = each.size + (", with actors" if each.actors else "")
+    commit = f"`{each.commit[:8]}`" if each.commit else "uncommitted"
+    planned = f"{each.planned:,}" if each.planned else "no"
+    return f"| {_seeds(each)} | {plans} | {commit} | {planned} | {each.seeds:,} | {len(each.failures)} | {each.fixed} |"
 
 
-def write_record(root: Path, record: Mapping[str, Any]) -> None:
-    """Writes the JSON and the README's row."""
-    readme = root / "README.md"
-    text = in_readme(readme.read_text(encoding="utf-8"), record)
-    (root / RECORD).write_text(json.dumps(record, indent=1) + "\n", encoding="utf-8")
-    readme.write_text(text, encoding="utf-8")
-
-
-_FILE: Final = click.Path(dir_okay=False, path_type=Path)
-
-
-@click.command(name="record")
-@click.option("--seeds", type=SeedRange(), default="1:2000", show_default=True, help="Seeds, both ends included.")
-@click.option("--actors", is_flag=True, help="With single-activation actors and durable calls.")
-@click.option("--size", type=click.Choice(SIZES), default="mixed", show_default=True, help="Size of the plans.")
-@click.option("--jobs", type=click.IntRange(min=1), default=None, help="Processes; one for each core by default.")
-@click.option("--state", type=_FILE, default="simulation-record.jsonl", show_default=True, help="Results so far.")
-@click.option("--budget", type=click.FloatRange(min=0), default=None, help="Start no new seed after this many seconds.")
-@click.option("--merge", "merged", type=_FILE, multiple=True, help="Run nothing; take these files of `run --resume`.")
-@click.option("--traces", type=click.Path(file_okay=False, path_type=Path), default="simulation-traces", hidden=True)
-def record_command(
-    *,
-    seeds: range,
-    actors: bool,
-    size: str,
-    jobs: int | None,
-    state: Path,
-    budget: float | None,
-    merged: tuple[Path, ...],
-    traces: Path,
-) -> None:
-    """Runs a large range, in pieces if need be, and writes tests/simulation/record.json and the README's row.
-
-    `make reference` generates the record's reference page.
-
-    Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 wrong usage, 3 seeds are missing (nothing written).
-    """
-    try:
-        worker_options = WorkerOptions(repeat_every=max(1, len(seeds) // REPEATED), traces=traces)
-        how = RangeOptions(jobs=jobs or cores(), worker_options=worker_options, budget_s=budget)
-        options = RunOptions(actors=actors, size=size)
-        found, report = _merged(seeds, merged) if merged else _run(seeds, options, state, how)
-        record = record_of(seeds, found, report)
-        write_record(ROOT, record)
-    except Incomplete as error:
-        click.echo(str(error), err=True)
-        sys.exit(EXIT_INCOMPLETE)
-    except ValueError as error:
-        raise click.UsageError(str(error)) from None
-    click.echo(f"{bound(record)}\n{readme_row(record)}")
-    if report.failed:
-        sys.exit(1)
-
-
-# --- inside
-
-
-def _percent(part: float) -> str:
-    return f"{100 * part:.2g} %"
-
-
-def _merged(seeds: Sequence[int], paths: Sequence[Path]) -> tuple[Origin, Report]:
-    found, results = merge(paths)
-    report = Report(found.options)
-    for result in results:
-        if result.seed in seeds:
-            report.add(result)
-    return found, report
-
-
-def _run(seeds: Sequence[int], options: RunOptions, state: Path, how: RangeOptions) -> tuple[Origin, Report]:
-    found = origin(options)
-    if not found.is_clean:
-        raise Incomplete("crdtmesh, gossip or simulations have changes that are not committed; a record names a commit")
-    result_file = ResultFile(state, found)
-    report, _ = run_range(
-        seeds,
-        options,
-        how,
-        runner=lambda left, may_begin: run_seeds(
-            left, options, jobs=how.jobs, worker_options=how.worker_options, may_begin=may_begin
-        ),
-        result_file=result_file,
-    )
-    return found, report
+def _totals(record: Record) -> dict[str, str]:
+    faults: Counter[str] = Counter()
+    reached: Counter[str] = Counter()
+    for each in record:
+        faults.update(each.faults)
+        reached.update(each.reached)
+    plain = sum(each.seeds for each in record if not each.is_compiled)
+    return {
+        "virtual time": f"{sum(each.virtual_hours for each in record):,.1f} hours",
+        "calls acknowledged": f"{sum(each.acknowledged for each in record):,}",
+        "of these, lost although their disks survived": f"{sum(each.lost for each in record):,}",
+        "faults": f"{faults.total():,}",
+        "kinds of fault that never happened": ", ".join(kind for kind in FAULT_KINDS if not faults[kind]) or "none",
+        "seeds on plain cores, which alone count every marker": f"{plain:,}",
+        "markers that no seed reached": ", ".join(name for name in MARKS if not reached[name]) or "none",
+    }

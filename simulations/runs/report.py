@@ -122,8 +122,6 @@ class Report:
             f"markers that no seed reached: {', '.join(self.never_reached) or 'none'}",
             f"trace hash {self.trace_hash()}, {self._repeated} seeds also run in another process",
         ]
-        if self.seeds and not self.failed:
-            lines.append(f"this bounds the rate of failing runs of this fault mix by {3 / self.seeds:.2g} (95 %)")
         return "\n".join([*lines, *(f"replay: {replay_command(seed, self._options)}" for seed in self.failed)])
 
     def _percentile_s(self, part: float) -> float | None:

@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from typing import Any, Final
 
+from crdtmesh.version import is_compiled
 from simulations.runs.run import RunOptions, RunResult
 
 ROOT: Final = Path(__file__).resolve().parents[2]
@@ -34,12 +35,14 @@ class Origin:
         sources: a digest of all code that affects a run. Commits that change only other files have the same digest.
         is_clean: whether that code has no uncommitted changes.
         options: the options of the runs.
+        is_compiled: whether the cores were compiled.
     """
 
     commit: str
     sources: str
     is_clean: bool
     options: RunOptions
+    is_compiled: bool = False
 
 
 def origin(options: RunOptions) -> Origin:
@@ -51,7 +54,9 @@ def origin(options: RunOptions) -> Origin:
         digest.update(data)
     commit = _git("rev-parse", "HEAD")
     is_clean = bool(commit) and not _git("status", "--porcelain", "--", *SOURCES)
-    return Origin(commit=commit, sources=digest.hexdigest(), is_clean=is_clean, options=options)
+    return Origin(
+        commit=commit, sources=digest.hexdigest(), is_clean=is_clean, options=options, is_compiled=is_compiled()
+    )
 
 
 class ResultFile:
