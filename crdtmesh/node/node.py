@@ -37,7 +37,6 @@ from crdtmesh.links.manager import LinkManager
 from crdtmesh.links.options import LinkIdentity, LinkOptions
 from crdtmesh.node import phases, views
 from crdtmesh.node.actors.announcer import Announcer, log_refusal
-from crdtmesh.node.actors.first_state import FirstState
 from crdtmesh.node.actors.host_process import HostProcess
 from crdtmesh.node.actors.own_actors import OwnActors
 from crdtmesh.node.background import start_task
@@ -71,6 +70,7 @@ from crdtmesh.node.voting.bootstrapper import Bootstrapper, search_s
 from crdtmesh.node.voting.candidates import Candidate
 from crdtmesh.node.voting.choice import rank_of
 from crdtmesh.node.voting.chooser import Chooser
+from crdtmesh.node.voting.first_state import FirstState
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters

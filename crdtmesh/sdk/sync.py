@@ -23,7 +23,7 @@ from crdtmesh.sdk.actors import proxy as proxies
 from crdtmesh.sdk.actors.typed_proxy import DeclaredProxy, declared_ref
 from crdtmesh.sdk.client.background import run_in_background
 from crdtmesh.sdk.client.blocking_stream import BlockingStream
-from crdtmesh.sdk.client.finalization import on_access
+from crdtmesh.sdk.client.finalization import assignable_property
 from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.errors import NotConnected
 from crdtmesh.sdk.modes import Blocking, Runner
@@ -62,7 +62,7 @@ class Client(ClientMethods[Blocking]):
         self._is_open = self._is_closed = False
         self._lock = threading.Lock()
 
-    @on_access
+    @assignable_property
     def state(self) -> StateClient:
         """Reads and changes replicated state directly."""
         return StateClient(self)

@@ -13,7 +13,7 @@ from typing import Any, Self, TypeVar, overload
 
 from crdtmesh.sdk.actors.proxy import ActorProxy
 from crdtmesh.sdk.actors.typed_proxy import proxy_of
-from crdtmesh.sdk.client.finalization import on_access
+from crdtmesh.sdk.client.finalization import assignable_property
 from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.modes import Awaited
 from crdtmesh.sdk.state import StateClient
@@ -44,7 +44,7 @@ class Client(ClientMethods[Awaited]):
         super().__init__(*addresses, timeout=timeout, in_flight_max=in_flight_max)
         self._run = None
 
-    @on_access
+    @assignable_property
     def state(self) -> StateClient:
         """Reads and changes replicated state directly."""
         return StateClient(self.unary)

@@ -30,7 +30,7 @@ def _close_soon(stream: NodeStream) -> None:
             stream.loop.call_soon_threadsafe(stream.begin_close)
 
 
-class on_access(Generic[T]):  # noqa: N801 - a decorator, as `property` is
+class assignable_property(Generic[T]):  # noqa: N801 - a decorator, as `property` is
     """An attribute that is computed at each access. Unlike a `property`, it can be assigned, as a test's mock is."""
 
     def __init__(self, compute: Callable[[Any], T]) -> None:

@@ -1,7 +1,8 @@
 """A node that lacks its cluster's state does not activate CRDT actors by itself."""
 
+from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.routing.state_wait import StateWait
-from tests.unit.crdtmesh.runtime.mesh import LIST, STOCK, TYPE_URL, Host, Node, definition
+from tests.unit.crdtmesh.runtime.mesh import LIST, STOCK, TYPE_URL, Host, Node, definition, link_voters, run
 
 TIMED = {"is_eager": True, "timers": (("echo", 30_000),)}
 WITH_INIT = definition(STOCK, "PNCounter", actions=frozenset({"init", "echo"}), **TIMED)
@@ -44,3 +45,18 @@ def test_client_activates_a_waiting_actor_but_its_timer_does_not() -> None:
     for _ in range(4):
         node.advance(15_000)
     assert [] == run_turns(host)
+
+
+def test_durable_call_that_a_peer_forwards_waits_for_the_state() -> None:
+    # The tasks of its own queues need no such wait, because a node catches up before it acquires a queue.
+    old, new = Node("a"), Node("b")
+    new.runtime.await_state(StateWait.WITH_INIT)
+    host = new.connect(WITH_INIT)
+    link_voters(old, new)
+    old.call(STOCK, "echo", extra=CallExtra({}, None, is_kept=True), timeout_ms=20_000)
+    run(3_000, old, new)
+    assert [] == run_turns(host)
+
+    new.runtime.at(new.now_ns, new.wall_ms).await_state(StateWait.NONE)
+    run(1_000, old, new)
+    assert ["init", "echo"] == run_turns(host) + run_turns(host)
