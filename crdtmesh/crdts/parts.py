@@ -12,7 +12,7 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.core.divisible import Divisible
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.json.json_parts import Keys, place_at, visible_paths
+from crdtmesh.crdts.json.json_parts import Keys, name_of, place_at, visible_paths
 from crdtmesh.crdts.json.json_tree import Facts, plain, weight_of
 
 SETS: Final = frozenset({"GSet", "ORSet", "RWSet", "TwoPhaseSet"})
@@ -67,7 +67,7 @@ class Excerpt:
         self._paths: list[Keys] = []
         if isinstance(store, Facts):
             self._paths = visible_paths(store, names)
-            self._names = [values.encode(path) for path in self._paths]
+            self._names = [name_of(path) for path in self._paths]
         self.store: Any = divisible(type_name).copy_parts(store, self._names)
 
     def elements(self) -> ChangedElements:

@@ -16,6 +16,7 @@ from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import StateUpdate
 from crdtmesh.sdk.host.state_changes import decode_change
 from crdtmesh.sdk.live.registry import live_type
+from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import TurnBatch
 from tests.unit.crdtmesh.runtime import mesh
 
 ACTOR = ActorAddress(mesh.SYSTEM, "shared")
@@ -112,7 +113,8 @@ class Site:
         self._host.take()
         queue = self._host.queue
         while queue and isinstance(queue[0], StateUpdate):
-            self.received.append(state_message(queue.pop(0)))
+            sent = TurnBatch(states=[state_message(queue.pop(0))]).SerializeToString()
+            self.received += TurnBatch.FromString(sent).states
             decode_change(self.received[-1]).apply_to(self.state)
         if not queue:
             return False

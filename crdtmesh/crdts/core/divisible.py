@@ -5,7 +5,7 @@ A *part* is an element of a set, a key of a map, or a key of an object in a docu
 """
 
 import abc
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from crdtmesh.crdts.core import values
@@ -25,6 +25,10 @@ class Divisible(abc.ABC):
     @abc.abstractmethod
     def copy_parts(self, store: Any, names: Iterable[bytes]) -> Any:
         """Returns an independent store with only the named parts, in O(their size). Absent parts are skipped."""
+
+    @abc.abstractmethod
+    def replace_parts(self, store: Any, source: Any, names: Sequence[bytes]) -> None:
+        """Updates an outdated copy of `source` in place. `names` must have all that `absorb` has reported since."""
 
     def part_name(self, key: PlainValue) -> bytes:
         """Returns a name for the part that holds an element or a top-level key."""

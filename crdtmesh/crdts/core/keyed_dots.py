@@ -7,7 +7,7 @@ Each subclass defines its operations and the value of the live markers.
 """
 
 import abc
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
 from crdtmesh.crdts.core import values
@@ -70,6 +70,12 @@ class KeyedDotsType(Divisible):
         """Returns a store with only the markers of these elements."""
         markers = [kind + name for name in names for kind in self.kinds]
         return KeyedDots({marker: store.keys[marker] for marker in markers if marker in store.keys})
+
+    def replace_parts(self, store: Any, source: Any, names: Sequence[bytes]) -> None:
+        """Gives these elements the markers that they have in `source`."""
+        for name in names:
+            for kind in self.kinds:
+                store.assign(kind + name, source.keys.get(kind + name))
 
     def restrict(self, store: KeyedDots, keep: Callable[[Dot], bool]) -> KeyedDots:
         """Returns a new store with only the dots for which `keep` returns True."""

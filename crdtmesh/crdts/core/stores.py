@@ -342,6 +342,12 @@ class KeyedDots:
             touched += self._drop_removed(delta.keys, delta_context, covered_count)
         return touched
 
+    def assign(self, key: bytes, dots: DotSet | None) -> None:
+        """Overwrites the dots of a key, without a join. None removes the key."""
+        before = self.keys.get(key)
+        if before != dots:
+            self._replace(key, before, dots)
+
     def _remove(self, dots: Iterable[Dot], index: dict[Dot, bytes]) -> list[bytes]:
         """Removes the given dots if they are live, and returns the affected keys."""
         keys = self.keys

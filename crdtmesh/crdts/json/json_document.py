@@ -44,7 +44,7 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation, shorten
 from crdtmesh.crdts.json.json_codec import read_facts, write_facts
 from crdtmesh.crdts.json.json_edits import Draft, find, find_list, index_in, reach, require_room, steps_of
-from crdtmesh.crdts.json.json_parts import facts_of, keys_in, touched_by
+from crdtmesh.crdts.json.json_parts import facts_of, keys_in, name_of, replace_part, touched_by
 from crdtmesh.crdts.json.json_tree import Fact, Facts, Kind, plain
 
 _Edit: TypeAlias = Callable[["JsonDocument", Facts, Draft, Operation], None]
@@ -161,9 +161,14 @@ class JsonDocument(Divisible):
         """Returns a document with only the facts of these parts; see `json_parts`."""
         return Facts(facts_of(store, names))
 
+    def replace_parts(self, store: Any, source: Any, names: Sequence[bytes]) -> None:
+        """Gives these parts the facts that they have in `source`."""
+        for name in names:
+            replace_part(store, source, name)
+
     def part_name(self, key: PlainValue) -> bytes:
         """Returns the name of a top-level key."""
-        return values.encode((key,))
+        return name_of((str(key),))
 
     def part_key(self, name: bytes) -> PlainValue:
         """Returns the top-level key above a part."""

@@ -1,18 +1,19 @@
 """The parts of a JSON document: the keys of its objects, at any depth outside of lists.
 
-A part's name is the canonical bytes of the keys that lead to it. A list is a single part, because readers address its
+A part's name consists of the keys that lead to it. A list is a single part, because readers address its
 elements by index, and one insert changes the indices of all later elements.
 """
 
 from collections.abc import Collection, Iterable
-from typing import Final, TypeAlias, cast
+from typing import Final, TypeAlias
 
-from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.crdts.json.json_tree import Fact, Facts, Leaf, Node
 
 Keys: TypeAlias = tuple[str, ...]
+
+_SEPARATOR: Final = b"\xff"  # occurs in no UTF-8 text
 
 _NAMED_FACTS_MAX: Final = 1_024
 """A change of more facts is reported as `WHOLE`, because naming its parts would slow down bulk loads and repairs."""
@@ -25,7 +26,7 @@ def touched_by(facts: Collection[Fact]) -> Touched:
     paths = {leading_keys(fact.path) for fact in facts}
     if () in paths:
         return WHOLE
-    return [values.encode(keys) for keys in _outermost(paths)]
+    return [name_of(keys) for keys in _outermost(paths)]
 
 
 def leading_keys(path: Iterable[object]) -> Keys:
@@ -38,9 +39,14 @@ def leading_keys(path: Iterable[object]) -> Keys:
     return tuple(keys)
 
 
+def name_of(keys: Keys) -> bytes:
+    """Returns the name of the part that one or more keys lead to."""
+    return _SEPARATOR.join([key.encode() for key in keys])
+
+
 def keys_in(name: bytes) -> Keys:
     """Returns the keys that lead to a named part."""
-    return cast("Keys", values.decode(name))
+    return tuple([key.decode() for key in name.split(_SEPARATOR)])
 
 
 def place_at(store: Facts, keys: Keys) -> Node | Leaf | None:
@@ -64,6 +70,16 @@ def facts_of(store: Facts, names: Iterable[bytes]) -> dict[Dot, Fact]:
             dot, fact = place
             facts[dot] = fact
     return facts
+
+
+def replace_part(store: Facts, source: Facts, name: bytes) -> None:
+    """Gives a part the facts that it has in `source`."""
+    keys = keys_in(name)
+    parent, place = place_at(store, keys[:-1]), place_at(source, keys)
+    if isinstance(parent, Node) and isinstance(place, tuple) and store.replace_leaf(parent, keys[-1], place):
+        return
+    old, new = facts_of(store, [name]), facts_of(source, [name])
+    store.replace([dot for dot in old if dot not in new], {dot: fact for dot, fact in new.items() if dot not in old})
 
 
 def visible_paths(store: Facts, names: Iterable[bytes]) -> list[Keys]:

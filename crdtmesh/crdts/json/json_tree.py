@@ -254,7 +254,7 @@ class Facts:
     """DotFun⟨Fact⟩: a document, or a delta of one.
 
     Attributes:
-        facts: maps each dot to its fact. Only `absorb` may change it, because the tree must stay in sync.
+        facts: maps each dot to its fact. Only methods may change it, because the tree must stay in sync.
     """
 
     __slots__ = ("_root", "facts")
@@ -314,6 +314,26 @@ class Facts:
             _enter_all(self._root, news)
         changed.extend(news.values())
         return changed
+
+    def replace(self, old: Iterable[Dot], new: Mapping[Dot, Fact]) -> None:
+        """Removes some live facts and adds others, without a join."""
+        for dot in old:
+            self._discard(dot)
+        self.facts.update(new)
+        if self._root is not None:
+            _enter_all(self._root, new)
+
+    def replace_leaf(self, parent: Node, key: str, leaf: Leaf) -> bool:
+        """A fast `replace` for a key that has a leaf, which changes no weight. Returns False if it has none."""
+        old = parent.keys.get(key)
+        if not isinstance(old, tuple):
+            return False
+        old_dot, _ = old
+        dot, fact = leaf
+        del self.facts[old_dot]
+        self.facts[dot] = fact
+        parent.keys[key] = leaf
+        return True
 
     def _is_news(self, context: CausalContext, dot: Dot, fact: Fact) -> bool:
         ours = self.facts.get(dot)

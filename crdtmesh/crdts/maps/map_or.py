@@ -23,6 +23,7 @@ Source: Almeida, Shoker, Baquero 2018, section 7.5; reset-remove as in Riak's ma
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
 from typing import Any, ClassVar, Final, cast
 
 from crdtmesh.crdts.core import values
@@ -34,6 +35,10 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError, shorten
 from crdtmesh.crdts.maps.mixed_maps import MixedMap, held, shown
 from crdtmesh.crdts.maps.nested import Nested
+
+_RECENT_ENTRIES: Final = 1_024
+_RECENT_ENTRY_BYTES_MAX: Final = 128
+"""Limits of the cache of decoded entries (about 600 kB). One update needs the type of its entry about ten times."""
 
 _GONE_MAX: Final = 64
 """The key index is rebuilt when it exceeds twice the number of live entries by more than this."""
@@ -57,6 +62,11 @@ class KeyAndType(MixedMap):
         entries = [entry for name in names for entry in entries_of(store, key_and_type(name)[0])]
         return super().copy_parts(store, entries)
 
+    def replace_parts(self, store: Any, source: Any, names: Sequence[bytes]) -> None:
+        """Replaces entries; see `NestedType.replace_parts`."""
+        _index(store, names)
+        super().replace_parts(store, source, names)
+
     def part_name(self, key: PlainValue) -> bytes:
         """Returns an entry of the key. Its type does not matter, because a part has all types of its key."""
         return values.encode((key, ""))
@@ -72,12 +82,7 @@ class KeyAndType(MixedMap):
 
     def absorb(self, store: Nested, context: CausalContext, delta: Delta[Nested]) -> tuple[Nested, Touched]:
         """The join in place; see `NestedType.absorb`."""
-        if store.named is not None:
-            for entry in delta.store.keys:
-                key = key_and_type(entry)[0]
-                known = store.named.get(key, ())
-                if entry not in known:
-                    store.named[key] = (*known, entry)
+        _index(store, delta.store.keys)
         return super().absorb(store, context, delta)
 
     def _update(
@@ -134,12 +139,27 @@ class ORMap(KeyAndType):
     name: ClassVar[str] = "ORMap"
 
 
+def _index(store: Nested, entries: Iterable[bytes]) -> None:
+    """Adds entries to the key index, if that is built. Drops the index once most of its keys have been removed."""
+    named = store.named
+    if named is None:
+        return
+    if len(named) > 2 * len(store.keys) + _GONE_MAX:
+        store.named = None
+        return
+    for entry in entries:
+        key = key_and_type(entry)[0]
+        known = named.get(key, ())
+        if entry not in known:
+            named[key] = (*known, entry)
+
+
 def entries_of(store: Nested, key: str, kind: PlainValue = None) -> list[bytes]:
     """Returns the entries of a key, optionally only those of the type `kind`.
 
     Building the key index takes O(entries). That happens on the first call, and again after many removals.
     """
-    if store.named is None or len(store.named) > 2 * len(store.keys) + _GONE_MAX:
+    if store.named is None:
         named: dict[str, tuple[bytes, ...]] = {}
         for entry in store.keys:
             name = key_and_type(entry)[0]
@@ -155,6 +175,15 @@ def key_and_type(entry: bytes) -> tuple[str, str]:
     Raises:
         CodecError: the bytes do not encode a key and a type.
     """
+    return _decode_recent(entry) if len(entry) <= _RECENT_ENTRY_BYTES_MAX else _decode_entry(entry)
+
+
+@lru_cache(maxsize=_RECENT_ENTRIES)
+def _decode_recent(entry: bytes) -> tuple[str, str]:
+    return _decode_entry(entry)
+
+
+def _decode_entry(entry: bytes) -> tuple[str, str]:
     match values.items_of(entry, 2):
         case [str(key), str(kind)]:
             return key, kind

@@ -37,7 +37,7 @@ class Nested:
     """The store of a map: a DotMap from an entry's canonical bytes to a non-empty nested store.
 
     Attributes:
-        keys: the map itself. Only `absorb` changes it.
+        keys: the map itself. Only `absorb` and `replace_parts` change it.
         owners: index from live dot to entry. None until a removal needs it in a large map.
         named: index from key to entries, for maps whose entries also have a type. It may list removed entries. None
             until it is needed.
@@ -109,6 +109,21 @@ class NestedType(Divisible):
     def copy_parts(self, store: Any, names: Iterable[bytes]) -> Any:
         """Returns an independent map with only these entries."""
         return Nested({entry: self.type_of(entry).copy(store.keys[entry]) for entry in names if entry in store.keys})
+
+    def replace_parts(self, store: Any, source: Any, names: Sequence[bytes]) -> None:
+        """Gives these entries copies of the nested stores that they have in `source`."""
+        for entry in names:
+            kind = self.type_of(entry)
+            old, new = store.keys.pop(entry, None), source.keys.get(entry)
+            if store.own is not None:
+                store.own.discard(entry)
+            if old is not None and store.owners is not None:
+                for dot in kind.dots(old):
+                    store.owners.pop(dot, None)
+            if new is not None:
+                store.keys[entry] = kind.copy(new)
+                if store.owners is not None:
+                    store.owners.update(dict.fromkeys(kind.dots(new), entry))
 
     def restrict(self, store: Nested, keep: Callable[[Dot], bool]) -> Nested:
         """Returns a new store with only the dots for which `keep` returns True."""

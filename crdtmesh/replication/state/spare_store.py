@@ -8,18 +8,14 @@ only those parts are replaced.
 from typing import Any, Final
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.core.base import WHOLE, Delta, Touched
-from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.json.json_tree import Facts
 from crdtmesh.crdts.parts import divisible
 
 # Replacing one part takes about as long as copying this many. Sets and maps are copied in native code, but the copy of
 # a document must build its own tree.
-_COPIES_PER_PART: Final = 128
-_COPIES_PER_DOCUMENT_PART: Final = 8
-
-_NO_TABLE: Final = ReplicaTable()
+_COPIES_PER_PART: Final = 32
+_COPIES_PER_DOCUMENT_PART: Final = 4
 
 
 class SpareStore:
@@ -40,7 +36,8 @@ class SpareStore:
         if self._store is None or self._outdated is None or version != self._version:
             copy = registry.get(self._type_name).copy(store)
         else:
-            copy = self._refreshed(store, sorted(self._outdated))
+            copy = self._store
+            divisible(self._type_name).replace_parts(copy, store, sorted(self._outdated))
         copies_per_part = _COPIES_PER_DOCUMENT_PART if isinstance(store, Facts) else _COPIES_PER_PART
         self._store = None
         self._outdated = set()
@@ -64,12 +61,3 @@ class SpareStore:
         else:
             outdated.update(touched)
             self._version = version
-
-    def _refreshed(self, store: Any, names: list[bytes]) -> Any:
-        """Joins a delta that supersedes the old dots of the named parts, and has their current content."""
-        data_type, parts = registry.get(self._type_name), divisible(self._type_name)
-        current = parts.copy_parts(store, names)
-        old_dots = list(data_type.dots(parts.copy_parts(self._store, names)))
-        delta = Delta(current, CausalContext(_NO_TABLE, [*old_dots, *data_type.dots(current)]))
-        refreshed, _ = data_type.absorb(self._store, CausalContext(_NO_TABLE, old_dots), delta)
-        return refreshed

@@ -7,13 +7,12 @@ before it dispatches further turns.
 from collections.abc import Sequence
 from typing import Any, Final
 
-from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.crdts.json.json_edits import UserPath, find, steps_of
-from crdtmesh.crdts.json.json_parts import leading_keys
+from crdtmesh.crdts.json.json_parts import leading_keys, name_of
 from crdtmesh.crdts.json.json_tree import Facts, Kind
 from crdtmesh.crdts.maps.mixed_maps import MIXED_MAPS
 from crdtmesh.crdts.parts import divisible
@@ -72,7 +71,7 @@ def _unforeseen_deletions(store: Facts, operations: Sequence[Operation]) -> list
             keys = leading_keys(path)
             is_parent_unknown = have_indices_moved and len(keys) < len(path) - 1
             if len(path) > 1 and (is_parent_unknown or not _has_lasting_parent(store, path)):
-                names.append(values.encode(keys))
+                names.append(name_of(keys))
             have_indices_moved = have_indices_moved or len(keys) < len(path)
     return names
 
