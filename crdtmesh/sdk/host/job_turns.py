@@ -42,18 +42,18 @@ class JobHandlers:
     def __init__(self, on_count: Callable[[int], None] = lambda _: None) -> None:
         self._on_count = on_count
         self._count = 0
-        self._threads: Counter[tuple[ActorRef, str]] = Counter()
-        self._thread_ended = asyncio.Event()
+        self._running: Counter[tuple[ActorRef, str]] = Counter()
+        self._ended = asyncio.Event()
 
-    def on_loop(self, call: Callable[..., Any]) -> Callable[..., Any]:
+    def on_loop(self, call: Callable[..., Any], limit: int | None) -> Callable[..., Any]:
         """Wraps an asynchronous handler, so that it is counted while it runs."""
 
-        async def run(*arguments: Any) -> Any:
-            self._add(1)
+        async def run(user: object, context: Context[Any], *arguments: Any) -> Any:
+            kind = await self._acquire(context, limit)
             try:
-                return await call(*arguments)
+                return await call(user, context, *arguments)
             finally:
-                self._add(-1)
+                self._release(kind)
 
         return run
 
@@ -61,15 +61,10 @@ class JobHandlers:
         """Wraps a synchronous handler, so that it is awaited while it runs in a thread of its own."""
 
         async def run(user: object, context: Context[Any], *arguments: Any) -> Any:
-            kind = context.ref, context.action
-            # The node normally enforces the action's limit. After a restart it does not know of the threads that still
-            # run its earlier jobs, so enforce the limit here too.
-            while limit is not None and self._threads[kind] >= limit:
-                self._thread_ended.clear()
-                await self._thread_ended.wait()
+            kind = await self._acquire(context, limit)
             result = await _outcome(self._start(kind, lambda: call(user, context, *arguments)), context)
             if type(result) is types.CoroutineType:  # from an `async` method under a synchronous decorator
-                return await self.on_loop(lambda: result)()
+                return await self.on_loop(lambda *_: result, limit)(user, context)
             return result
 
         return run
@@ -80,13 +75,6 @@ class JobHandlers:
         loop = asyncio.get_running_loop()
         done: asyncio.Future[tuple[Any, Exception | None]] = loop.create_future()
 
-        def release() -> None:
-            self._threads[kind] -= 1
-            if not self._threads[kind]:
-                del self._threads[kind]
-            self._add(-1)
-            self._thread_ended.set()
-
         def work(variables: contextvars.Context) -> None:
             outcome: tuple[Any, Exception | None]
             try:
@@ -94,17 +82,36 @@ class JobHandlers:
             except BaseException as error:
                 outcome = None, _as_exception(error)
             with contextlib.suppress(RuntimeError):  # the host has ended
-                loop.call_soon_threadsafe(release)
+                loop.call_soon_threadsafe(self._release, kind)
                 loop.call_soon_threadsafe(done.set_result, outcome)
 
-        self._threads[kind] += 1
-        self._add(1)
         try:
             threading.Thread(target=work, args=(contextvars.copy_context(),), name="crdtmesh job", daemon=True).start()
         except RuntimeError:  # the process cannot start another thread
-            release()
+            self._release(kind)
             raise
         return done
+
+    async def _acquire(self, context: Context[Any], limit: int | None) -> tuple[ActorRef, str]:
+        """Waits until fewer than `limit` handlers of the turn's action run, and counts the turn.
+
+        The node enforces the limit for jobs, but not for their pipes and forwards. After a restart it also does not
+        know of the threads that still run its earlier jobs.
+        """
+        kind = context.ref, context.action
+        while limit is not None and self._running[kind] >= limit:
+            self._ended.clear()
+            await self._ended.wait()
+        self._running[kind] += 1
+        self._add(1)
+        return kind
+
+    def _release(self, kind: tuple[ActorRef, str]) -> None:
+        self._running[kind] -= 1
+        if not self._running[kind]:
+            del self._running[kind]
+        self._add(-1)
+        self._ended.set()
 
     def _add(self, change: int) -> None:
         self._count += change

@@ -386,7 +386,8 @@ class Turns:
         if route.takes_steps:
             return call
         action = route.action
-        return self._handlers.on_loop(call) if action.is_async else self._handlers.in_thread(call, action.limit)
+        wrap = self._handlers.on_loop if action.is_async else self._handlers.in_thread
+        return wrap(call, action.limit)
 
     def _record_suspension(self, route: Route, turn: int, context: Context[Any]) -> None:
         self._suspended[turn] = RUNNING_CALL.get()
