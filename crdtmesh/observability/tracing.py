@@ -19,6 +19,7 @@ import types
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from crdtmesh.common import call_metadata
 from crdtmesh.observability import logs
 
 if TYPE_CHECKING:
@@ -28,8 +29,7 @@ _LOG: Final = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-TRACEPARENT: Final = "traceparent"
-"""The key in a call's metadata that identifies the parent span."""
+TRACEPARENT: Final = call_metadata.TRACEPARENT
 
 _SDK: Final = "opentelemetry.sdk.trace"
 _ENDPOINTS: Final = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
@@ -98,11 +98,20 @@ def _chosen(variables: Iterable[str], values: Mapping[str, T]) -> T:
 
 @contextlib.contextmanager
 def calling(actor: str, action: str, metadata: Mapping[str, str] | None) -> Iterator[Mapping[str, str]]:
-    """Runs a client's call in a new span. Yields the metadata to send, which names this span as the parent."""
+    """Runs a client's call in a new span, if tracing is on. Yields the metadata to send, which names that span.
+
+    The span is a child of the current span, unless the metadata names another trace.
+    """
+    metadata = metadata or {}
+    if not is_on():
+        yield metadata
+        return
     from opentelemetry import trace
 
-    with _tracer().start_as_current_span(f"{actor}/{action}", kind=trace.SpanKind.CLIENT) as span:
-        yield _carried(metadata or {}, span)
+    current = f"-{trace.get_current_span().get_span_context().trace_id:032x}-"
+    parent = _context(metadata) if TRACEPARENT in metadata and current not in metadata[TRACEPARENT] else None
+    with _tracer().start_as_current_span(f"{actor}/{action}", context=parent, kind=trace.SpanKind.CLIENT) as span:
+        yield _carried(metadata, span)
 
 
 def traced(handler: Callable[..., Any], actor: str, action: str, metadata: Mapping[str, str]) -> Callable[..., Any]:

@@ -117,6 +117,22 @@ async def test_embedded_node_exports_its_spans_too(collector: Collector, tmp_pat
     assert ["client", "home", "home", "client"] == chain(collector.spans.popitem()[1])
 
 
+async def test_send_and_submit_start_a_span_and_continue_a_given_trace(nodes: Nodes, collector: Collector) -> None:
+    a = await nodes.start("a", actors=True)
+    assert await eventually(lambda: hosted([a]))
+    trace, parent = bytes(range(16)), bytes(range(8))
+    given = {"traceparent": f"00-{trace.hex()}-{parent.hex()}-01"}
+    assert 0 == (await python("-c", CLIENT.replace("invoke", "submit"), a.grpc)).code
+    sending = CLIENT.replace("invoke", "send").replace("0)", f"0, metadata={given})")
+    assert 0 == (await python("-c", sending, a.grpc)).code
+
+    def instances() -> list[set[str]]:
+        return [{instance for instance, *_ in spans} for spans in collector.spans.values()]
+
+    assert await eventually(lambda: asyncio.sleep(0, [{"client", "a", "tests.e2e.actors"}] * 2 == instances()))
+    assert "client" == chain(collector.spans[trace], parent)[0]
+
+
 async def test_opentelemetry_variables_are_honoured(monkeypatch: pytest.MonkeyPatch) -> None:
     received: list[dict[str, str]] = []
 

@@ -19,6 +19,7 @@ from crdtmesh.common.call_metadata import (
 )
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk.actors.own_name import Others, OwnName
+from crdtmesh.sdk.actors.passed_metadata import without_identity
 from crdtmesh.sdk.actors.type_variables import AnswerT, StateT
 from crdtmesh.sdk.actors.typed_calls import typed_effect, typed_turn_submit
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -273,7 +274,8 @@ class Context(Generic[StateT]):
             existing: fail the call instead of spawning the instance. A durable call then becomes a dead letter.
             operation_id: an idempotency key. A stateful actor applies calls with the same id once.
             system: the actor system of the target; by default that of this actor.
-            metadata: passed on to the handler.
+            metadata: passed on to the handler, which also inherits your own keys of `ctx.metadata`. A copy of all of
+                `ctx.metadata` is passed on without the running call's operation id and call id.
 
         Raises:
             PayloadError: the payload can't be serialized.
@@ -281,6 +283,8 @@ class Context(Generic[StateT]):
         """
         if keep and at is None and delay is None:
             delay = 0
+        if metadata and self.metadata:
+            metadata = without_identity(metadata, self.metadata)
         if existing or operation_id:
             from crdtmesh.sdk.actors.call_options import with_terms
 

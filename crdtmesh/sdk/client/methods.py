@@ -19,6 +19,8 @@ from typing import Any, TypeVar, Unpack
 
 from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA
 from crdtmesh.common.entry_keys import entry_key
+from crdtmesh.observability import tracing
+from crdtmesh.sdk.actors import passed_metadata
 from crdtmesh.sdk.actors.call_options import answer_as, checked_level, needs_newer_node, with_store_level, with_terms
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.actors.effects import invocation, job_metadata
@@ -144,14 +146,16 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         type_url, payload = payloads.encode(argument)
         if existing:
             await self._require_existing_support(timeout)
-        type_url, payload = await self._stream.call(
-            ActorRef(system, actor, parent),
-            action,
-            type_url=type_url,
-            payload=payload,
-            deadline=deadline_in(self.timeout if timeout is None else timeout, self._stream.loop),
-            metadata=with_terms(metadata, write, operation_id, node, existing=existing),
-        )
+        target = ActorRef(system, actor, parent)
+        with passed_metadata.calling(metadata, target, (action, payload)) as passed:
+            type_url, payload = await self._stream.call(
+                target,
+                action,
+                type_url=type_url,
+                payload=payload,
+                deadline=deadline_in(self.timeout if timeout is None else timeout, self._stream.loop),
+                metadata=with_terms(passed, write, operation_id, node, existing=existing),
+            )
         return answer_as(type_url, payload, returns, action, may_repeat=bool(operation_id))
 
     async def _require_existing_support(self, timeout: float | None) -> None:
@@ -205,8 +209,10 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             hint = "" if parent else "; if it is an instance, name its template as parent"
             raise UnknownActor(f"no node has a host of actor {system}/{parent or actor}{hint}", outcome="not_applied")
 
-        async def ask(node: str) -> AnswerT | CallError:
-            ref, terms = ActorRef(system, actor, parent), with_terms(metadata, None, "", node)
+        ref = ActorRef(system, actor, parent)
+
+        async def ask(node: str, passed: Mapping[str, str] | None) -> AnswerT | CallError:
+            terms = with_terms(passed, None, "", node)
             try:
                 found = await self._stream.call(
                     ref, action, type_url=type_url, payload=payload, deadline=deadline, metadata=terms
@@ -215,7 +221,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             except CallError as error:
                 return error
 
-        return dict(zip(nodes, await asyncio.gather(*map(ask, nodes)), strict=True))
+        with passed_metadata.calling(metadata, ref, (action, payload)) as passed:
+            return dict(zip(nodes, await asyncio.gather(*(ask(node, passed) for node in nodes)), strict=True))
 
     @method
     async def spawn(
@@ -368,7 +375,9 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         type_url, data = payloads.encode(payload)
         if type_url:
             request.value.type_url, request.value.value = type_url, data
-        response = await self.unary("Actors.Publish", request, timeout)
+        with tracing.calling(topic, "publish", passed_metadata.completed(None)) as carried:
+            request.traceparent = carried.get(tracing.TRACEPARENT, "")
+            response = await self.unary("Actors.Publish", request, timeout)
         require_stored(write, response.write)
 
     @method
@@ -692,9 +701,14 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             delay = 0.0
         if existing:
             await self._require_existing_support(timeout)
-        metadata = with_store_level(with_terms(metadata, None, operation_id, existing=existing), write)
-        request = invocation(target, action, argument, at=at, delay=delay, metadata=metadata, call_id=call_id)
-        response = await send(self.unary, request, timeout)
+        terms = with_store_level(with_terms(None, None, operation_id, existing=existing), write)
+        request = invocation(target, action, argument, at=at, delay=delay, metadata=terms, call_id=call_id)
+        with (
+            passed_metadata.calling(metadata, target, (action, request.value.value)) as passed,
+            tracing.calling(parent or actor, action, passed) as carried,
+        ):
+            request.MergeFrom(message_of(type(request), metadata={**carried, **request.metadata}))
+            response = await send(self.unary, request, timeout)
         require_stored(write, response.status.message)
 
     @typed_submit
@@ -754,13 +768,16 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             PayloadError: the argument can't be serialized.
             ValueError: a time, a duration or the priority is invalid; nothing was sent.
         """
+        metadata = passed_metadata.completed(metadata)
         named = job_metadata(job_id, result_ttl, timeout, with_store_level(metadata, write), priority)
         delay = 0.0 if at is None and delay is None else delay
         target = ActorRef(system, actor, parent)
         request = invocation(target, action, argument, at=at, delay=delay, metadata=named)
         if not job_id:
             request.metadata[JOB_NEW_METADATA] = named[JOB_METADATA]
-        response = await persistent(self.unary, "Actors.Invoke", request, self.timeout)
+        with tracing.calling(parent or actor, action, named) as carried:
+            request.metadata.update(carried)
+            response = await persistent(self.unary, "Actors.Invoke", request, self.timeout)
         require_stored(write, response.status.message)
         return Job(self.unary, self._run, named[JOB_METADATA], timeout_s=self.timeout, returns=returns)
 

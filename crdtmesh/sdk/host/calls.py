@@ -19,7 +19,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from crdtmesh.common import nested_calls
-from crdtmesh.common.call_metadata import EXISTING_METADATA, RAISED_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import EXISTING_METADATA, RAISED_METADATA, WAITING_METADATA, trace_context
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.call_options import answer_as, needs_newer_node
@@ -201,7 +201,7 @@ class TurnCalls:
         if timeout is not None:
             deadline = min(deadline, asyncio.get_running_loop().time() + timeout)
         type_url, payload = payloads.encode(argument)
-        metadata = {WAITING_METADATA: self._waiting_turns()}
+        metadata = {WAITING_METADATA: self._waiting_turns(), **trace_context(self._context.metadata)}
         if existing:
             metadata[EXISTING_METADATA] = "true"
         if self._context.operation_id:

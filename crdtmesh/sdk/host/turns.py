@@ -28,6 +28,7 @@ from typing import Any, Final
 
 from crdtmesh.common.call_metadata import HEADERS_METADATA, JOB_METADATA, WAITING_METADATA
 from crdtmesh.observability import logs, tracing
+from crdtmesh.sdk.actors.passed_metadata import CLIENT_CALLS, ClientCalls
 from crdtmesh.sdk.actors.progress import Progress
 from crdtmesh.sdk.actors.responses import Response
 from crdtmesh.sdk.actors.system import System
@@ -351,8 +352,10 @@ class Turns:
                 context.state, context.tags = record.opaque.begin()
                 context.journal = record.journal()
             waiting = ""
+            variables = contextvars.copy_context()
             if extra is not None:
                 waiting = _fill(context, extra)
+                variables.run(CLIENT_CALLS.set, ClientCalls(record.ref, context.metadata))
                 if JOB_METADATA in extra.metadata and state is None:
                     context.steps = Progress(partial(self._report_progress, turn))
                     call = self._as_job(route, call)
@@ -360,7 +363,6 @@ class Turns:
                     call = tracing.traced(call, record.spec.name, route.action.name, context.metadata)
             if route.action.is_async or route.action.wraps_async or route.takes_steps:
                 context.calls = self._calls_of(record, turn, context, waiting, timeout_s)
-            variables = contextvars.copy_context()
             result = variables.run(call, record.user, context, *arguments)
             if type(result) is types.CoroutineType:
                 try:

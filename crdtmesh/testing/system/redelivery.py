@@ -21,6 +21,7 @@ from crdtmesh.runtime.origins import QUEUED, origin_of
 from crdtmesh.sdk.actors.applies import Journal
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.opaque import OpaqueType
+from crdtmesh.sdk.actors.passed_metadata import CLIENT_CALLS, ClientCalls
 from crdtmesh.sdk.actors.system import ActorSpec, System
 
 _TWICE: Final = "crdtmesh.test-twice"
@@ -66,9 +67,14 @@ def _run(actor: ActorSpec, handler: Callable[..., Any], user: object, context: C
         duplicate.tags = dict(context.tags)
         if context.journal is not None:
             duplicate.journal = Journal(user, actor.appliers, partial(copy.deepcopy, context.state))
-    result = handler(user, first, *copy.deepcopy(arguments))
-    run_again = partial(handler, user, second, *arguments)
+    result = _attempt(handler, user, first, *copy.deepcopy(arguments))
+    run_again = partial(_attempt, handler, user, second, *arguments)
     return _in_sequence(result, run_again) if inspect.iscoroutine(result) else run_again()
+
+
+def _attempt(handler: Callable[..., Any], user: object, context: Context[Any], *arguments: Any) -> Any:
+    CLIENT_CALLS.set(ClientCalls(context.ref, context.metadata))
+    return handler(user, context, *arguments)
 
 
 async def _in_sequence(first: Awaitable[Any], run_again: Callable[[], Any]) -> Any:
