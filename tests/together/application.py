@@ -11,6 +11,7 @@ from crdtmesh.sdk import (
     JsonDocument,
     LWWMap,
     PNCounter,
+    Refused,
     Retry,
     System,
     action,
@@ -93,6 +94,21 @@ class Till(Ledger):
     @action
     def charged(self, ctx: Context[Ids], name: str | None) -> None:
         ctx.state.ids.append(name or f"a job failed: {ctx.error}")
+
+
+class Desk(Ledger):
+    @action
+    def pass_on(self, ctx: Context[Ids], name: str):
+        ctx.state.ids.append(name)
+        return ctx.forward("routed", "record")
+
+
+class Routed(Ledger):
+    @action
+    def record(self, ctx: Context[Ids], name: str) -> None:
+        if "fail" in ctx.metadata:
+            raise Refused("closed")
+        ctx.state.ids.append(name)
 
 
 class Worker:
@@ -203,6 +219,8 @@ def shop_of(release: Release) -> System:
     for name, actor in {"slow": Slow, "topic": Subscriber, "clock": Clock, "replies": Till, "audit": Audit}.items():
         system.actor(name, state=Ids)(actor)
     system.actor("board", state=JsonDocument)(Board)
+    system.actor("desk", state=Ids)(Desk)
+    system.actor("routed", state=Ids)(Routed)
     system.actor("worker")(Worker)
     system.actor("takings", state=PNCounter)(Takings)
     system.actor("prices", state=LWWMap[Product])(Prices)

@@ -31,11 +31,13 @@ class Clients:
         errors: the codes that the step may cause.
         write: the level of updates and of durable work.
         acknowledged: the number of successful requests of each feature.
+        began_upgraded: no member ran the previous release when the step began.
     """
 
     def __init__(self, world: World, errors: frozenset[str], write: str) -> None:
         self.world, self.model, self.errors, self.write = world, world.model, errors, write
         self.acknowledged: Counter[str] = Counter()
+        self.began_upgraded = world.has_new_commands
         self._stopping = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -159,6 +161,18 @@ async def outbox(clients: Clients, name: str) -> Outcome:
     return clients.record(name, await clients.call("replies", "order", name, name), "outbox")
 
 
+async def route(clients: Clients, name: str) -> Outcome:
+    """The target of a forward refuses the first attempt, unless the previous release might skip it in the retry."""
+    options = {"operation_id": name, "timeout": TIMEOUT_S}
+    attempts = 1
+    if clients.began_upgraded:
+        attempts = ATTEMPTS
+        with contextlib.suppress(CallError):
+            await clients.any_client().invoke("shop", "desk", "pass_on", name, metadata={"fail": ""}, **options)
+    outcome = await clients.attempt(lambda at: at.invoke("shop", "desk", "pass_on", name, **options), attempts=attempts)
+    return clients.record(name, "applied" if outcome == "applied" else "unknown", "desk", "routed")
+
+
 async def delayed_call(clients: Clients, name: str) -> Outcome:
     options = clients.options(name)
     outcome = await clients.attempt(lambda at: at.send("shop", "delayed", "record", name, delay=1, **options))
@@ -199,7 +213,7 @@ FEATURES: dict[str, Callable[[Clients, str], Awaitable[Outcome]]] = {
     feature.__name__: feature
     for feature in (
         *(crdt_actor, single_writer, template, typed_map, document, stock, expiry),
-        *(outbox, delayed_call, job, topic, lock, remote_call),
+        *(outbox, route, delayed_call, job, topic, lock, remote_call),
     )
 }
 # Features without a request of their own, and the feature whose success shows that they had work.
