@@ -100,7 +100,11 @@ func (c *connection) prepare(ctx context.Context) error {
 	if c.credentials.Swap(current).pem != current.pem {
 		c.renew()
 	}
-	return c.checkVersion(ctx)
+	err = c.checkVersion(ctx)
+	if strings.HasPrefix(c.address, "tls:") {
+		return current.explain(err)
+	}
+	return err
 }
 
 // renew makes further calls use a new connection, which may reach another node with this name. The node closes the old

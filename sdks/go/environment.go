@@ -61,6 +61,24 @@ func (c credentials) completed() (*credentials, error) {
 	return &c, nil
 }
 
+// explain adds advice to the error of a TLS connection. A node that rejects a certificate just closes the connection.
+func (c *credentials) explain(err error) error {
+	var known *Error
+	if !errors.As(err, &known) {
+		return err
+	}
+	explained := *known
+	switch {
+	case isUntrusted(err) && c.authority == nil:
+		explained.Message += "; set CRDTMESH_AUTHORITY to the file with the certificate of the cluster's authority"
+	case known.Code == "connection_lost" && c.token == "":
+		explained.Message += "; the node may require a valid client certificate, as in CRDTMESH_CLIENT_CERTIFICATE"
+	default:
+		return err
+	}
+	return &explained
+}
+
 func (c *credentials) readAuthority(trustsSystem bool) error {
 	return readFileOf("CRDTMESH_AUTHORITY", func(text []byte) error {
 		c.authority = x509.NewCertPool()

@@ -40,3 +40,9 @@ func TestUnusableCredentialsAreRefusedWithTheNameOfTheirVariable(t *testing.T) {
 		t.Setenv(name, "")
 	}
 }
+
+func TestClosedConnectionWithoutATokenNamesTheClientCertificate(t *testing.T) {
+	closed := maybeApplied("connection_lost", "EOF")
+	expectEqual(t, true, strings.Contains(messageOf((&credentials{}).explain(closed)), "client certificate"))
+	expectEqual(t, "EOF", messageOf((&credentials{token: "own"}).explain(closed)))
+}

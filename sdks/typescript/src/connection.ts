@@ -98,7 +98,13 @@ export class Connection implements Channel {
     const { authority, certificate } = this.credentials
     this.credentials = credentialsFor(this.address, this.given)
     if (authority !== this.credentials.authority || certificate !== this.credentials.certificate) this.renew()
-    await this.checkVersion(timeoutMs)
+    await this.checkVersion(timeoutMs).catch((error: MeshError) => {
+      // A node that rejects a certificate just closes the connection.
+      const mayLackCertificate = this.address.startsWith('tls:') && !this.credentials.token
+      if (error.code !== 'connection_lost' || !mayLackCertificate) throw error
+      const advice = 'the node may require a valid client certificate, as in CRDTMESH_CLIENT_CERTIFICATE'
+      throw new MeshError(error.code, error.outcome, `${error.message}; ${advice}`)
+    })
   }
 
   /** Makes further calls use a new connection, which may reach another node with this name. */
