@@ -7,6 +7,9 @@ from typing import Final, NamedTuple
 ATTEMPTS_MAX: Final = 1_000_000
 BACKOFF_MS_MAX: Final = 30 * 24 * 3_600_000
 
+RETRY_AFTER: Final = "crdtmesh.retry_after"
+"""The reason of the refusal with which a handler asks for a retry. Its value `delay_ms` says when."""
+
 
 class RetryPolicy(NamedTuple):
     """Exponential backoff with jitter.

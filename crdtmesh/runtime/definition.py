@@ -13,6 +13,7 @@ from crdtmesh.common.call_metadata import INIT_ACTIONS, READ_ACTIONS, init_actio
 from crdtmesh.common.cron_times import CronTimes
 from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.common.levels import LevelKind
+from crdtmesh.common.rates import Rate
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.replication.levels import Level
 from crdtmesh.replication.options import SYSTEM_BYTES_MAX
@@ -198,6 +199,7 @@ class ActorDefinition:
         records_states: its events record the state after each turn, instead of the call.
         events: the present and earlier names of the event classes that it applies; empty if they are unknown.
         limits: (action, turns that one host runs concurrently), for jobs and TASK actors.
+        rates: (action, how often its jobs may start in the whole mesh).
         retries: (action, its retry policy as a job, durable call or subscriber).
         was: the actor's earlier names; see `registry.renames`.
         actions_were: (action, its earlier names).
@@ -229,6 +231,7 @@ class ActorDefinition:
     records_states: bool = False
     limits: tuple[tuple[str, int], ...] = ()
     events: tuple[str, ...] = ()
+    rates: tuple[tuple[str, Rate], ...] = ()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
     was: tuple[str, ...] = ()
     actions_were: tuple[tuple[str, tuple[str, ...]], ...] = ()

@@ -27,7 +27,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, check_definitions
 from crdtmesh.runtime.durable.scheduled_calls import is_client_call
 from crdtmesh.runtime.durable.task import ScheduledCall
-from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, ShuttingDown
+from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
 from crdtmesh.runtime.messages import (
     CallerId,
@@ -48,6 +48,7 @@ from crdtmesh.runtime.registry.aliases import ALIASES
 from crdtmesh.runtime.registry.diverged_calls import Diverged
 from crdtmesh.runtime.registry.hosts import check_types
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.pauses import PAUSES
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import CallTuple
@@ -88,6 +89,7 @@ class Runtime:
         liveness: says whether another node has failed.
         renames: translates between stored names and the names that hosts declare.
         remote_systems, remote_calls: the actor systems of other meshes, and the calls for them.
+        queues: pauses queued work, and finds and drops it by selector.
         turnless: the updates that have no turn.
         gate: says whether all members support the features that version 0.2.0 lacks.
         gate_0_4: says whether all members support the features that version 0.3.0 lacks.
@@ -141,6 +143,7 @@ class Runtime:
         self._rights = parts.rights
         self.dead_letters, self.crons = parts.scheduler.dead_letters, parts.scheduler.crons
         self.calls = parts.calls
+        self.queues = parts.queues
         self.projections, self.views = parts.scheduler.projections, parts.views
         self._conflicts = parts.conflicts
         self._type_rules = parts.type_rules
@@ -175,6 +178,8 @@ class Runtime:
         declared = self._type_rules.applied(declared)
         check_definitions(declared)
         check_types(declared)
+        if any(each.rates for each in declared) and (older := self.gate_0_5.refusal("a rate limit")):
+            raise RegistrationRefused(older)
         self.remote_systems.check_registration(declared, self._remote_offers.is_live)
         plan = self.renames.plan(declared)
         self._conflicts.check(host, plan.names.definitions)
@@ -630,6 +635,8 @@ class Runtime:
             self._forgotten(key)
             if key == ALIASES:
                 self._aliases_changed()
+            elif key == PAUSES:
+                self.queues.pauses_changed()
             # Continue only for registers. Even in the internal system `_mesh`, a register may have an activation that
             # holds its ballot, and that activation must learn of this write.
             if key.type_name != OPAQUE_TYPE:
@@ -646,13 +653,13 @@ class Runtime:
                 self._stranded.changed(key)
 
     def changes_delayed(self, event: ChangesDelayed) -> None:
-        """Handles the transferred changes of active actors and of unfinished jobs at once.
+        """Handles the transferred changes of pauses, of active actors and of unfinished jobs at once.
 
         A state may come from a higher ballot, and a job may have ended or got another owner or due time. The
         index learns of calls at once too, because a cancellation would otherwise miss them.
         """
         jobs = self.jobs.unfinished_keys() if event.system == MESH_SYSTEM else []
-        for key in [*self._lifecycle.by_key, *jobs]:
+        for key in [PAUSES, *self._lifecycle.by_key, *jobs]:
             if key.system == event.system and (version := event.version_of(key)):
                 self.state_changed(key, WHOLE, version)
         self._scheduler.index.invalidate(filter(is_client_call, event.client_calls))

@@ -6,11 +6,13 @@ from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.handoffs import Handoffs
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
+from crdtmesh.runtime.durable.jobs.pacing import Pacing
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.durable.projection_views import ViewCalls
+from crdtmesh.runtime.durable.queue_control import QueueControl
 from crdtmesh.runtime.durable.recalls import Recalls
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.scheduler import Scheduler
@@ -152,8 +154,10 @@ class Parts:
         self.scheduler.projections.sources.observers.append(self.views.changed)
         store = JobStore(kernel, self.scheduler.add_dead_letter)
         submissions = Submissions(kernel, store=store, instances=self.instances, replies=self.replies)
+        pacing = Pacing(kernel, self.remote_offers, self.requests, self.routes)
         self.jobs = Jobs(
             kernel,
+            pacing=pacing,
             store=store,
             instances=self.instances,
             lifecycle=self.lifecycle,
@@ -178,6 +182,17 @@ class Parts:
         exchange = RightsExchange(kernel, self.replies, self.turns, self.requests, self.routes.reachable)
         self.rights = RightsFetcher(kernel, self.replies, self.turns.results.rights, exchange, self.publishing.apply)
         self.recalls = Recalls(kernel, self.turns, self.requests, self.messages)
+        self.queues = QueueControl(
+            kernel,
+            scheduler=self.scheduler,
+            jobs=self.jobs,
+            messages=self.messages,
+            recalls=self.recalls,
+            instances=self.instances,
+            requests=self.requests,
+            router=self.router,
+            replies=self.replies,
+        )
         self.handoffs = Handoffs(
             kernel,
             dispatcher=self.scheduler.dispatcher,
@@ -209,6 +224,8 @@ class Parts:
                 RequestKind.SKIP_EVENT: self.calls.skip_requested,
                 RequestKind.LIST_CALLS: self.calls.list_requested,
                 RequestKind.RECALL: self.recalls.asked,
+                RequestKind.POLL_QUEUE: self.queues.polled,
+                RequestKind.RESERVE_STARTS: pacing.asked,
                 RequestKind.HANDOFF: self.handoffs.asked,
                 RequestKind.MESSAGE: self.workflows.message_received,
                 RequestKind.CONFLICT: self.commands.conflict_received,
@@ -258,6 +275,7 @@ class Parts:
                 TimedTask.DETECT: (self.liveness.check_silences, self.liveness.next_silences_check_ns),
                 TimedTask.REQUESTS: (self.requests.tick, self.requests.next_ns),
                 TimedTask.SHED: (self.turns.backlogs.check, self.turns.backlogs.next_ns),
+                TimedTask.WITHHOLD: (self.queues.tick, self.queues.next_ns),
                 TimedTask.SHARE: (self.shared_calls.tick, lambda: None),
             },
         )

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.actors.decorators import timer as timer
     from crdtmesh.sdk.actors.evolution import evolves as evolves
     from crdtmesh.sdk.actors.retry import Retry as Retry
+    from crdtmesh.sdk.actors.retry import RetryAfter as RetryAfter
     from crdtmesh.sdk.actors.status_error import StatusError as StatusError
     from crdtmesh.sdk.actors.system import System as System
     from crdtmesh.sdk.client.client import Client as Client
@@ -205,6 +206,7 @@ _MODULES: Final = {
     "Refused": "errors",
     "RegistrationRefused": "errors",
     "Retry": "actors.retry",
+    "RetryAfter": "actors.retry",
     "SdkError": "errors",
     "StorageFailed": "errors",
     "Undone": "errors",

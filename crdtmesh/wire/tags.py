@@ -47,6 +47,9 @@ PREFETCH_TAG: Final = "crdtmesh.prefetch"
 LIMITS_TAG: Final = "crdtmesh.limits"
 """Concurrent jobs per action and host, as JSON: `[["encode", 2]]`. It also limits the calls of a `TASK` actor."""
 
+RATES_TAG: Final = "crdtmesh.rates"
+"""How often the jobs of each action may start in the whole mesh, as JSON: `{"send": "5/s"}`."""
+
 RETRY_TAG: Final = "crdtmesh.retry"
 """Retry policies by action, as JSON: `{"charge": [5, 1000, 300000]}` is attempts, first and longest pause in ms."""
 

@@ -27,6 +27,7 @@ from simulations.planted.outbox_calls import PLANTED as PLANTED_OUTBOX_CALLS
 from simulations.planted.overload import PLANTED as PLANTED_OVERLOAD
 from simulations.planted.patching import Patch
 from simulations.planted.projections import PLANTED as PLANTED_PROJECTIONS
+from simulations.planted.queues import PLANTED as PLANTED_QUEUES
 from simulations.planted.replication import PLANTED, Focus, Planted
 from simulations.planted.restarts import PLANTED as PLANTED_RESTARTS
 from simulations.planted.state import PLANTED as PLANTED_STATE
@@ -59,6 +60,7 @@ BUGS: Final = (
     *PLANTED_FLOWS,
     *PLANTED_MESSAGES,
     *PLANTED_JOBS,
+    *PLANTED_QUEUES,
     *PLANTED_FAILOVERS,
     *PLANTED_OUTAGES,
     *PLANTED_STOPS,

@@ -426,6 +426,7 @@ class RunPlan:
         fold_lag: the starts after which nodes fold a run; 0 if they do not claim their earlier runs.
         old_disk: `image`, `snapshot` or `original`, for a node that starts on an old disk (`world.old_disks`).
         stays_down: one node stays down after the heal, until all others have noticed.
+        has_queue_control: an operator pauses, resumes and drops queued work (`tasks.queues`).
         has_burst: one host gets ten times the calls that it can serve, for a few seconds.
         state: clients of the service `State`, and readers of watches; None for none.
         actors: actors with one activation and their clients; None for none.
@@ -457,6 +458,7 @@ class RunPlan:
     fold_lag: int = 0
     old_disk: str = ""
     stays_down: bool = False
+    has_queue_control: bool = False
     has_burst: bool = False
     disk: DiskShape = DiskShape()
     faults: FaultPlan = FaultPlan()

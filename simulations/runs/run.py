@@ -44,6 +44,7 @@ from simulations.runs.ageing import with_ageing
 from simulations.runs.drawing import draw_plan
 from simulations.runs.marks import watching
 from simulations.runs.plan import RunPlan, WorkloadPlan
+from simulations.tasks.queues import QueueWork, sometimes_controlled
 from simulations.tasks.workload import TaskWork
 from simulations.voters.choice import VoterChoice, await_formation
 from simulations.voters.plans import sometimes_limited
@@ -187,6 +188,8 @@ class Run:
             found.append(VoterChoice(plan, self.cluster, self._streams.stream("voters")))
         if plan.sleep:
             found.append(Sleep(plan, self.cluster, self._streams.stream("sleep")))
+        if plan.has_queue_control:
+            found.append(QueueWork(plan, self.cluster, self.history, self._streams.stream("queues")))
         if plan.has_burst:
             found.append(BurstWork(plan, self.cluster, scheduler=self.scheduler, streams=self._streams))
         return found
@@ -495,6 +498,7 @@ def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
     plan = _small_plan(seed, options) if small_plans.is_small(seed, options.size) else _full_plan(seed, options)
     plan = with_ageing(plan, SeedStreams(seed).stream("plan", "ageing"))
     plan = sometimes_limited(plan, SeedStreams(seed).stream("plan", "voters_max"), may_grow=options.nodes is None)
+    plan = sometimes_controlled(plan, SeedStreams(seed).stream("plan", "queues"))
     return sometimes_asleep(plan, SeedStreams(seed).stream("plan", "sleep"))
 
 

@@ -11,6 +11,7 @@ from google.protobuf.message import DecodeError
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
 from crdtmesh.common.durations import duration_ms
 from crdtmesh.common.levels import LevelInvalid
+from crdtmesh.common.rates import Rate, parse_rates
 from crdtmesh.common.retry_policy import RetryPolicy, parse_policies
 from crdtmesh.edge.adapters.projections import projected
 from crdtmesh.replication.levels import Level, parse_level
@@ -32,6 +33,7 @@ from crdtmesh.wire.tags import (
     LIMITS_TAG,
     PLACEMENT_TAG,
     PREFETCH_TAG,
+    RATES_TAG,
     RETRY_TAG,
     REVISIONS_MAX,
     REVISIONS_TAG,
@@ -153,6 +155,7 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
         snapshot_interval_ms=settings.snapshot_strategy.timeout.timeout,
         history_ms=_history_ms(name, tags.get(HISTORY_TAG, "")),
         limits=_limits(name, tags.get(LIMITS_TAG, "[]")),
+        rates=_rates(name, tags.get(RATES_TAG, "{}")),
         retries=_retries(name, tags.get(RETRY_TAG, "{}")),
         was=was,
         actions_were=actions_were,
@@ -269,6 +272,13 @@ def _limits(name: str, text: str) -> tuple[tuple[str, int], ...]:
     except (ValueError, TypeError, OverflowError, RecursionError):
         pass
     raise RegistrationRefused(f'actor {name!r:.64}: tag {LIMITS_TAG} of [["encode", 2]] expected, got {text!r:.64}')
+
+
+def _rates(name: str, text: str) -> tuple[tuple[str, Rate], ...]:
+    try:
+        return parse_rates(text)
+    except ValueError as error:
+        raise RegistrationRefused(f"actor {name!r:.64}: tag {RATES_TAG}: {error}") from None
 
 
 def _retries(name: str, text: str) -> tuple[tuple[str, RetryPolicy], ...]:

@@ -15,6 +15,7 @@ slot of a particular host (`docs/internals/decisions/runtime/job-records.md`).
     retry           the retry decision; `attempts` counts failures and isolates poison tasks
     completions     removals in batches, reply calls, and `dead_letters`
     call_commands   list, retry, drop and cancel, with `call_index`, `call_list` and `cancellation`
+    queue_control   pause and resume (`registry.pauses`); finds and drops waiting work by selector
 
 The normal life of a delayed call, which node A accepts and node B owns:
 

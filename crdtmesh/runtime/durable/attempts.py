@@ -22,6 +22,7 @@ class Failures:
     Attributes:
         attempts: how many executions count toward the retry policy.
         raised: how many of them ended with an error of the handler.
+        postponed_ms: the sum of the delays that its handler has asked for.
         losses: how many hosts died while it was in flight.
         reason: how its last execution failed.
         retry_ns: when the backoff before its next attempt ends; 0 if it is not pausing.
@@ -34,6 +35,7 @@ class Failures:
         "is_transient",
         "losses",
         "may_have_run",
+        "postponed_ms",
         "raised",
         "reason",
         "retry_ns",
@@ -46,6 +48,7 @@ class Failures:
         self.task = task
         self.attempts = self.losses = self.retry_ns = 0
         self.raised = 0
+        self.postponed_ms = 0
         self.reason = ""
         self.may_have_run = False
         self.is_transient = False

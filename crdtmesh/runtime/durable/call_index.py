@@ -139,6 +139,17 @@ class CallIndex:
         for job, (at_ms, indexed) in self._jobs.items():
             yield call_key_of(job, at_ms), indexed
 
+    def scan(self) -> Iterator[tuple[EntryKey, Indexed]]:
+        """Like `items`, but each step is short, and the index may change between two steps."""
+        jobs = list(self._jobs)
+        for key in [*self._calls, *[key for key in self._pending if key not in self._calls]]:
+            if (indexed := self.find(key)) is not None:
+                yield key, indexed
+        for job in jobs:
+            if job in self._jobs:
+                at_ms, of_job = self._jobs[job]
+                yield call_key_of(job, at_ms), of_job
+
     def totals(self) -> Mapping[tuple[CallKind, ActorAddress, str], int]:
         """Returns the number of calls by kind, actor or template, and action."""
         self.index_pending(len(self._pending))

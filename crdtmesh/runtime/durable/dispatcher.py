@@ -44,6 +44,7 @@ from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.registry.remote_systems import LANES
 from crdtmesh.runtime.routing.router import Router
@@ -191,6 +192,9 @@ class Dispatcher:
         self._suspects: deque[_Run] = deque()
         # Maps the id (`id_of`) of a task that is being cancelled to the time until which the task must not start.
         self._withheld: dict[str, int] = {}
+        # The due calls of paused actions, without their payloads. They stay taken from their source, so that they do
+        # not block their actor's other actions. A call leaves when it is resumed or removed.
+        self._held: dict[EntryKey, tuple[TaskList, ScheduledCall]] = {}
         self._recent: deque[ScheduledCall] = deque(maxlen=RECENT_MAX)
         self._lease_seen = LeaseState.WAITING, -1
         self._sweep_ns = 0
@@ -205,6 +209,10 @@ class Dispatcher:
     def is_running(self, key: EntryKey) -> bool:
         """Whether a task has started and its completion is not written yet."""
         return key in self._runs
+
+    def at_hosts(self) -> list[ScheduledCall]:
+        """Returns the tasks that have started, except those that still wait in a mailbox of this node."""
+        return [run.task for run in self._runs.values() if run.turn is None or run.turn.phase is not TurnPhase.QUEUED]
 
     def runs_tasks(self, actor: ActorAddress) -> bool:
         """Whether a task of an actor's queue has started here, and its completion is not written yet."""
@@ -268,9 +276,35 @@ class Dispatcher:
                     self._recall(run)
             self._parking.wake_queue(name)
 
+    def pauses_changed(self) -> list[Turn]:
+        """Requeues resumed calls, and takes paused tasks out of mailboxes. Returns those that hosts or peers have."""
+        is_held: dict[tuple[ActorAddress, str], bool] = {}
+        for task_list, task in list(self._held.values()):
+            target = task.actor, task.action
+            if target not in is_held:
+                is_held[target] = self._is_held(task)
+            if not is_held[target]:
+                del self._held[task.key]
+                self._put_back(task_list, task)
+        paused = [run for run in self._runs.values() if run.number and self._is_held(run.task)]
+        return [run.turn for run in paused if not self._recall(run) and run.turn is not None]
+
+    def _is_held(self, task: ScheduledCall) -> bool:
+        """Whether a task is paused. The submission of a job is not, so that the job can be awaited and cancelled."""
+        pauses = self._kernel.pauses
+        if not pauses.holds_any or JOB_METADATA in task.metadata:
+            return False
+        return pauses.holds(self._instances.canonical(task.actor), task.action)
+
+    def age_ms(self, task: ScheduledCall) -> int:
+        """Returns for how long a task has been due and not paused."""
+        actor = self._instances.canonical(task.actor)
+        return self._kernel.pauses.age_ms(actor, task.action, task.at_ms, self._kernel.agreed_ms)
+
     def closed(self, key: EntryKey) -> None:
         """Handles the removal of a call. If it still waits in a mailbox, it is taken out."""
         self.attempts.forget(key)
+        self._held.pop(key, None)
         if key in self._runs:
             self._recall(self._runs[key])
 
@@ -381,7 +415,9 @@ class Dispatcher:
                 running.copy = run.task
             return
         withheld_ns = self._withheld.get(id_of(key), 0) if self._withheld else 0
-        if withheld_ns > self._kernel.now_ns:
+        if self._is_held(run.task):
+            self._held[key] = run.task_list, run.task._replace(payload=b"", metadata={})
+        elif withheld_ns > self._kernel.now_ns:
             self.attempts.pause(self.attempts.of(run.task_list, run.task), withheld_ns)
         elif self._sites.is_blocked(run.task) and self.attempts.find(key) is None:
             # It joins the refused calls without crossing the network.
@@ -410,7 +446,7 @@ class Dispatcher:
         metadata, failures, guard = task.metadata, self.attempts.find(task.key), None
         if routing := self._sources[run.task_list.kind].started(run.task_list, task):
             metadata = {**metadata, **routing}
-        if failures is not None and failures.attempts:
+        if failures is not None and (failures.attempts or failures.postponed_ms):
             metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
             if failures.raised:
                 metadata[RAISED_METADATA] = str(failures.raised)
@@ -488,6 +524,10 @@ class Dispatcher:
                 self._completions.complete(run.task, answer, run.result, run.removed)
             except ReplicationError:
                 self._release(run)
+        elif is_transient(answer) and self._is_held(run.task):
+            # It was recalled for the pause. With a backoff, later tasks could overtake it after the resume.
+            self._release(run)
+            self._put_back(run.task_list, run.task)
         elif answer.code is ErrorCode.HOST_LOST:
             self._lost.append((run, answer))
         elif run.task.actor.system in self._remote.names:
@@ -567,6 +607,7 @@ class Dispatcher:
                     self._completions.fail(task, failure, attempt=failures.attempts + 1)
         else:
             failures.attempts, failures.reason = retry.attempts, reason_of(failure)
+            failures.postponed_ms += retry.postponed_ms
             if failure.code is ErrorCode.HANDLER_ERROR:
                 failures.raised += 1
             failures.is_transient = is_transient(failure) or not is_charged
@@ -590,5 +631,13 @@ class Dispatcher:
         if run.attempt is not None and (reported := policy_in(failure)) is not None:
             declared = reported
             failure = for_caller(failure)._replace(refusal="")
-        age_ms = self._kernel.agreed_ms - task.at_ms
-        return decide(defaults, declared, failure, attempts=attempts, age_ms=age_ms, name=task.key.key)
+        postponed_ms = self.attempts.of(run.task_list, task).postponed_ms
+        return decide(
+            defaults,
+            declared,
+            failure,
+            attempts=attempts,
+            age_ms=self.age_ms(task),
+            name=task.key.key,
+            postponed_ms=postponed_ms,
+        )

@@ -3,8 +3,8 @@
 Only the host knows whether a handler has started, so the node asks, and the host *returns* a task by failing it with
 `no_host`. That failure is transient, and costs no attempt. A host or peer that ignores the request runs the task.
 
-Tasks are recalled when a node or a host stops, and when a consumer has a backlog while another consumer of its group
-is idle.
+Tasks are recalled when a node or a host stops, when their queue is paused, and when a consumer has a backlog while
+another consumer of its group is idle.
 """
 
 from collections.abc import Iterable
@@ -48,12 +48,12 @@ class Recalls:
             self._kernel.takes_tasks = False
         else:
             host.takes_tasks = False
-        self._recall(self.in_flight(host))
+        self.recall(self.in_flight(host))
 
     def rebalance(self, *, now_ns: int) -> None:
         """Recalls the messages of consumers that have a backlog while another consumer of their group is idle."""
         for group, consumer in self._messages.take_overloaded(now_ns):
-            self._recall([turn for turn in self.in_flight() if _is_delivery(turn, group, consumer)])
+            self.recall([turn for turn in self.in_flight() if _is_delivery(turn, group, consumer)])
 
     def asked(self, request: Received) -> Response:
         """Executes a peer's `RECALL`. A peer can recall only its own tasks."""
@@ -64,7 +64,8 @@ class Recalls:
                 self._turns.recall(task)
         return Response()
 
-    def _recall(self, tasks: Iterable[Turn]) -> None:
+    def recall(self, tasks: Iterable[Turn]) -> None:
+        """Recalls tasks from the hosts or peers that have them."""
         by_peer: dict[str, list[bytes]] = {}
         for turn in tasks:
             if turn.peer is None or turn.phase is not TurnPhase.DISPATCHED:

@@ -2,16 +2,17 @@
 
 A *transient* failure, such as a missing host or a full mailbox, changed nothing and is retried without limit. An
 unknown action, or work that the host cannot read, is retried for `UPGRADE_MS_MAX`. Every other failure is an *attempt*,
-which counts toward the policy's limit.
+which counts toward the policy's limit, unless the handler has asked for its retry time.
 """
 
+import json
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from crdtmesh.common.retry_policy import RetryPolicy
+from crdtmesh.common.retry_policy import RETRY_AFTER, RetryPolicy
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import for_caller, is_final, unreadable_cause
+from crdtmesh.runtime.refusals import for_caller, is_final, refusal_reason, unreadable_cause
 
 MS_NS: Final = 1_000_000
 
@@ -26,6 +27,12 @@ UPGRADE_MS_MAX: Final = 24 * 3_600_000
 
 The host may still run an older release of the actor. A day covers a rolling upgrade that pauses overnight.
 """
+
+POSTPONED_MS_MAX: Final = 24 * 3_600_000
+"""The most that a task's handler may postpone it in total. Such retries use no attempt, so nothing else ends them."""
+
+POSTPONED_MS_MIN: Final = 100
+"""The shortest delay that a handler gets, so that `Retry-After: 0` causes no busy loop and counts toward the total."""
 
 UNREADABLE_PREFIX: Final = "unreadable: "
 """Starts the stored reason of a task that its host could not read, in place of an error code."""
@@ -93,14 +100,23 @@ class Retry(NamedTuple):
     Attributes:
         delay_ns: the pause before the next attempt.
         attempts: how many attempts count toward the policy's limit so far; unchanged after a transient failure.
+        postponed_ms: the pause, if the handler has asked for it.
     """
 
     delay_ns: int
     attempts: int
+    postponed_ms: int = 0
 
 
 def decide(
-    defaults: Defaults, declared: RetryPolicy | None, failure: CallFailure, *, attempts: int, age_ms: int, name: str
+    defaults: Defaults,
+    declared: RetryPolicy | None,
+    failure: CallFailure,
+    *,
+    attempts: int,
+    age_ms: int,
+    name: str,
+    postponed_ms: int = 0,
 ) -> Retry | None:
     """Returns when to retry a failed task, or None if it becomes a dead letter.
 
@@ -111,7 +127,10 @@ def decide(
         attempts: how many earlier attempts count toward the policy's limit.
         age_ms: time since the task was due.
         name: identifies the task. The jitter is derived from it, so that the simulator stays deterministic.
+        postponed_ms: the sum of the delays that the task's handler has asked for before.
     """
+    if (asked_ms := _asked_delay_ms(failure)) is not None:
+        return Retry(asked_ms * MS_NS, attempts, asked_ms) if postponed_ms + asked_ms <= POSTPONED_MS_MAX else None
     if failure.code is ErrorCode.UNKNOWN_ACTION:
         return Retry(TRANSIENT_DELAY_MS * MS_NS, attempts) if age_ms < UPGRADE_MS_MAX else None
     if is_transient(failure):
@@ -129,6 +148,13 @@ def decide(
         limit = policy.attempts if defaults.retries_errors else 0
     attempts += 1
     return Retry(backoff_ns(policy, attempts, name), attempts) if attempts < limit else None
+
+
+def _asked_delay_ms(failure: CallFailure) -> int | None:
+    if refusal_reason(failure) != RETRY_AFTER:
+        return None
+    delay_ms = json.loads(failure.refusal or for_caller(failure).refusal)["values"].get("delay_ms")
+    return max(delay_ms, POSTPONED_MS_MIN) if type(delay_ms) is int else None
 
 
 def waits_for_remote(failure: CallFailure) -> bool:

@@ -463,7 +463,7 @@ class Scheduler:
         message = f"no host has declared actor {actor} within a day of the call's due time"
         failure = CallFailure(0, ErrorCode.UNKNOWN_ACTOR, Outcome.NOT_APPLIED, message)
         for call in map(self.schedules.find, keys):
-            if call is not None:
+            if call is not None and self._dispatcher.age_ms(call) > UPGRADE_MS_MAX:
                 with suppress(ReplicationError):
                     self.add_dead_letter(call, failure)
 

@@ -81,6 +81,7 @@ class HostNames:
             follows=tuple(map(followed, definition.follows)),
             handlers=tuple(each._replace(action=stored(each.action)) for each in definition.handlers),
             limits=tuple((stored(action), limit) for action, limit in definition.limits),
+            rates=tuple((stored(action), rate) for action, rate in definition.rates),
             retries=tuple((stored(action), policy) for action, policy in definition.retries),
         )
 

@@ -116,6 +116,10 @@ class Instances:
         """Whether a named actor has an instance's name. Spawn's lookup, and nodes of 0.2.0, then reach that actor."""
         return self.kind(instance._replace(parent="")) not in (None, Kind.UNNAMED)
 
+    def canonical(self, address: ActorAddress) -> ActorAddress:
+        """Like `resolve`, but chooses no member of a pool."""
+        return address if self.is_pool(address) else self.resolve(address)
+
     def template_of(self, address: ActorAddress) -> str:
         """Returns the name of an instance's template; empty if the actor is not an instance."""
         return "" if self.is_pool(address) else self.resolve(address).parent

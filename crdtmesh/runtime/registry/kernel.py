@@ -19,6 +19,7 @@ from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.crash_blame import CrashBlame
 from crdtmesh.runtime.registry.diverged_calls import DivergedCalls
 from crdtmesh.runtime.registry.lease_view import LeaseView
+from crdtmesh.runtime.registry.pauses import Pauses
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import Turn
@@ -84,6 +85,7 @@ class Kernel:
         gate_0_4: says whether all members support the features that version 0.3.0 lacks.
         gate_0_5: says whether all members support the features that version 0.4.0 lacks.
         remote_systems: the actor systems that run in other meshes.
+        pauses: the queued work that an operator keeps from starting.
         unreadable: the queued work that local hosts could not read.
         diverged: the nested writes that a retry has made again with another argument.
         crashes: decides which task is blamed for a host's crash.
@@ -106,6 +108,7 @@ class Kernel:
         self.gate_0_4: Final = FeatureGate(Ability.RELEASE_0_4)
         self.gate_0_5: Final = FeatureGate(Ability.RELEASE_0_5)
         self.remote_systems: Final = RemoteSystems(options.remote_systems, self.gate)
+        self.pauses: Final = Pauses(replica)
         self.unreadable: Final = UnreadableWork()
         self.diverged: Final = DivergedCalls()
         self.crashes: Final = CrashBlame()

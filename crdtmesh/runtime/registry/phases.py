@@ -121,6 +121,8 @@ class TimedTask(enum.IntEnum):
     """Asks the peers whether they miss the same nodes (`liveness.failure_detector`)."""
     REQUESTS = enum.auto()
     """Fails the requests to peers whose timeout has passed (`routing.peer_requests`)."""
+    WITHHOLD = enum.auto()
+    """Releases the work that an interrupted drop has kept from starting."""
     SHARE = enum.auto()
     """Records that a majority has this node's delayed calls (`durable.shared_calls`)."""
     RIGHTS = enum.auto()

@@ -52,6 +52,10 @@ class RequestKind(enum.Enum):
     """Returns the peer's in-memory status of durable work. A payload is the id of a failing event to retry."""
     RECALL = ("\x1frecall", b"")
     """Takes back tasks that have not started. The payload is their call ids, 8 bytes each."""
+    POLL_QUEUE = ("\x1fqueue", b"")
+    """Asks about the work that an operator is pausing, listing or dropping. See `durable.queue_control`."""
+    RESERVE_STARTS = ("\x1fstarts", b"")
+    """Reserves start times for jobs that have a rate limit. See `durable.jobs.pacing`."""
     HANDOFF = ("\x1fhandoff", b"")
     """Is the peer running a task of a single-writer actor? See `durable.handoffs`."""
     MESSAGE = ("\x1fmessage", b"")

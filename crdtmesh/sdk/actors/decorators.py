@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, overload
 
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
+from crdtmesh.common.rates import parse_rate
 from crdtmesh.sdk.actors.evolution import earlier_names
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.errors import DefinitionError
@@ -35,6 +36,7 @@ class Marks:
         name: the action's name; None for the method's name.
         was: the action's earlier names.
         limit: how many jobs of the action one host runs at once; None for the node's default.
+        rate: how often its jobs may start in the whole cluster; None for no limit.
         retry: the retry policy; None for the default.
         timer_ms: the period of its timer; None if it has no timer.
         crons: its cron schedules. Each occurrence runs once in the mesh.
@@ -50,6 +52,7 @@ class Marks:
     name: str | None = None
     was: tuple[str, ...] = ()
     limit: int | None = None
+    rate: str | None = None
     retry: Retry | None = None
     timer_ms: int | None = None
     crons: tuple[CronTimes, ...] = ()
@@ -70,7 +73,12 @@ def action(
 def action(function: Callable[Concatenate[Any, Any, P], A], /) -> Action[P, A, A]: ...
 @overload
 def action(
-    *, name: str | None = None, limit: int | None = None, retry: Retry | None = None, was: str | Iterable[str] = ()
+    *,
+    name: str | None = None,
+    limit: int | None = None,
+    rate: str | None = None,
+    retry: Retry | None = None,
+    was: str | Iterable[str] = (),
 ) -> NamedAction: ...
 def action(
     function: Any = None,
@@ -78,6 +86,7 @@ def action(
     *,
     name: str | None = None,
     limit: int | None = None,
+    rate: str | None = None,
     retry: Retry | None = None,
     was: str | Iterable[str] = (),
 ) -> Any:
@@ -91,22 +100,32 @@ def action(
         function: the method.
         name: the action's name for callers; by default the method's name.
         limit: how many jobs of this action one host runs at once, 16 by default; see `Client.submit`.
+        rate: how often jobs of this action start in the whole cluster, retries included: "5/s", "100/m", "1000/h",
+            "20/d" or "1/10s". Starts are spread evenly, with a margin of 0.1 s in each period. In a partition each
+            side may use the whole rate, and a restart may allow one early start at each node. Calls and messages are
+            not limited.
         retry: how it is retried when it fails as a job, a durable call or a subscriber; see `Retry`.
         was: earlier names of the action, which keep working for callers and for queued work.
 
     Raises:
-        DefinitionError: `limit`, `retry` or `was` is invalid, or the name is not passed by keyword.
+        DefinitionError: `limit`, `rate`, `retry` or `was` is invalid, or the name is not passed by keyword.
     """
     if isinstance(function, str):
         raise DefinitionError(f"action: pass the name by keyword: @action(name={function!r:.64})")
     if limit is not None and (not hasattr(limit, "__index__") or not 1 <= limit <= LIMIT_MAX):
         raise DefinitionError(f"action: expected limit=1 to {LIMIT_MAX}, got {limit!r:.64}")
+    if rate is not None:
+        try:
+            parse_rate(rate)
+        except ValueError as error:
+            raise DefinitionError(f"action: {error}") from None
     if retry is not None and not isinstance(retry, Retry):
         raise DefinitionError(f"action: expected retry=Retry(attempts=...), got {retry!r:.64}")
 
     def mark(method: F) -> F:
         marks = _marks(method)
         marks.name, marks.limit, marks.retry = name, limit, retry
+        marks.rate = rate
         marks.has_action = True
         marks.was = earlier_names("action", was)
         return method

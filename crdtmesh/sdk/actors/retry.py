@@ -1,13 +1,14 @@
-"""`Retry`: the retry policy of an action."""
+"""`Retry`: the retry policy of an action. `RetryAfter`: a handler's request for a retry at its own time."""
 
 from __future__ import annotations
 
 import math
+import time
 from datetime import timedelta
 
 from crdtmesh.common.durations import duration_ms
-from crdtmesh.common.retry_policy import checked_policy
-from crdtmesh.sdk.errors import DefinitionError
+from crdtmesh.common.retry_policy import RETRY_AFTER, checked_policy
+from crdtmesh.sdk.errors import DefinitionError, Refused
 
 _MAX_BACKOFF_MS = 300_000
 
@@ -63,6 +64,38 @@ class Retry:
     def __repr__(self) -> str:
         attempts, first_ms, last_ms, _ = self.policy
         return f"Retry({attempts}, backoff={first_ms / 1_000:g}, max_backoff={last_ms / 1_000:g}, on={self.on!r})"
+
+
+class RetryAfter(Refused):
+    """Raised by the handler of a job, a durable call or a durable message, to run again after a delay.
+
+        if response.status == 429:
+            raise RetryAfter(response.headers.get("Retry-After", 1))
+
+    The turn is rolled back. The retry uses no attempt, and needs no `Retry` policy. If the delays of a task would add
+    up to more than a day, it becomes a dead letter instead. A caller that waits for the result gets `Refused` with the
+    reason "crdtmesh.retry_after" and the value `delay_ms`.
+    """
+
+    def __init__(self, delay: str | float | timedelta, /) -> None:
+        """Creates the request.
+
+        Args:
+            delay: seconds, a text such as "5m", or the value of a `Retry-After` header, which may be a date. The
+                retry waits for at least 0.1 s.
+
+        Raises:
+            ValueError: the delay is none of these.
+        """
+        from email.utils import mktime_tz, parsedate_tz  # slow to import, and rarely needed
+
+        if isinstance(delay, str) and (date := parsedate_tz(delay)) is not None:
+            delay = mktime_tz(date) - time.time()
+        if isinstance(delay, timedelta):
+            delay = delay.total_seconds()
+        is_past = isinstance(delay, int | float) and delay < 0
+        delay_ms = 0 if is_past else _milliseconds("RetryAfter: delay", delay)
+        super().__init__(RETRY_AFTER, f"the handler asked for a retry after {delay_ms / 1_000:g} s", delay_ms=delay_ms)
 
 
 def _milliseconds(name: str, length: object) -> int:

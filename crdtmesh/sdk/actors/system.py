@@ -69,6 +69,7 @@ class ActionSpec:
         reads_requests: whether its argument is a stream of requests.
         timer_ms: the period of its timer; None if it has no timer.
         limit: how many jobs of the action one host runs at once; None for the node's default.
+        rate: how often its jobs may start in the whole cluster; None for no limit.
         retry: the retry policy; None for the default.
         crons: its cron schedules. Each occurrence runs once in the mesh.
         topics: the topics to which it subscribes.
@@ -90,6 +91,7 @@ class ActionSpec:
     reads_requests: bool = False
     timer_ms: int | None = None
     limit: int | None = None
+    rate: str | None = None
     retry: Retry | None = None
     crons: tuple[CronTimes, ...] = ()
     topics: tuple[str, ...] = ()
@@ -477,6 +479,7 @@ def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionS
         reads_requests=signature.reads_requests,
         timer_ms=marks.timer_ms,
         limit=marks.limit,
+        rate=marks.rate,
         retry=marks.retry,
         crons=marks.crons,
         topics=marks.topics,

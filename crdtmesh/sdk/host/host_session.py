@@ -47,6 +47,7 @@ from crdtmesh.wire.tags import (
     LIMITS_TAG,
     NODE_PID_VARIABLE,
     PREFETCH_TAG,
+    RATES_TAG,
     RETRY_TAG,
     WAS_TAG,
 )
@@ -380,6 +381,8 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
     limits = [[item.name, item.limit] for _, item in sorted(spec.actions.items()) if item.limit is not None]
     if limits:
         actor.metadata.tags[LIMITS_TAG] = json.dumps(limits)
+    if rates := {item.name: item.rate for item in spec.actions.values() if item.rate is not None}:
+        actor.metadata.tags[RATES_TAG] = json.dumps(rates, sort_keys=True)
     retries = {item.name: item.retry.policy for item in spec.actions.values() if item.retry is not None}
     if retries:
         actor.metadata.tags[RETRY_TAG] = policies_text(retries)

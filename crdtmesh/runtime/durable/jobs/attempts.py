@@ -131,7 +131,9 @@ class Attempts:
         metadata = dict(call.metadata)
         if job.attempt != 1:
             metadata[ATTEMPT_METADATA] = str(job.attempt)
-        if job.failures or job.generation:
+        if job.postponed_ms:
+            metadata[RAISED_METADATA] = f"{job.generation}.{job.failures}.{job.postponed_ms}"
+        elif job.failures or job.generation:
             metadata[RAISED_METADATA] = f"{job.generation}.{job.failures}"
         if records.SCOPED_NOTE in call.about.notes:
             metadata[SCOPE_METADATA] = scope_of(job.id, job.asked_ms, records.number_in(call.about.notes, "ttl_ms"))
@@ -279,8 +281,16 @@ class Attempts:
     def _failed(self, record: Record, job: Job, failure: CallFailure, attempt: Attempt) -> None:
         if failure.code is ErrorCode.TIMEOUT:  # it exceeded its own time limit, which must count as an attempt
             failure = failure._replace(outcome=Outcome.UNKNOWN)
-        age_ms = self._kernel.agreed_ms - job.asked_ms
-        retry = decide(JOB_DEFAULTS, attempt.policy, failure, attempts=job.failures, age_ms=age_ms, name=job.id)
+        age_ms = self._kernel.pauses.age_ms(job.actor, job.action, job.asked_ms, self._kernel.agreed_ms)
+        retry = decide(
+            JOB_DEFAULTS,
+            attempt.policy,
+            failure,
+            attempts=job.failures,
+            age_ms=age_ms,
+            name=job.id,
+            postponed_ms=job.postponed_ms,
+        )
         if retry is None:
             self._agreement.propose(record, job._replace(ending=failure, traceback=attempt.traceback))
             return
@@ -288,6 +298,7 @@ class Attempts:
         job = job._replace(
             run=Run(lost_count=job.run.lost_count),
             failures=retry.attempts,
+            postponed_ms=job.postponed_ms + retry.postponed_ms,
             attempt=job.attempt if has_run else job.attempt - 1,
             crashes=0 if has_run else job.crashes,
         )

@@ -12,7 +12,7 @@
 
 Everything is driven by events. `_review` reads a job's record and takes this node's next step for the job; it is
 idempotent. It runs when the record changes, when the job becomes due, and when its owner or this node's lease changes
-state.
+state. The module is long because all these events share the queues that lead to `_review`.
 """
 
 import sys
@@ -31,6 +31,7 @@ from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
 from crdtmesh.runtime.durable.jobs.attempts import MS_NS, Attempts
 from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.initialization import Initialization
+from crdtmesh.runtime.durable.jobs.pacing import Pacing
 from crdtmesh.runtime.durable.jobs.ready import Lane, ReadyJobs
 from crdtmesh.runtime.durable.jobs.records import CANCELLED, DROPPED, Job, Kind
 from crdtmesh.runtime.durable.jobs.reply_actions import ReplyTo
@@ -71,11 +72,12 @@ _WITHOUT_MAJORITY: Final = (LeaseState.ISOLATED, LeaseState.SURVIVOR)
 class Jobs:
     """Runs the jobs that this node owns, and tracks the jobs of all other nodes."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - components by name
         self,
         kernel: Kernel,
         *,
         store: JobStore,
+        pacing: Pacing,
         instances: Instances,
         lifecycle: Lifecycle,
         router: Router,
@@ -87,6 +89,7 @@ class Jobs:
         self._lease = kernel.lease
         self._here = kernel.placement.node
         self._store = store
+        self._pacing = pacing
         self._index = store.index
         self._router = router
         self._replies = replies
@@ -222,6 +225,10 @@ class Jobs:
         """Handles a change of hosts or nodes, which may let queued jobs start, or make this node take over jobs."""
         self._failover.update()
         self._review_jobs_of(self._failover.failed | self._failover.crashed)
+        self.wake_all()
+
+    def wake_all(self) -> None:
+        """Rechecks the queued jobs of all actions."""
         self._woken.update(dict.fromkeys(self._ready.kinds))
         self._arm()
 
@@ -393,6 +400,8 @@ class Jobs:
 
     def _dispatch(self, kind: Kind) -> None:
         """Starts an action's queued jobs or passes them to other nodes, by priority, while hosts have capacity."""
+        if self._kernel.pauses.holds(*kind) and not self._router.is_draining:  # a stopping node only passes jobs on
+            return
         lanes = [*_LANES] if self._lease.may_run_own_work else [Lane.IMMEDIATE]
         for _ in range(sys.maxsize if self._router.is_draining else SLICE):
             first = self._ready.first(kind, lanes)
@@ -414,7 +423,7 @@ class Jobs:
         is_owner = self._may_start_as_owner(job)
         place = self._slots.choose(job, self._kernel.crashes.hosts_with_suspect(), may_transfer=is_owner)
         if isinstance(place, Host):
-            is_ready = self._initialization.prepare(job.kind, place)
+            is_ready = self._initialization.prepare(job.kind, place) and self._take_start(job, place)
             return is_ready and self._attempts.begin(record, place, is_failover=not is_owner)
         if place is not None:
             # Only an owner clears `is_local`. If the new owner has just died, nobody could take the job over.
@@ -426,6 +435,13 @@ class Jobs:
             return False
         self._agreement.propose(record, job._replace(ending=failure))
         return True
+
+    def _take_start(self, job: Job, host: Host) -> bool:
+        """Counts a start toward the rate limit of a job's action, if it has one. Returns False if the job must wait."""
+        rate = dict(host.definition(job.actor).rates).get(job.action)
+        if rate is None:
+            return True
+        return self._pacing.take(job.kind, rate, min(self._ready.count(job.kind), self._slots.free_at(host, job)))
 
     # --- time
 
@@ -451,6 +467,8 @@ class Jobs:
     def tick(self, *, now_ns: int) -> None:
         """Stores jobs' progress, checks for failed owners, and examines the jobs that have become due."""
         self._attempts.write_progress()
+        for kind in self._pacing.take_woken():
+            self._wake(kind)
         if self._check_ns <= now_ns:
             self._check_ns = now_ns + CHECK_NS
             self._lease_changed()
@@ -475,7 +493,7 @@ class Jobs:
         now_ns = self._kernel.now_ns
         if self._backlog:
             return now_ns
-        next_ns = min(self._attempts.next_ns(), self._check_ns if self._index else NEVER_NS)
+        next_ns = min(self._attempts.next_ns(), self._pacing.next_ns(), self._check_ns if self._index else NEVER_NS)
         if (review_ns := self._reviews.next_due()) is not None:
             next_ns = min(next_ns, review_ns)
         if (retry_ns := self._retries.next_due()) is not None:
@@ -485,9 +503,10 @@ class Jobs:
         return None if next_ns == NEVER_NS else next_ns
 
     def next_work_ns(self) -> int:
-        """Returns when the next delayed job or retry is due, or NEVER_NS. Periodic checks do not count."""
+        """Returns when the next delayed job, retry or paced start is due, or NEVER_NS. Periodic checks do not count."""
         due_ms = self._index.next_due_ms
-        return NEVER_NS if due_ms is None else self._kernel.now_ns + (due_ms - self._kernel.agreed_ms) * MS_NS
+        due_ns = NEVER_NS if due_ms is None else self._kernel.now_ns + (due_ms - self._kernel.agreed_ms) * MS_NS
+        return min(due_ns, self._pacing.next_ns())
 
     def _arm(self) -> None:
         if (next_ns := self.next_ns()) is not None:

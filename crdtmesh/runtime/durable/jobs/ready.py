@@ -44,6 +44,10 @@ class ReadyJobs:
         """Whether any jobs of this actor and action are queued."""
         return kind in self._heaps
 
+    def count(self, kind: Kind) -> int:
+        """Returns how many jobs of this actor and action are queued."""
+        return sum([len(heap) for heap in self._heaps.get(kind, {}).values()])
+
     def put(self, job: Job, lane: Lane) -> None:
         """Adds a job to the queue for its start condition (`lane`). If it is there already, it keeps its position."""
         kind, member = job.kind, self._members.get(job.id)

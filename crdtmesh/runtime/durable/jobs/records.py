@@ -130,6 +130,7 @@ class Job(NamedTuple):
         traceback: the traceback of the attempt that ended the job.
         ending: the proposed or final outcome.
         is_final: the outcome may be reported.
+        postponed_ms: the sum of the retry delays that its handler has asked for.
     """
 
     id: str
@@ -153,6 +154,7 @@ class Job(NamedTuple):
     traceback: str = ""
     ending: Ending | None = None
     is_final: bool = False
+    postponed_ms: int = 0
 
     @property
     def kind(self) -> Kind:
@@ -267,7 +269,7 @@ def split(versions: Iterable[Job]) -> tuple[Job | None, list[Job]]:
 
 def operations(job: Job) -> list[Operation]:
     """Returns the map operations that store this version of a job in the job's record."""
-    flags = job.is_claimed | job.is_local << 1 | job.is_placed << 2 | job.crashes << 3
+    flags = job.is_claimed | job.is_local << 1 | job.is_placed << 2 | job.crashes << 3 | job.postponed_ms << 5
     more: list[PlainValue] = [job.generation, job.asked_ms, job.due_ms, job.priority, job.attempt, job.failures, flags]
     more += [job.reason, job.traceback]
     assert job.label != LEGACY
@@ -332,6 +334,7 @@ def _with_more(job: Job, more: Any) -> Job:
         is_local=bool(flags & 2),
         is_placed=bool(flags & 4),
         crashes=flags >> 3 & 3,
+        postponed_ms=flags >> 5,
         reason=more[7],
         traceback=more[8],
     )

@@ -102,9 +102,15 @@ class Slots:
         own = 1.0 if host is None else sum(_busy(each, kind) for each in hosts) / (limit * len(hosts))
         return node if node and utilisation < min(own, 1.0) else host
 
+    def free_at(self, host: Host, job: Job) -> int:
+        """Returns how many more jobs of this job's action a host can run now."""
+        return host.definition(job.actor).concurrency_limit(job.action) - _busy(host, job.kind)
+
     def failure_of(self, job: Job) -> CallFailure | None:
         """Returns the failure of a job that has been due for a day and that no host can run; None if it should wait."""
         if not job.asked_ms or self._kernel.agreed_ms - job.asked_ms < UPGRADE_MS_MAX:
+            return None
+        if self._kernel.pauses.age_ms(job.actor, job.action, job.asked_ms, self._kernel.agreed_ms) < UPGRADE_MS_MAX:
             return None
         if self._lacks_action(job):
             message = f"no host of actor {job.actor} has the action {job.action!r:.64} any more"

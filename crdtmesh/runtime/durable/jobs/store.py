@@ -347,7 +347,7 @@ def _reset(job: Job) -> Job:
     """Returns a job as it is before its first attempt."""
     return job._replace(
         run=Run(), due_ms=0, attempt=0, failures=0, crashes=0, reason="", traceback="",
-        ending=None, is_final=False,
+        ending=None, is_final=False, postponed_ms=0,
     )  # fmt: skip
 
 
@@ -365,4 +365,5 @@ def _with_attempts_of(failover: Job, job: Job) -> Job:
         failures=max(job.failures, failover.failures),
         crashes=max(job.crashes, failover.crashes),
         reason=failover.reason,
+        postponed_ms=max(job.postponed_ms, failover.postponed_ms),
     )

@@ -13,13 +13,12 @@ from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX, decode
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import ENTRY_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.messages.backlog import Backlog
 from crdtmesh.runtime.durable.messages.tasks import task_of
 from crdtmesh.runtime.durable.task import ScheduledCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.messaging.message_blocks import head_of, time_ms
+from crdtmesh.runtime.messaging.message_blocks import Group, head_of, time_ms
 from crdtmesh.runtime.registry.kernel import Kernel
 
 # The limits on the messages that wait for one consumer group. They are needed because every node holds all backlogs in
@@ -61,15 +60,15 @@ class BacklogLimits:
     """Enforces the count, size and age limits of subscribers' backlogs at one node.
 
     Args:
-        has_host: returns whether any live node has a host of an actor.
+        is_active: returns whether a subscriber has a host on any live node. A paused subscriber counts as having one.
 
     Attributes:
         add_dead_letter: makes a task a dead letter.
     """
 
-    def __init__(self, kernel: Kernel, has_host: Callable[[ActorAddress], bool]) -> None:
+    def __init__(self, kernel: Kernel, is_active: Callable[[Group], bool]) -> None:
         self._kernel = kernel
-        self._has_host = has_host
+        self._is_active = is_active
         self.count_max = COUNT_MAX
         self.size_bytes_max = SIZE_BYTES_MAX
         self.add_dead_letter: Callable[[ScheduledCall, CallFailure], None] | None = None
@@ -97,7 +96,7 @@ class BacklogLimits:
 
     def record_host(self, backlog: Backlog) -> None:
         """If the backlog's subscriber has a host on any node, restarts the hour after which messages may be dropped."""
-        if self._has_host(backlog.group.actor):
+        if self._is_active(backlog.group):
             backlog.hosted_ns = self._kernel.now_ns
 
     def sweep(self, backlog: Backlog) -> None:

@@ -6,7 +6,7 @@ are handed out in publishing order. An ordered subscriber gets one message at a 
 messages gets as many as the hosts' in-flight limits allow (`messaging.consumers`).
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -72,11 +72,12 @@ class DurableMessages:
         self._kernel = kernel
         self._replica = kernel.replica
         self._channels = channels
+        self._instances = instances
         self._hosts = instances.hosts
         self._remote_offers = instances.remote_offers
         self._blocks = Blocks(kernel.replica.shard_of)
         self.linked: Collection[str] = ()
-        self.limits = BacklogLimits(kernel, self.has_host)
+        self.limits = BacklogLimits(kernel, self._is_active)
         self._order = MessageOrder(kernel, instances.remote_offers, lambda: self.linked)
         # A consumer group is an actor and an action. If the action is renamed, its messages stay stored under the old
         # name. `_backlogs` is keyed by the stored group. `_current` maps a stored group to the group with the current
@@ -103,6 +104,13 @@ class DurableMessages:
     def has_host(self, actor: ActorAddress) -> bool:
         """Returns whether any live node has a host of an actor."""
         return self._hosts.has_host(actor) or bool(self._remote_offers.nodes(actor))
+
+    def _is_paused(self, group: Group) -> bool:
+        pauses = self._kernel.pauses
+        return pauses.holds_any and pauses.holds(self._instances.canonical(group.actor), group.action)
+
+    def _is_active(self, stored: Group) -> bool:
+        return self.has_host(stored.actor) or self._is_paused(self._current.get(stored, stored))
 
     # --- publishing
 
@@ -182,7 +190,7 @@ class DurableMessages:
             del self._merged[current]
 
     def owners_changed(self) -> None:
-        """Rechecks all consumer groups after hosts have changed or an action was renamed. Complexity: O(groups)."""
+        """Rechecks all consumer groups after a change of hosts, pauses or action names. Complexity: O(groups)."""
         self._ready.update(dict.fromkeys(self._merged))
         self._merged = {}
         for backlog in self._backlogs.values():
@@ -239,6 +247,8 @@ class DurableMessages:
     def take(self, task_list: TaskList, most: int, *, only_own: bool) -> list[ScheduledCall]:
         """Hands out a consumer group's oldest messages: one at a time if ordered, else as many as its hosts accept."""
         group = Group(task_list.actor, task_list.action)
+        if self._is_paused(group):
+            return []
         backlogs, definition = self._merged[group], self._hosts.definition(group.actor)
         # Without the actor's definition this node cannot know whether order is required, and ordered delivery is always
         # safe.
@@ -394,6 +404,16 @@ class DurableMessages:
             heads = sorted(map(head_of, self._backlogs[group].elements(block)))
             found += [(time_ms(place), message_key(block, name)) for place, name in heads]
         return found[:most]
+
+    def scan(self, matches: Callable[[ActorAddress, str], bool]) -> Iterator[ScheduledCall | None]:
+        """Yields the messages of the matching groups, or None for a malformed one. They may change meanwhile."""
+        for stored, group in list(self._current.items()):
+            backlog = self._backlogs.get(stored)
+            if backlog is None or not matches(group.actor, group.action):
+                continue
+            for block in backlog.oldest_blocks():
+                for element in sorted(backlog.elements(block), key=head_of):
+                    yield task_of(group, block, element)
 
     def find(self, key: EntryKey) -> ScheduledCall | None:
         """Returns the message with this key as a call to its subscriber, or None if the message was removed."""

@@ -1,0 +1,259 @@
+"""An operator's control of queues: pause and resume them, and find and drop their work by selector.
+
+These are short steps, which `edge.grpc_api.queues` combines. While work is dropped, all linked nodes *withhold* it:
+they treat it as paused for a few seconds, and take back what their hosts have prefetched. So no task starts between the
+check that it is waiting and its removal, and an interrupted drop leaves nothing paused.
+"""
+
+import enum
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from crdtmesh.common.call_metadata import JOB_DUE_METADATA
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.call_commands import PEER_TIMEOUT_MS
+from crdtmesh.runtime.durable.call_index import id_of
+from crdtmesh.runtime.durable.jobs.jobs import Jobs
+from crdtmesh.runtime.durable.jobs.records import CANCELLED, job_in
+from crdtmesh.runtime.durable.jobs.reply_actions import answer_submission
+from crdtmesh.runtime.durable.messages.source import DurableMessages
+from crdtmesh.runtime.durable.recalls import Recalls
+from crdtmesh.runtime.durable.scheduler import Scheduler
+from crdtmesh.runtime.durable.task import ScheduledCall, due_time_of
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallerId
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.pauses import PAUSES_MAX, Selector
+from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
+from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
+from crdtmesh.runtime.routing.router import Router
+from crdtmesh.runtime.state.durable_calls import CANCEL_COMMAND, CallKind
+from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.results import refusal
+
+WITHHOLD_NS: Final = 5_000_000_000
+"""How long work is withheld. Each batch of a drop renews it."""
+
+_QUEUED_KINDS: Final = (CallKind.CALL, CallKind.JOB, CallKind.MESSAGE)
+
+# The action under which these commands appear among the calls in flight.
+_ACTION: Final = "\x1fqueue"
+
+
+class Phase(enum.StrEnum):
+    """The phase of a task that has not ended. A task that awaits a retry is `WAITING`."""
+
+    WAITING = "waiting"
+    DELAYED = "delayed"
+    RUNNING = "running"
+
+
+class Poll(enum.StrEnum):
+    """What a node is asked about the selected work. Its response is a list of strings."""
+
+    PAUSED = "paused"
+    """Returns the actions of the pauses that the selector covers; "" stands for the whole actor."""
+    RUNNING = "running"
+    """Returns the ids (`id_of`) of the calls and messages that the node has handed to hosts."""
+    WITHHOLD = "withhold"
+    """Withholds the work, and responds like `RUNNING`."""
+    RELEASE = "release"
+    """Stops withholding the work."""
+
+
+class QueueControl:
+    """Executes the steps of an operator's commands. A step with a `caller` is answered like a call."""
+
+    def __init__(  # noqa: PLR0913 - components by name
+        self,
+        kernel: Kernel,
+        *,
+        scheduler: Scheduler,
+        jobs: Jobs,
+        messages: DurableMessages,
+        recalls: Recalls,
+        instances: Instances,
+        requests: PeerRequests,
+        router: Router,
+        replies: Replies,
+    ) -> None:
+        self._kernel = kernel
+        self._scheduler = scheduler
+        self._jobs = jobs
+        self._messages = messages
+        self._recalls = recalls
+        self._instances = instances
+        self._requests = requests
+        self._router = router
+        self._replies = replies
+        self.pauses = kernel.pauses
+
+    # --- pausing
+
+    def set_paused(self, caller: CallerId, call_id: int, selector: Selector, is_paused: bool) -> None:
+        """Pauses or resumes work. The reply is STATE_UNCHANGED if it was in that state already."""
+        if (turn := self._admit(caller, call_id)) is None:
+            return
+        before = set(self.pauses.since_ms)
+        if is_paused and selector not in before and len(before) >= PAUSES_MAX:
+            message = f"{PAUSES_MAX} queues are paused, which is the limit; pause a template instead of its instances"
+            self._replies.fail(turn, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, message)
+            return
+        change = self.pauses.pause if is_paused else self.pauses.resume
+        try:
+            change(selector, now_ms=self._kernel.agreed_ms, wall_ms=self._kernel.wall_ms)
+        except (CrdtError, ReplicationError) as error:
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            return
+        self._apply()
+        turn.has_written = True
+        self._replies.hold(turn, STATE_UNCHANGED if before == set(self.pauses.since_ms) else STATE_CHANGED, b"")
+
+    def pauses_changed(self) -> None:
+        """Handles a change of the entry `PAUSES`."""
+        self.pauses.load()
+        self._apply()
+
+    def _apply(self) -> None:
+        self._recalls.recall(self._scheduler.dispatcher.pauses_changed())
+        self._messages.owners_changed()
+        self._jobs.wake_all()
+        self._kernel.timers.arm_by(TimedTask.SCHEDULE, self._kernel.now_ns)
+
+    # --- polls
+
+    def poll(self, caller: CallerId, call_id: int, selector: Selector, poll: Poll) -> None:
+        """Polls this node and all linked nodes. The reply is an encoded map with the response of each that gave one."""
+        if (turn := self._admit(caller, call_id)) is None:
+            return
+        turn.phase = TurnPhase.HELD
+        found: dict[str, Any] = {self._kernel.placement.node: self._respond(selector, poll)}
+
+        def received(responses: Mapping[str, Response]) -> None:
+            for node, response in responses.items():
+                if response.failure is None:
+                    found[node] = _strings_in(response.payload)
+            self._replies.reply(turn, "", values.encode(found))
+
+        request = Request(RequestKind.POLL_QUEUE, values.encode([poll.value, *selector]))
+        self._requests.ask_all(request, received, PEER_TIMEOUT_MS)
+
+    def polled(self, request: Received) -> Response:
+        """Responds to a peer's `POLL_QUEUE`."""
+        try:
+            name, system, actor, action = _strings_in(request.payload)
+            poll = Poll(name)
+        except ValueError:
+            return Response()
+        return Response(values.encode([*self._respond(Selector(system, actor, action), poll)]))
+
+    def _respond(self, selector: Selector, poll: Poll) -> list[str]:
+        withheld = self.pauses.withheld
+        if poll is Poll.PAUSED:
+            return [each.action for each in self.pauses.covered_by(selector)]
+        if poll is Poll.RELEASE:
+            withheld.pop(selector, None)
+            self._apply()
+            return []
+        if poll is Poll.WITHHOLD and len(withheld) < PAUSES_MAX:
+            is_new = selector not in withheld
+            withheld[selector] = self._kernel.now_ns + WITHHOLD_NS
+            self._kernel.timers.arm_by(TimedTask.WITHHOLD, withheld[selector])
+            if is_new:
+                self._apply()
+        matches = self._matcher(selector)
+        return [id_of(task.key) for task in self._scheduler.dispatcher.at_hosts() if matches(task.actor, task.action)]
+
+    def tick(self, *, now_ns: int) -> None:
+        """Stops withholding the work of drops that were interrupted."""
+        for selector, until_ns in list(self.pauses.withheld.items()):
+            if until_ns <= now_ns:
+                self._respond(selector, Poll.RELEASE)
+
+    def next_ns(self) -> int | None:
+        """Returns when to call `tick` next, or None."""
+        return min(self.pauses.withheld.values(), default=None)
+
+    # --- finding and dropping
+
+    def scan(self, selector: Selector) -> Iterator[ScheduledCall | None]:
+        """Yields the selected jobs, calls and messages, and None for other calls, so that each step is short.
+
+        The runtime may run between two items. The scan ends even if new work keeps arriving.
+        """
+        matches = self._matcher(selector)
+        for key, indexed in self._scheduler.index.scan():
+            is_queued = indexed.kind in _QUEUED_KINDS and indexed.action != CANCEL_COMMAND
+            is_selected = is_queued and matches(indexed.actor, indexed.action)
+            yield self._scheduler.schedules.find(key) if is_selected else None
+        yield from self._messages.scan(matches)
+
+    def phase_of(self, task: ScheduledCall, running: Collection[str]) -> Phase | None:
+        """Returns a task's phase, or None if it has ended. `running` has the responses to `Poll.RUNNING`."""
+        if name := job_in(task.key):
+            job = self._jobs.find(name)
+            if job is None or job.ending is not None or job.call_key != task.key:
+                return None
+            is_running = job.run.is_running
+            due_ms = 0 if job.reason else job.due_ms
+        elif task.removal is not None:
+            if not self._messages.is_open(task):
+                return None
+            is_running = id_of(task.key) in running
+            due_ms = 0
+        elif self._kernel.replica.peek(task.key) is None:
+            return None
+        else:
+            is_running = id_of(task.key) in running
+            due_ms = _due_ms(task)
+        if is_running:
+            return Phase.RUNNING
+        return Phase.DELAYED if due_ms > self._kernel.agreed_ms else Phase.WAITING
+
+    def drop(self, caller: CallerId, call_id: int, tasks: Sequence[ScheduledCall]) -> None:
+        """Removes calls and messages, and starts to cancel jobs, whose outcomes `Jobs.follow` reports."""
+        if (turn := self._admit(caller, call_id)) is None:
+            return
+        calls = [task for task in tasks if not job_in(task.key)]
+        try:
+            for call in calls:
+                answer_submission(self._kernel, self._scheduler.schedules, call, CANCELLED)
+            self._scheduler.schedules.end(calls, wall_ms=self._kernel.wall_ms)
+        except ReplicationError as error:
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.UNKNOWN, message)
+            return
+        for task in tasks:
+            if name := job_in(task.key):
+                self._jobs.cancel(name)
+        turn.has_written = True
+        self._replies.hold(turn, STATE_CHANGED, b"")
+
+    def _matcher(self, selector: Selector) -> Callable[[ActorAddress, str], bool]:
+        return lambda actor, action: selector.matches(self._instances.canonical(actor), action)
+
+    def _admit(self, caller: CallerId, call_id: int) -> Turn | None:
+        call = (call_id, ActorAddress("", _ACTION), _ACTION, "", b"", 0, None)
+        return self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
+
+
+def _due_ms(call: ScheduledCall) -> int:
+    """Returns the due time of a call or, if the call submits a delayed job, of that job."""
+    try:
+        return int(call.metadata[JOB_DUE_METADATA])
+    except (KeyError, ValueError):
+        return due_time_of(call.key)
+
+
+def _strings_in(payload: bytes) -> list[str]:
+    try:
+        found = values.decode(payload)
+    except CrdtError:
+        return []
+    return [each for each in found if isinstance(each, str)] if isinstance(found, list | tuple) else []
