@@ -94,7 +94,8 @@ class ScheduledCalls:
             ReplicationError: nothing was stored.
         """
         self._last += 1
-        name = mark_if_immediate(f"{self._run}{self._last:x}", at_ms, now_ms=now_ms)
+        # The number is padded, because the calls of one millisecond run in the order of their keys.
+        name = mark_if_immediate(f"{self._run}{self._last:08x}", at_ms, now_ms=now_ms)
         key = EntryKey(MESH_SYSTEM, f"{SCHEDULE_PREFIX}{min(at_ms, TIME_MS_MAX):016x}\x1f{name}", _TYPE)
         result = self._replica.update(key, [Operation("set", (call,))], ticket=None, wall_ms=wall_ms)
         return key, result.event
