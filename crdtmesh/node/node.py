@@ -89,6 +89,7 @@ from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.version import __version__, is_compiled
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import (
     Member,
+    PauseStatus,
     ReclaimRequest,
     ReclaimResponse,
     RemoteStatus,
@@ -333,6 +334,8 @@ class Node:
             work=[WorkStatus(**row._asdict()) for row in work.rows],
             consumer_lags=[SourceLag(**row._asdict()) for row in work.consumers],
             projection_lags=[SourceLag(**row._asdict()) for row in work.projections],
+            pauses=[PauseStatus(**row._asdict()) for row in work.pauses],
+            knows_rates=True,
             remotes=[RemoteStatus(**row._asdict()) for row in self._gateway.rows()],
             counters={**self._counters(), **self._engine.watches.sizes()},
         )

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
 from crdtmesh.node.warnings.table import Condition
-from crdtmesh.observability.work import LagRow, Work, WorkRow
+from crdtmesh.observability.work import LagRow, PauseRow, Work, WorkRow
 from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.work_counts import Lag, WorkCount
@@ -41,7 +41,9 @@ def work_of(runtime: Runtime, *, wall_ms: int) -> Work:
     """
     counts = [*runtime.calls.counts(), *runtime.jobs.counts()]
     gaps = [Lag(gap.actor, gap.source, gap.missed, problem=gap.latest) for gap in runtime.projections.gaps.totals()]
-    return summarize(counts, runtime.consumer_lags(), runtime.projection_lags(), gaps, wall_ms=wall_ms)
+    work = summarize(counts, runtime.consumer_lags(), runtime.projection_lags(), gaps, wall_ms=wall_ms)
+    pauses = sorted(runtime.queues.pauses.since_ms.items())
+    return work._replace(pauses=[PauseRow(*selector, since_ms) for selector, since_ms in pauses])
 
 
 def summarize(
@@ -106,6 +108,11 @@ def _is_stuck(row: WorkRow) -> bool:
     return bool(row.actor) and not row.running and row.oldest_s >= STUCK_S
 
 
+def _is_paused(row: WorkRow, work: Work) -> bool:
+    actions = {each.action for each in work.pauses if (each.system, each.actor) == (row.system, row.actor)}
+    return "" in actions or row.action in actions
+
+
 def work_warnings(work: Work, has_host: Callable[[str, str], bool], remote: Collection[str] = ()) -> Iterator[str]:
     """Yields the warnings about dead letters, stuck work, and projections that are stuck or incomplete.
 
@@ -119,7 +126,7 @@ def work_warnings(work: Work, has_host: Callable[[str, str], bool], remote: Coll
         total = sum(row.dead for row in failed)
         share = "" if most.dead == total else f", {most.dead:,} of them"
         yield Condition.DEAD_LETTERS.says(count=_counted(total, "dead letter"), share=share, target=_target(most))
-    for row in _oldest([row for row in work.rows if _is_stuck(row)]):
+    for row in _oldest([row for row in work.rows if _is_stuck(row) and not _is_paused(row, work)]):
         is_hosted = row.system in remote or has_host(row.system, row.actor)
         if is_hosted and row.kind != "job" and row.oldest_s < MAYBE_RUNNING_S:
             continue

@@ -57,6 +57,20 @@ class LagRow(NamedTuple):
         )
 
 
+class PauseRow(NamedTuple):
+    """A pause; `crdtmesh.v1.PauseStatus` describes the fields."""
+
+    system: str = ""
+    actor: str = ""
+    action: str = ""
+    since_ms: int = 0
+
+    @property
+    def since_s(self) -> float:
+        """When it began, in Unix seconds."""
+        return self.since_ms / 1000
+
+
 class Work(NamedTuple):
     """The durable work of the mesh. A row without an actor is the sum of the rows beyond the row limit.
 
@@ -64,12 +78,14 @@ class Work(NamedTuple):
         rows: jobs, calls and messages by action.
         consumers, projections: the lag of each consumer group and projection.
         gaps: events that projections have missed permanently, as `pending`, and the latest gap as `problem`.
+        pauses: what an operator has paused.
     """
 
     rows: Sequence[WorkRow] = ()
     consumers: Sequence[LagRow] = ()
     projections: Sequence[LagRow] = ()
     gaps: Sequence[LagRow] = ()
+    pauses: Sequence[PauseRow] = ()
 
 
 _KINDS: Final = ("call", "job", "message")
@@ -89,6 +105,7 @@ _PROJECTIONS: Final = (
     ("pending", "crdtmesh_projection_lag_events", "Events that a projection has not applied."),
     ("oldest_s", "crdtmesh_projection_lag_seconds", "Age of the oldest event that a projection has not applied."),
 )
+_PAUSES: Final = (("since_s", "crdtmesh_work_paused_since_seconds", "Unix time at which an operator paused the work."),)
 _GAPS: Final = (("pending", "crdtmesh_projection_missed_events", "Events that a projection can no longer apply."),)
 
 
@@ -96,13 +113,14 @@ def work_families(work: Work) -> Iterator[Metric]:
     """Yields the gauges. The series without an actor always exist, so that an idle mesh reports 0."""
     rows = [*map(WorkRow, _KINDS), *work.rows]
     yield from _families(_WORK, ("kind", "system", "actor", "action"), rows)
+    yield from _families(_PAUSES, ("system", "actor", "action"), [PauseRow(), *work.pauses])
     yield from _families(_CONSUMERS, ("system", "actor", "topic"), [LagRow(), *work.consumers])
     yield from _families(_PROJECTIONS, ("system", "actor", "source"), [LagRow(), *work.projections])
     yield from _families(_GAPS, ("system", "actor", "source"), [LagRow(), *work.gaps])
 
 
 def _families(
-    gauges: Sequence[tuple[str, str, str]], labels: tuple[str, ...], rows: Sequence[WorkRow] | Sequence[LagRow]
+    gauges: Sequence[tuple[str, str, str]], labels: tuple[str, ...], rows: Sequence[WorkRow | LagRow | PauseRow]
 ) -> Iterator[Metric]:
     by_labels = {tuple(map(str, row[: len(labels)])): row for row in rows}
     for field, name, documentation in gauges:

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.client.cluster import Member as Member
     from crdtmesh.sdk.client.cluster import NodeStatus as NodeStatus
     from crdtmesh.sdk.client.cluster import OpenCall as OpenCall
+    from crdtmesh.sdk.client.cluster import PauseStatus as PauseStatus
     from crdtmesh.sdk.client.cluster import PeerLag as PeerLag
     from crdtmesh.sdk.client.cluster import PeerStatus as PeerStatus
     from crdtmesh.sdk.client.cluster import RemoteStatus as RemoteStatus
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.client.jobs import JobStatus as JobStatus
     from crdtmesh.sdk.client.jobs import JobStep as JobStep
     from crdtmesh.sdk.client.kept_calls import KeptCall as KeptCall
+    from crdtmesh.sdk.client.kept_calls import PauseResult as PauseResult
     from crdtmesh.sdk.client.live_copy import LiveCopy as LiveCopy
     from crdtmesh.sdk.client.subscriptions import ChannelMessage as ChannelMessage
     from crdtmesh.sdk.client.tickets import TicketTerms as TicketTerms
@@ -159,6 +161,7 @@ _MODULES: Final = {
     "Member": "client.cluster",
     "NodeStatus": "client.cluster",
     "RemoteStatus": "client.cluster",
+    "PauseStatus": "client.cluster",
     "SourceLag": "client.cluster",
     "WorkStatus": "client.cluster",
     "OpenCall": "client.cluster",
@@ -172,6 +175,7 @@ _MODULES: Final = {
     "JobStatus": "client.jobs",
     "JobStep": "client.jobs",
     "KeptCall": "client.kept_calls",
+    "PauseResult": "client.kept_calls",
     "ChannelMessage": "client.subscriptions",
     "TicketTerms": "client.tickets",
     "LiveCopy": "client.live_copy",

@@ -132,6 +132,8 @@ class MeshApi:
             "calls": {"GET": ("crdtmesh.v1.Actors/Calls", self._calls)},
             "kept-calls": {"GET": ("crdtmesh.v1.Actors/KeptCalls", self._kept_calls)},
             "kept-calls/retry": {"POST": ("crdtmesh.v1.Actors/RetryCalls", self._retry_calls)},
+            "kept-calls/pause": {"POST": ("crdtmesh.v1.Actors/PauseCalls", functools.partial(self._pause, "Pause"))},
+            "kept-calls/resume": {"POST": ("crdtmesh.v1.Actors/ResumeCalls", functools.partial(self._pause, "Resume"))},
             "jobs/{id}": {"GET": ("crdtmesh.v1.Actors/Job", self._job)},
             "history/{system}/{key}": {"GET": ("crdtmesh.v1.Actors/History", self._history)},
             "kept-calls/{id}/retry": {"POST": ("crdtmesh.v1.Actors/RetryCalls", changed["Retry"])},
@@ -211,6 +213,11 @@ class MeshApi:
 
     async def _retry_calls(self, request: Inputs) -> Reply:
         return json_reply(await work.retry(self._source(request).unary, request.tracked(await request.body())))
+
+    async def _pause(self, verb: str, request: Inputs) -> Reply:
+        return json_reply(
+            await work.set_paused(self._source(request).unary, f"Actors.{verb}Calls", await request.body())
+        )
 
     async def _job(self, name: str, request: Inputs) -> Reply:
         return json_reply(await work.job(self._source(request).unary, name))

@@ -90,6 +90,8 @@ _RATE: Final = _object(
     failed_per_second=_NUMBER,
     ms={**_NUMBER, "description": "mean duration in milliseconds"},
 )
+_QUEUE: Final = _object(system=_TEXT, actor=_TEXT, action=_TEXT)
+_PAUSED: Final = _object(has_changed=_FLAG, unreached=_list(_TEXT), older=_list(_TEXT), warnings=_list(_TEXT))
 _JOB: Final = _object(
     id=_TEXT, phase=_TEXT, node=_TEXT, attempt=_INTEGER, traceback={**_TEXT, "description": "sent to operators only"}
 )
@@ -153,6 +155,8 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
                 "Retries up to 1,000 dead letters", _object(found=_list(_FLAG)), (), _object(ids=_list(_TEXT))
             )
         },
+        "kept-calls/pause": {"post": _operation("Pauses the queued work of an actor or action", _PAUSED, (), _QUEUE)},
+        "kept-calls/resume": {"post": _operation("Ends a pause", _PAUSED, (), _QUEUE)},
         "jobs/{id}": _get("Where a job runs or failed", _JOB),
         "history/{system}/{key}": _get(
             "Events of the actor with this name: those after the sequence number `after`, or else the latest",

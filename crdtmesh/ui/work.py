@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from crdtmesh.edge.http_api.routes import Unusable
-from crdtmesh.sdk.client.kept_calls import read_call
+from crdtmesh.sdk.client.kept_calls import PauseResult, read_call
 from crdtmesh.sdk.entries.json_values import payload_json
+from crdtmesh.sdk.transport.messages import message_of, read
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire import payloads
@@ -50,6 +51,19 @@ async def retry(unary: Unary, body: Any) -> dict[str, Any]:
         raise Unusable(400, '{"ids": ["ID", ...]} expected')
     response = await unary("Actors.RetryCalls", kept_calls_pb2.KeptCallIds(ids=ids), None)
     return {"found": list(response.found)}
+
+
+async def set_paused(unary: Unary, method: str, body: Any) -> dict[str, Any]:
+    """Pauses or resumes the work that a request names.
+
+    Raises:
+        Unusable: the body is not a selector. A misspelled `action` would otherwise select the whole actor.
+    """
+    is_selector = isinstance(body, Mapping) and body.keys() <= {"system", "actor", "action"}
+    if not is_selector or not all(isinstance(each, str) for each in body.values()):
+        raise Unusable(400, '{"system": "NAME", "actor": "NAME"} expected, and optionally "action"')
+    response = await unary(method, message_of(kept_calls_pb2.WorkSelector, **body), None)
+    return dataclasses.asdict(read(PauseResult, response))
 
 
 async def job(unary: Unary, name: str) -> dict[str, Any]:

@@ -86,7 +86,7 @@ def python_sdk() -> str:
         "Handles": _handles(handles),
         "Testing": _classes(testing.ActorTestKit, testing.SystemKit, Asked, module="crdtmesh.testing."),
         "Results and options": _classes(*(each for each in classes if each not in placed)),
-        "Errors": (_errors(errors), _VALUE_ERRORS.lstrip(), *_classes(sdk.CallError, sdk.Refused)),
+        "Errors": (_errors(errors), _VALUE_ERRORS.lstrip(), *_classes(sdk.CallError, sdk.Refused, sdk.RetryAfter)),
     }
     body = (part for title, parts in sections.items() for part in (f"## {title}\n", *parts))
     return "\n".join((_HEAD + COMMON_ARGUMENTS, *body))

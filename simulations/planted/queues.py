@@ -15,7 +15,9 @@ from simulations.world.scheduler import SECOND_NS
 
 def operator_controls_a_queue(seed: int) -> list[str]:
     """A run with the operator of `tasks.queues`, and no other clients."""
-    plan = RunPlan(seed=seed, nodes=3, faulty_ns=40 * SECOND_NS, workload=WorkloadPlan(clients=0), has_queue_control=True)
+    plan = RunPlan(
+        seed=seed, nodes=3, faulty_ns=40 * SECOND_NS, workload=WorkloadPlan(clients=0), has_queue_control=True
+    )
     return list(execute(plan).failures)
 
 

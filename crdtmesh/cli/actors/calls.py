@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from crdtmesh.cli.actors.dead_letters import Selection, selection_options
+from crdtmesh.cli.actors.dead_letters import DEAD, Selection, selection_options, selector_options
+from crdtmesh.cli.actors.queues import SelectedWork, count_unfinished, echo_others, set_paused
 from crdtmesh.cli.support.client import DefaultGroup, client_command, fail, system_name
 from crdtmesh.cli.support.tables import echo, echo_table
 from crdtmesh.identity.names import ROLES
@@ -23,24 +24,36 @@ if TYPE_CHECKING:
 IDS_PER_REQUEST: Final = 1_000
 """The most ids that a node accepts in one request. `calls` can list ten times as many."""
 
+_DRY_RUN_ROWS: Final = 20
+
 _HEAD: Final = ("ID", "KIND", "PHASE", "CALL", "AT", "AGAIN", "BY", "REASON")
 
 
 @click.group(cls=DefaultGroup, default="list", name="calls")
 def command() -> None:
-    """List, cancel, retry or drop durable calls, schedules and dead letters."""
+    """List, pause, cancel, retry or drop durable calls, schedules and dead letters."""
 
 
 @command.command(name="list")
 @click.option(
     "--limit", type=click.IntRange(1, 10_000), default=1_000, show_default=True, help=("Maximum number of rows.")
 )
+@selector_options
+@click.option("--phase", type=click.Choice(["waiting", "delayed", "running", DEAD]), help="Select only this phase.")
 @client_command
-async def list_calls(client: Client, *, output: str, limit: int) -> None:
-    """List dead letters (phase "given up"), then the calls that are due next. This is the default subcommand."""
+async def list_calls(client: Client, *, output: str, limit: int, **selected: Any) -> None:
+    """List dead letters (phase "given up"), then the calls that are due next. This is the default subcommand.
+
+    A selection has only jobs, durable calls, durable messages and dead letters.
+    """
     from crdtmesh.sdk.client.kept_calls import kept_calls_of
 
-    calls, total, _ = await kept_calls_of(client.unary, limit, None)
+    selection = Selection(**selected)
+    selection.check_empty()
+    if any(selection):
+        calls, total = await _selected_calls(client, selection, limit, output)
+    else:
+        calls, total, _ = await kept_calls_of(client.unary, limit, None)
     if output == "json":
         more = {"has_more": True} if len(calls) < total else {}
         click.echo(json.dumps({"calls": [dataclasses.asdict(call) for call in calls], **more}))
@@ -48,6 +61,14 @@ async def list_calls(client: Client, *, output: str, limit: int) -> None:
     echo_table(_HEAD, [_row(call) for call in calls])
     if len(calls) < total:
         echo(f"{len(calls)} of {total}; raise --limit to see more", err=True)
+
+
+async def _selected_calls(client: Client, selection: Selection, limit: int, output: str) -> tuple[list[KeptCall], int]:
+    """Returns the first rows of a selection, and the number of all its rows."""
+    letters = await selection.dead_letters(client, need_arguments=False) if selection.phase in (None, DEAD) else []
+    work = SelectedWork(client, selection, output)
+    unfinished = [] if selection.phase == DEAD else await work.first(limit)
+    return [*reversed(letters), *unfinished][:limit], len(letters) + work.count
 
 
 def _row(call: KeptCall) -> tuple[str, ...]:
@@ -75,14 +96,55 @@ async def retry(client: Client, *, output: str, **selected: Any) -> None:
 
 @command.command(name="drop")
 @selection_options
+@click.option(
+    "--phase",
+    type=click.Choice(["waiting", "delayed", DEAD]),
+    help="Select work that is due or awaits a retry, work that is not due yet, or dead letters (the default).",
+)
 @client_command
 async def drop(client: Client, *, output: str, **selected: Any) -> None:
     """Remove waiting calls, dead letters or schedules.
 
-    Name them by their ids. The options select only dead letters. A schedule that an actor declares ends when you
-    remove it from the actor's code.
+    Name them by their ids. A schedule that an actor declares ends when you remove it from the actor's code.
+
+    The options select dead letters or, with --phase, jobs, durable calls and durable messages. They never select
+    running work, schedules, timers or a projection's events. Selected jobs count as cancelled, which needs a majority.
     """
-    await _change(client, "dropped", client.drop_calls, Selection(**selected), output)
+    selection = Selection(**selected)
+    if selection.phase in (None, DEAD):
+        await _change(client, "dropped", client.drop_calls, selection, output)
+        return
+    selection.check()
+    work = SelectedWork(client, selection, output)
+    if selection.dry_run and output != "json":
+        echo_table(_HEAD, [_row(call) for call in await work.first(_DRY_RUN_ROWS)])
+        click.echo(f"{work.count} would be dropped; nothing was changed")
+        echo_others(work.others)
+    else:
+        await work.drop()
+
+
+@command.command(name="pause")
+@selector_options
+@client_command
+async def pause(client: Client, *, output: str, **selected: Any) -> None:
+    """Keep the jobs, durable calls and durable messages of an actor or an action from starting.
+
+    --actor is required. Running work finishes, direct calls are served, and new work is accepted. A pause needs no
+    majority, and lasts until you resume.
+    """
+    await set_paused(client, Selection(**selected), output, is_paused=True)
+
+
+@command.command(name="resume")
+@selector_options
+@client_command
+async def resume(client: Client, *, output: str, **selected: Any) -> None:
+    """End a pause.
+
+    --actor is required. Without --action, this also ends the pauses of the actor's actions.
+    """
+    await set_paused(client, Selection(**selected), output, is_paused=False)
 
 
 @command.command(name="forget")
@@ -135,13 +197,17 @@ async def _change(
     ids = tuple(dict.fromkeys(letter.id for letter in letters))
     if not selection.dry_run:  # a dead letter that has expired meanwhile is no error
         ids = tuple(itertools.compress(ids, await _in_batches(change, ids)))
+    others = await count_unfinished(client, selection, output) if done == "dropped" and not selection.phase else {}
     if output == "json":
-        click.echo(json.dumps({done: ids, "dry_run": selection.dry_run}))
-    elif selection.dry_run:
+        more = {"others": others} if others else {}
+        click.echo(json.dumps({done: ids, "dry_run": selection.dry_run, **more}))
+        return
+    if selection.dry_run:
         echo_table(_HEAD, [_row(letter) for letter in letters])
         click.echo(f"{len(ids)} would be {done}; nothing was changed")
     else:
         click.echo(f"{done} {len(ids)}")
+    echo_others(others)
 
 
 async def _in_batches(change: Callable[..., Awaitable[list[bool]]], ids: tuple[str, ...]) -> list[bool]:

@@ -14,7 +14,7 @@ from crdtmesh.cli.support.tables import echo, echo_table
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.cluster import MajorityStatus, NodeStatus, SecurityStatus, StorageStatus
+    from crdtmesh.sdk.client.cluster import MajorityStatus, NodeStatus, PauseStatus, SecurityStatus, StorageStatus
 
 
 @click.command()
@@ -105,6 +105,9 @@ def _show_work(status: NodeStatus) -> None:
             for row in status.work
         ]
         echo_table(("WORK", "KIND", "WAITING", "DELAYED", "RUNNING", "DEAD LETTERS", "LONGEST WAIT"), rows)
+    if status.pauses:
+        click.echo()
+        echo_table(("PAUSED", "ACTION", "SINCE"), [_pause_row(pause) for pause in status.pauses])
     if behind := [lag for lag in status.projection_lags if lag.pending]:
         click.echo()
         rows = [
@@ -117,6 +120,11 @@ def _show_work(status: NodeStatus) -> None:
             for lag in behind
         ]
         echo_table(("PROJECTION", "SOURCE", "EVENTS BEHIND", "OLDEST"), rows)
+
+
+def _pause_row(pause: PauseStatus) -> tuple[str, ...]:
+    since = dt.datetime.fromtimestamp(pause.since_ms // 1000, dt.UTC)
+    return f"{pause.system}/{pause.actor}", pause.action or "(all)", f"{since:%Y-%m-%d %H:%M:%S} UTC"
 
 
 def _majority(majority: MajorityStatus) -> str:

@@ -21,9 +21,9 @@ from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.grpc_api.history import history
 from crdtmesh.edge.grpc_api.host_stream import HostStream
 from crdtmesh.edge.grpc_api.jobs import job_state
-from crdtmesh.edge.grpc_api.kept_calls import KeptCallsServicer
 from crdtmesh.edge.grpc_api.projections import rebuild_projection
 from crdtmesh.edge.grpc_api.pubsub import Messages
+from crdtmesh.edge.grpc_api.queue_methods import QueuesServicer
 from crdtmesh.edge.grpc_api.releases import check_release
 from crdtmesh.edge.grpc_api.subscription import subscribe
 from crdtmesh.edge.spawn_api import SpawnApi
@@ -51,7 +51,7 @@ REVISION_METADATA: Final = "crdtmesh-revision"
 
 
 @answering
-class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
+class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
     """The `Actors` service: calls, manages and lists actors."""
 
     def __init__(

@@ -61,15 +61,19 @@ class KeptCallsServicer:
         found: Any = values.decode(reply[1])
         total, rows = found
         response = kept_calls_pb2.ListKeptCallsResponse(count=total, may_change=is_operator(current()))
-        response.calls.extend(_to_proto(ListedCall(*row), shows_arguments=response.may_change) for row in rows)
-        for call in response.calls:
-            job = self._engine.runtime.jobs.find(call.id) if call.kind == CallKind.JOB else None
-            if job is not None and job.run.is_running:
-                call.fraction, call.text = job.run.fraction, job.run.text
-            elif job is not None and job.reason and not job.is_final:  # it waits for a retry
-                call.reason = job.reason if response.may_change else _without_values(job.reason)
-                call.at_ms = max(call.at_ms, job.due_ms)
+        response.calls.extend(self._listed(ListedCall(*row), shows_arguments=response.may_change) for row in rows)
         return response
+
+    def _listed(self, row: ListedCall, *, shows_arguments: bool) -> kept_calls_pb2.KeptCall:
+        """Converts a row, and adds a job's progress or retry."""
+        call = _to_proto(row, shows_arguments=shows_arguments)
+        job = self._engine.runtime.jobs.find(call.id) if call.kind == CallKind.JOB else None
+        if job is not None and job.run.is_running:
+            call.fraction, call.text = job.run.fraction, job.run.text
+        elif job is not None and job.reason and not job.is_final:  # it waits for a retry
+            call.reason = job.reason if shows_arguments else _without_values(job.reason)
+            call.at_ms = max(call.at_ms, job.due_ms)
+        return call
 
     def _selection(self, request: kept_calls_pb2.ListKeptCallsRequest) -> Selection:
         """Returns a request's filter, with the stored names of a renamed actor and its action."""

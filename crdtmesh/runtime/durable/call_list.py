@@ -209,7 +209,7 @@ class CallList:
         calls = [self._schedules.find(key) for _, key in nsmallest(end, keys)]
         pending += [self._waiting_row(call, report) for call in calls if call is not None]
         pending.sort(key=lambda row: row.at_ms)
-        return list(_fitting([*rows, *pending[first:end]])), total
+        return list(fitting([*rows, *pending[first:end]])), total
 
     def pending(self) -> Iterator[ScheduledCall]:
         """Yields all durable calls, jobs and messages that have not ended, and a call for each client's schedule.
@@ -350,7 +350,7 @@ class CallList:
         )
 
 
-def _fitting(rows: Iterable[ListedCall]) -> Iterator[ListedCall]:
+def fitting(rows: Iterable[ListedCall]) -> Iterator[ListedCall]:
     """Yields as many rows as fit into LISTED_BYTES_MAX, with large arguments omitted."""
     left = LISTED_BYTES_MAX
     for whole in rows:

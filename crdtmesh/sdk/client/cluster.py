@@ -286,6 +286,21 @@ class SourceLag:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PauseStatus:
+    """Queued work that an operator has paused.
+
+    Attributes:
+        action: empty for all actions.
+        since_ms: when the pause began, in milliseconds since 1970.
+    """
+
+    system: str
+    actor: str
+    action: str
+    since_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RemoteStatus:
     """An actor system in another mesh.
 
@@ -329,6 +344,7 @@ class NodeStatus:
         consumer_lags, projection_lags: how far consumer groups and projections are behind.
         remotes: the actor systems in other meshes.
         hints: recommendations, which do not indicate a problem.
+        pauses: the queued work that an operator has paused.
     """
 
     name: str
@@ -355,6 +371,7 @@ class NodeStatus:
     projection_lags: tuple[SourceLag, ...] = ()
     remotes: tuple[RemoteStatus, ...] = ()
     hints: tuple[str, ...] = ()
+    pauses: tuple[PauseStatus, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,5 +1,5 @@
 # ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
-"""Methods of both clients for durable calls: listing, retrying, dropping, cancelling and scheduling."""
+"""Methods of both clients for durable calls: listing, pausing, retrying, dropping, cancelling and scheduling."""
 
 from __future__ import annotations
 
@@ -70,6 +70,23 @@ class KeptCalls(NamedTuple):
     may_change: bool
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PauseResult:
+    """The result of `pause_calls` or `resume_calls`.
+
+    Attributes:
+        has_changed: False if the work was in the requested state already.
+        unreached: the members that have not confirmed the change. They follow it when they reconnect.
+        older: the members whose version ignores pauses.
+        warnings: for example, that no host declares the actor.
+    """
+
+    has_changed: bool
+    unreached: tuple[str, ...]
+    older: tuple[str, ...]
+    warnings: tuple[str, ...]
+
+
 class KeptCallMethods(OfBoth[Mode]):
     """The methods for durable calls that both clients have."""
 
@@ -106,6 +123,37 @@ class KeptCallMethods(OfBoth[Mode]):
             CallError: one of its subclasses; `InvalidRequest` for a schedule that its actor declares.
         """
         return list((await self.unary("Actors.DropCalls", pb.KeptCallIds(ids=ids), timeout)).found)
+
+    @method
+    async def pause_calls(
+        self: Any, system: str, actor: str, action: str = "", *, timeout: float | None = None
+    ) -> PauseResult:
+        """Keeps the jobs, durable calls and durable messages of an actor from starting. Needs the role `operator`.
+
+        Running work finishes, and new work is accepted. Paused work keeps its order and its attempts. Of a schedule,
+        one occurrence waits. Direct calls, timers and projections go on.
+
+        A pause needs no majority, survives restarts, and wins over a concurrent resume. There may be 1,000 pauses.
+
+        Args:
+            system: name of the actor system.
+            actor: name of an actor, or of a template for all its instances.
+            action: name of an action; empty for all.
+            timeout: in seconds; the client's default if None.
+
+        Raises:
+            CallError: one of its subclasses. Pausing is idempotent, so a retry is safe.
+        """
+        request = message_of(pb.WorkSelector, system=system, actor=actor, action=action)
+        return read(PauseResult, await self.unary("Actors.PauseCalls", request, timeout))
+
+    @method
+    async def resume_calls(
+        self: Any, system: str, actor: str, action: str = "", *, timeout: float | None = None
+    ) -> PauseResult:
+        """Ends a pause; see `pause_calls`. Without an action, it also ends the pauses of the actor's actions."""
+        request = message_of(pb.WorkSelector, system=system, actor=actor, action=action)
+        return read(PauseResult, await self.unary("Actors.ResumeCalls", request, timeout))
 
     @method
     async def cancel_call(self: Any, system: str, call_id: str, *, timeout: float | None = None) -> bool:

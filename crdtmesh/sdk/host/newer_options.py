@@ -7,7 +7,7 @@ from typing import Any
 
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import RegistrationRefused
-from crdtmesh.sdk.transport.versions import is_node_older
+from crdtmesh.sdk.transport.versions import is_node_older, status_of
 
 
 async def require_support(channel: Any, system: System) -> None:
@@ -18,6 +18,9 @@ async def require_support(channel: Any, system: System) -> None:
     option = next(_newer_options(system), None)
     if option is not None and await is_node_older(channel):
         raise RegistrationRefused(f"the actors of {system.name!r}: {option} needs version 0.3.0 on all nodes")
+    has_rate = any(action.rate for actor in system.actors.values() for action in actor.actions.values())
+    if has_rate and not (await status_of(channel)).knows_rates:
+        raise RegistrationRefused(f"the actors of {system.name!r}: rate= needs version 0.5.0 on all nodes")
 
 
 def _newer_options(system: System) -> Iterator[str]:

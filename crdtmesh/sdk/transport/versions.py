@@ -18,6 +18,14 @@ def is_older(status: cluster_pb2.StatusResponse) -> bool:
 
 async def is_node_older(channel: Any) -> bool:
     """Asks a node whether it is older than 0.3.0. Raises `grpc.RpcError` if it does not answer."""
+    return is_older(await status_of(channel))
+
+
+async def status_of(channel: Any) -> cluster_pb2.StatusResponse:
+    """Asks a node for its status. Raises `grpc.RpcError` if it does not answer."""
     request_status = cluster_pb2_grpc.ClusterStub(channel).Status
     with kept_cancellation():
-        return is_older(await request_status(cluster_pb2.StatusRequest(), timeout=grpc_timeout(channel, _TIMEOUT_S)))
+        status: cluster_pb2.StatusResponse = await request_status(
+            cluster_pb2.StatusRequest(), timeout=grpc_timeout(channel, _TIMEOUT_S)
+        )
+    return status

@@ -161,8 +161,8 @@ class _Actors(ActorsServicer):
 
 class _Cluster:
     async def Status(self, request: cluster_pb2.StatusRequest, context: Context) -> cluster_pb2.StatusResponse:  # noqa: N802
-        """Reports only the version, which clients check before they use a newer option."""
-        return cluster_pb2.StatusResponse(version=__version__)
+        """Reports only what clients check before they use a newer option."""
+        return cluster_pb2.StatusResponse(version=__version__, knows_rates=True)
 
 
 class _Hosts:

@@ -197,7 +197,7 @@ function Work({ node }) {
     key: call.id, name: titleOf(call), isChosen: call.id === chosen?.id, isBad: isDead(call), choose: () => select("calls", { ...filters, id: call.id }), value: () => brief(call),
   }));
   return html`<div class="work">
-    <${Counts} status=${store.nodes[node]?.status} filter=${filter} />
+    <${Counts} status=${store.nodes[node]?.status} node=${node} mayChange=${response?.may_change} filter=${filter} />
     <div class="state">
       <section class="card keys" aria-label="Calls">
         <${Filters} filters=${filters} filter=${filter} />

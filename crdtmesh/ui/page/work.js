@@ -1,6 +1,7 @@
 // Counts of durable work, from a node's status: totals, one row for each action, and the lag of consumer groups and projections.
 
 import { html } from "./vendor/preact.js";
+import { isPaused, Pauses, usePausing } from "./pauses.js";
 import { counted } from "./value.js";
 
 const SUMS = ["waiting", "delayed", "running", "dead"];
@@ -26,18 +27,23 @@ function Totals({ work, filter }) {
     <p class="card"><b>${oldest ? age(oldest) : "–"}</b> <span>longest wait</span></p></div>`;
 }
 
-function Actions({ work, filter }) {
+function Actions({ work, pauses, change, filter }) {
   const cell = (row, field) => {
     if (!row[field]) return "–";
     const choose = () => filter({ phase: PHASES[field], kind: row.kind, actor: row.actor && nameOf(row), action: row.action });
     const label = `${counted(row[field])} ${TITLES[field]} of ${nameOf(row)} ${row.action}`;
     return html`<button class=${field === "dead" ? "link bad" : "link"} aria-label=${label} onClick=${choose}>${counted(row[field])}</button>`;
   };
+  const control = (row) => {
+    if (isPaused(pauses, row)) return "paused";
+    return row.actor && html`<button aria-label=${`Pause ${nameOf(row)} ${row.action}`} onClick=${() => change("pause", row)}>Pause</button>`;
+  };
   return html`<section class="card counts" aria-label="Work by action" tabindex="0"><table class="rates">
-    <thead><tr><th>action</th><th>kind</th>${SUMS.map((field) => html`<th>${TITLES[field]}</th>`)}<th>longest wait</th></tr></thead>
+    <thead><tr><th>action</th><th>kind</th>${SUMS.map((field) => html`<th>${TITLES[field]}</th>`)}<th>longest wait</th>${change && html`<th>queue</th>`}</tr></thead>
     <tbody>${work.map((row) => html`<tr key=${[row.kind, nameOf(row), row.action].join("\n")}><th scope="row">${nameOf(row)} ${row.action}</th><td data-label="kind">${row.kind}</td>
       ${SUMS.map((field) => html`<td data-label=${TITLES[field]} class=${row[field] ? "" : "blank"}>${cell(row, field)}</td>`)}
-      <td data-label="longest wait" class=${row.waiting ? "" : "blank"}>${row.waiting ? age(row.oldest_s) : "–"}</td></tr>`)}</tbody></table></section>`;
+      <td data-label="longest wait" class=${row.waiting ? "" : "blank"}>${row.waiting ? age(row.oldest_s) : "–"}</td>
+      ${change && html`<td data-label="queue">${control(row)}</td>`}</tr>`)}</tbody></table></section>`;
 }
 
 function Lags({ lags, heads }) {
@@ -50,10 +56,14 @@ function Lags({ lags, heads }) {
 }
 
 /** `filter` takes the filters of the list that show what was clicked. */
-export function Counts({ status, filter }) {
-  const { work = [], consumer_lags: consumers = [], projection_lags: projections = [] } = status ?? {};
+export function Counts({ status, node, mayChange, filter }) {
+  const [setPaused, problems] = usePausing(node);
+  const change = mayChange && setPaused;
+  const { work = [], pauses = [], consumer_lags: consumers = [], projection_lags: projections = [] } = status ?? {};
   return html`<${Totals} work=${work} filter=${filter} />
-    ${work.length > 0 && html`<${Actions} work=${work} filter=${filter} />`}
+    ${problems && html`<p class="bad small" role="alert">${problems}</p>`}
+    <${Pauses} pauses=${pauses} change=${change} />
+    ${work.length > 0 && html`<${Actions} work=${work} pauses=${pauses} change=${change} filter=${filter} />`}
     <${Lags} lags=${consumers} heads=${["consumer group", "topic", "unacknowledged"]} />
     <${Lags} lags=${projections} heads=${["projection", "source", "events behind"]} />`;
 }

@@ -98,7 +98,7 @@ class Pacing:
         demand = self._demands.setdefault(limit, _Demand())
         now_ns = self._kernel.now_ns
         # Missed times expire, or the end of a pause or a stall would cause a burst.
-        while demand.starts and demand.starts[0] + max(JITTER_NS, limit.interval_ns // 2) < now_ns:
+        while demand.starts and demand.starts[0] + max(JITTER_NS, limit.interval_ns // 100) < now_ns:
             demand.starts.popleft()
         if not (demand.starts or demand.is_asking):
             self._ask(limit, demand, max(1, min(ready_count, BATCH_NS // limit.interval_ns)))

@@ -4680,7 +4680,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05phase\x18\x03 \x01(\tR\x05phase\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x16\n" +
 	"\x06caller\x18\x05 \x01(\tR\x06caller\x12\x17\n" +
-	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\x99\x0e\n" +
+	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\xa2\x10\n" +
 	"\x06Actors\x12C\n" +
 	"\bRegister\x12\x1a.spawn.RegistrationRequest\x1a\x1b.spawn.RegistrationResponse\x122\n" +
 	"\x05Spawn\x12\x13.spawn.SpawnRequest\x1a\x14.spawn.SpawnResponse\x12>\n" +
@@ -4703,7 +4703,12 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\tKeptCalls\x12!.crdtmesh.v1.ListKeptCallsRequest\x1a\".crdtmesh.v1.ListKeptCallsResponse\x12E\n" +
 	"\n" +
 	"RetryCalls\x12\x18.crdtmesh.v1.KeptCallIds\x1a\x1d.crdtmesh.v1.KeptCallsChanged\x12D\n" +
-	"\tDropCalls\x12\x18.crdtmesh.v1.KeptCallIds\x1a\x1d.crdtmesh.v1.KeptCallsChanged\x12M\n" +
+	"\tDropCalls\x12\x18.crdtmesh.v1.KeptCallIds\x1a\x1d.crdtmesh.v1.KeptCallsChanged\x12C\n" +
+	"\n" +
+	"PauseCalls\x12\x19.crdtmesh.v1.WorkSelector\x1a\x1a.crdtmesh.v1.PauseResponse\x12D\n" +
+	"\vResumeCalls\x12\x19.crdtmesh.v1.WorkSelector\x1a\x1a.crdtmesh.v1.PauseResponse\x12=\n" +
+	"\bFindWork\x12\x18.crdtmesh.v1.WorkRequest\x1a\x15.crdtmesh.v1.WorkPage0\x01\x12=\n" +
+	"\bDropWork\x12\x18.crdtmesh.v1.WorkRequest\x1a\x15.crdtmesh.v1.WorkPage0\x01\x12M\n" +
 	"\n" +
 	"ForgetSite\x12\x1e.crdtmesh.v1.ForgetSiteRequest\x1a\x1f.crdtmesh.v1.ForgetSiteResponse\x12M\n" +
 	"\n" +
@@ -4804,16 +4809,20 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*InvocationRequest)(nil),          // 74: spawn.InvocationRequest
 	(*ListKeptCallsRequest)(nil),       // 75: crdtmesh.v1.ListKeptCallsRequest
 	(*KeptCallIds)(nil),                // 76: crdtmesh.v1.KeptCallIds
-	(*ForgetSiteRequest)(nil),          // 77: crdtmesh.v1.ForgetSiteRequest
-	(*CancelCallRequest)(nil),          // 78: crdtmesh.v1.CancelCallRequest
-	(*ScheduleRequest)(nil),            // 79: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 80: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 81: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 82: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 83: crdtmesh.v1.KeptCallsChanged
-	(*ForgetSiteResponse)(nil),         // 84: crdtmesh.v1.ForgetSiteResponse
-	(*CancelCallResponse)(nil),         // 85: crdtmesh.v1.CancelCallResponse
-	(*ScheduleResponse)(nil),           // 86: crdtmesh.v1.ScheduleResponse
+	(*WorkSelector)(nil),               // 77: crdtmesh.v1.WorkSelector
+	(*WorkRequest)(nil),                // 78: crdtmesh.v1.WorkRequest
+	(*ForgetSiteRequest)(nil),          // 79: crdtmesh.v1.ForgetSiteRequest
+	(*CancelCallRequest)(nil),          // 80: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 81: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 82: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 83: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 84: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 85: crdtmesh.v1.KeptCallsChanged
+	(*PauseResponse)(nil),              // 86: crdtmesh.v1.PauseResponse
+	(*WorkPage)(nil),                   // 87: crdtmesh.v1.WorkPage
+	(*ForgetSiteResponse)(nil),         // 88: crdtmesh.v1.ForgetSiteResponse
+	(*CancelCallResponse)(nil),         // 89: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 90: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
 	63,  // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
@@ -4913,39 +4922,47 @@ var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
 	75,  // 94: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
 	76,  // 95: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
 	76,  // 96: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	77,  // 97: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
-	78,  // 98: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	79,  // 99: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	66,  // 100: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
-	7,   // 101: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	70,  // 102: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	80,  // 103: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	81,  // 104: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	24,  // 105: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	26,  // 106: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	28,  // 107: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	42,  // 108: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	45,  // 109: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	47,  // 110: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	49,  // 111: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	81,  // 112: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	5,   // 113: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	3,   // 114: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
-	30,  // 115: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	39,  // 116: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	37,  // 117: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	35,  // 118: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	53,  // 119: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	82,  // 120: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	83,  // 121: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	83,  // 122: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	84,  // 123: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
-	85,  // 124: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	86,  // 125: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	50,  // 126: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
-	13,  // 127: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	102, // [102:128] is the sub-list for method output_type
-	76,  // [76:102] is the sub-list for method input_type
+	77,  // 97: crdtmesh.v1.Actors.PauseCalls:input_type -> crdtmesh.v1.WorkSelector
+	77,  // 98: crdtmesh.v1.Actors.ResumeCalls:input_type -> crdtmesh.v1.WorkSelector
+	78,  // 99: crdtmesh.v1.Actors.FindWork:input_type -> crdtmesh.v1.WorkRequest
+	78,  // 100: crdtmesh.v1.Actors.DropWork:input_type -> crdtmesh.v1.WorkRequest
+	79,  // 101: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
+	80,  // 102: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	81,  // 103: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	66,  // 104: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	7,   // 105: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	70,  // 106: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	82,  // 107: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	83,  // 108: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	24,  // 109: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	26,  // 110: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	28,  // 111: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	42,  // 112: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	45,  // 113: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	47,  // 114: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	49,  // 115: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	83,  // 116: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	5,   // 117: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	3,   // 118: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
+	30,  // 119: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	39,  // 120: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	37,  // 121: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	35,  // 122: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	53,  // 123: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	84,  // 124: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	85,  // 125: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	85,  // 126: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	86,  // 127: crdtmesh.v1.Actors.PauseCalls:output_type -> crdtmesh.v1.PauseResponse
+	86,  // 128: crdtmesh.v1.Actors.ResumeCalls:output_type -> crdtmesh.v1.PauseResponse
+	87,  // 129: crdtmesh.v1.Actors.FindWork:output_type -> crdtmesh.v1.WorkPage
+	87,  // 130: crdtmesh.v1.Actors.DropWork:output_type -> crdtmesh.v1.WorkPage
+	88,  // 131: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
+	89,  // 132: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	90,  // 133: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	50,  // 134: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	13,  // 135: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	106, // [106:136] is the sub-list for method output_type
+	76,  // [76:106] is the sub-list for method input_type
 	76,  // [76:76] is the sub-list for extension type_name
 	76,  // [76:76] is the sub-list for extension extendee
 	0,   // [0:76] is the sub-list for field type_name

@@ -339,7 +339,10 @@ type StatusResponse struct {
 	ProjectionLags []*SourceLag    `protobuf:"bytes,32,rep,name=projection_lags,json=projectionLags,proto3" json:"projection_lags,omitempty"`
 	Remotes        []*RemoteStatus `protobuf:"bytes,40,rep,name=remotes,proto3" json:"remotes,omitempty"`
 	// Recommendations. Unlike warnings, they do not indicate a problem.
-	Hints         []string `protobuf:"bytes,41,rep,name=hints,proto3" json:"hints,omitempty"`
+	Hints  []string       `protobuf:"bytes,41,rep,name=hints,proto3" json:"hints,omitempty"`
+	Pauses []*PauseStatus `protobuf:"bytes,50,rep,name=pauses,proto3" json:"pauses,omitempty"`
+	// The node applies the tag `crdtmesh.rates`. A host that declares a rate must not register without it.
+	KnowsRates    bool `protobuf:"varint,51,opt,name=knows_rates,json=knowsRates,proto3" json:"knows_rates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -542,6 +545,91 @@ func (x *StatusResponse) GetHints() []string {
 	return nil
 }
 
+func (x *StatusResponse) GetPauses() []*PauseStatus {
+	if x != nil {
+		return x.Pauses
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetKnowsRates() bool {
+	if x != nil {
+		return x.KnowsRates
+	}
+	return false
+}
+
+// Queued work that an operator has paused.
+type PauseStatus struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	Actor  string                 `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
+	// Empty for all actions.
+	Action string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	// When the pause began, in milliseconds since 1970.
+	SinceMs       int64 `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PauseStatus) Reset() {
+	*x = PauseStatus{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PauseStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PauseStatus) ProtoMessage() {}
+
+func (x *PauseStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PauseStatus.ProtoReflect.Descriptor instead.
+func (*PauseStatus) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PauseStatus) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *PauseStatus) GetActor() string {
+	if x != nil {
+		return x.Actor
+	}
+	return ""
+}
+
+func (x *PauseStatus) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *PauseStatus) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
 // An actor system in another mesh, which the setting `remote` of this node or of a peer names.
 type RemoteStatus struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -562,7 +650,7 @@ type RemoteStatus struct {
 
 func (x *RemoteStatus) Reset() {
 	*x = RemoteStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -574,7 +662,7 @@ func (x *RemoteStatus) String() string {
 func (*RemoteStatus) ProtoMessage() {}
 
 func (x *RemoteStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -587,7 +675,7 @@ func (x *RemoteStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteStatus.ProtoReflect.Descriptor instead.
 func (*RemoteStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RemoteStatus) GetSystem() string {
@@ -651,7 +739,7 @@ type StorageStatus struct {
 
 func (x *StorageStatus) Reset() {
 	*x = StorageStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -663,7 +751,7 @@ func (x *StorageStatus) String() string {
 func (*StorageStatus) ProtoMessage() {}
 
 func (x *StorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -676,7 +764,7 @@ func (x *StorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageStatus.ProtoReflect.Descriptor instead.
 func (*StorageStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StorageStatus) GetStore() string {
@@ -729,7 +817,7 @@ type UnheldStore struct {
 
 func (x *UnheldStore) Reset() {
 	*x = UnheldStore{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -741,7 +829,7 @@ func (x *UnheldStore) String() string {
 func (*UnheldStore) ProtoMessage() {}
 
 func (x *UnheldStore) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -754,7 +842,7 @@ func (x *UnheldStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnheldStore.ProtoReflect.Descriptor instead.
 func (*UnheldStore) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *UnheldStore) GetNode() string {
@@ -798,7 +886,7 @@ type PeerLag struct {
 
 func (x *PeerLag) Reset() {
 	*x = PeerLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -810,7 +898,7 @@ func (x *PeerLag) String() string {
 func (*PeerLag) ProtoMessage() {}
 
 func (x *PeerLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -823,7 +911,7 @@ func (x *PeerLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLag.ProtoReflect.Descriptor instead.
 func (*PeerLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PeerLag) GetName() string {
@@ -870,7 +958,7 @@ type MajorityStatus struct {
 
 func (x *MajorityStatus) Reset() {
 	*x = MajorityStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +970,7 @@ func (x *MajorityStatus) String() string {
 func (*MajorityStatus) ProtoMessage() {}
 
 func (x *MajorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +983,7 @@ func (x *MajorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MajorityStatus.ProtoReflect.Descriptor instead.
 func (*MajorityStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MajorityStatus) GetList() string {
@@ -969,7 +1057,7 @@ type SecurityStatus struct {
 
 func (x *SecurityStatus) Reset() {
 	*x = SecurityStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -981,7 +1069,7 @@ func (x *SecurityStatus) String() string {
 func (*SecurityStatus) ProtoMessage() {}
 
 func (x *SecurityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -994,7 +1082,7 @@ func (x *SecurityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityStatus.ProtoReflect.Descriptor instead.
 func (*SecurityStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SecurityStatus) GetLinksEncrypted() bool {
@@ -1038,7 +1126,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1138,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1151,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -1110,7 +1198,7 @@ type SystemStatus struct {
 
 func (x *SystemStatus) Reset() {
 	*x = SystemStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1210,7 @@ func (x *SystemStatus) String() string {
 func (*SystemStatus) ProtoMessage() {}
 
 func (x *SystemStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1223,7 @@ func (x *SystemStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SystemStatus.ProtoReflect.Descriptor instead.
 func (*SystemStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SystemStatus) GetSystem() string {
@@ -1184,7 +1272,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1196,7 +1284,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1209,7 +1297,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -1236,7 +1324,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1336,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1349,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveMemberResponse) GetSystems() []string {
@@ -1283,7 +1371,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1383,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1396,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReclaimRequest) GetDryRun() bool {
@@ -1341,7 +1429,7 @@ type ReclaimResponse struct {
 
 func (x *ReclaimResponse) Reset() {
 	*x = ReclaimResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1441,7 @@ func (x *ReclaimResponse) String() string {
 func (*ReclaimResponse) ProtoMessage() {}
 
 func (x *ReclaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1454,7 @@ func (x *ReclaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimResponse.ProtoReflect.Descriptor instead.
 func (*ReclaimResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReclaimResponse) GetCounters() []*StrandedCounter {
@@ -1410,7 +1498,7 @@ type StrandedCounter struct {
 
 func (x *StrandedCounter) Reset() {
 	*x = StrandedCounter{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1510,7 @@ func (x *StrandedCounter) String() string {
 func (*StrandedCounter) ProtoMessage() {}
 
 func (x *StrandedCounter) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +1523,7 @@ func (x *StrandedCounter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StrandedCounter.ProtoReflect.Descriptor instead.
 func (*StrandedCounter) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StrandedCounter) GetSystem() string {
@@ -1478,7 +1566,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1578,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1591,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RevokeRequest) GetRecords() string {
@@ -1538,7 +1626,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +1638,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,7 +1651,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RevokeResponse) GetRecords() string {
@@ -1609,7 +1697,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1621,7 +1709,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1634,7 +1722,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 type LeaveResponse struct {
@@ -1645,7 +1733,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +1745,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +1758,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 type ExplainRequest struct {
@@ -1685,7 +1773,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1785,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1798,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ExplainRequest) GetKey() *StateKey {
@@ -1752,7 +1840,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1764,7 +1852,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1777,7 +1865,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ExplainResponse) GetKey() *StateKey {
@@ -1874,7 +1962,7 @@ type EntryWriter struct {
 
 func (x *EntryWriter) Reset() {
 	*x = EntryWriter{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +1974,7 @@ func (x *EntryWriter) String() string {
 func (*EntryWriter) ProtoMessage() {}
 
 func (x *EntryWriter) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +1987,7 @@ func (x *EntryWriter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryWriter.ProtoReflect.Descriptor instead.
 func (*EntryWriter) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EntryWriter) GetReplicaId() string {
@@ -1968,7 +2056,7 @@ type DotInterval struct {
 
 func (x *DotInterval) Reset() {
 	*x = DotInterval{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2068,7 @@ func (x *DotInterval) String() string {
 func (*DotInterval) ProtoMessage() {}
 
 func (x *DotInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2081,7 @@ func (x *DotInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DotInterval.ProtoReflect.Descriptor instead.
 func (*DotInterval) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DotInterval) GetFirst() uint64 {
@@ -2022,7 +2110,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2034,7 +2122,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2047,7 +2135,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ChangesRequest) GetKey() *StateKey {
@@ -2077,7 +2165,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2177,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2190,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ChangesResponse) GetKey() *StateKey {
@@ -2148,7 +2236,7 @@ type EntryChange struct {
 
 func (x *EntryChange) Reset() {
 	*x = EntryChange{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +2248,7 @@ func (x *EntryChange) String() string {
 func (*EntryChange) ProtoMessage() {}
 
 func (x *EntryChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +2261,7 @@ func (x *EntryChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryChange.ProtoReflect.Descriptor instead.
 func (*EntryChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EntryChange) GetAtMs() int64 {
@@ -2235,7 +2323,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2335,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2348,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Revision) GetNumber() uint64 {
@@ -2301,7 +2389,7 @@ type WorkStatus struct {
 
 func (x *WorkStatus) Reset() {
 	*x = WorkStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2401,7 @@ func (x *WorkStatus) String() string {
 func (*WorkStatus) ProtoMessage() {}
 
 func (x *WorkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2414,7 @@ func (x *WorkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkStatus.ProtoReflect.Descriptor instead.
 func (*WorkStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WorkStatus) GetKind() string {
@@ -2411,7 +2499,7 @@ type SourceLag struct {
 
 func (x *SourceLag) Reset() {
 	*x = SourceLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2511,7 @@ func (x *SourceLag) String() string {
 func (*SourceLag) ProtoMessage() {}
 
 func (x *SourceLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2524,7 @@ func (x *SourceLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceLag.ProtoReflect.Descriptor instead.
 func (*SourceLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SourceLag) GetSystem() string {
@@ -2510,7 +2598,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
 	"\rStatusRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x01(\bR\adigests\"\xf9\a\n" +
+	"\adigests\x18\x01 \x01(\bR\adigests\"\xcc\b\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
@@ -2536,10 +2624,18 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\rconsumer_lags\x18\x1f \x03(\v2\x16.crdtmesh.v1.SourceLagR\fconsumerLags\x12?\n" +
 	"\x0fprojection_lags\x18  \x03(\v2\x16.crdtmesh.v1.SourceLagR\x0eprojectionLags\x123\n" +
 	"\aremotes\x18( \x03(\v2\x19.crdtmesh.v1.RemoteStatusR\aremotes\x12\x14\n" +
-	"\x05hints\x18) \x03(\tR\x05hints\x1a;\n" +
+	"\x05hints\x18) \x03(\tR\x05hints\x120\n" +
+	"\x06pauses\x182 \x03(\v2\x18.crdtmesh.v1.PauseStatusR\x06pauses\x12\x1f\n" +
+	"\vknows_rates\x183 \x01(\bR\n" +
+	"knowsRates\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa9\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"n\n" +
+	"\vPauseStatus\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
+	"\x05actor\x18\x02 \x01(\tR\x05actor\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\x12\x19\n" +
+	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\"\xa9\x01\n" +
 	"\fRemoteStatus\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x14\n" +
@@ -2708,97 +2804,99 @@ func file_crdtmesh_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_cluster_proto_rawDescData
 }
 
-var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*MembersRequest)(nil),       // 0: crdtmesh.v1.MembersRequest
 	(*MembersResponse)(nil),      // 1: crdtmesh.v1.MembersResponse
 	(*Member)(nil),               // 2: crdtmesh.v1.Member
 	(*StatusRequest)(nil),        // 3: crdtmesh.v1.StatusRequest
 	(*StatusResponse)(nil),       // 4: crdtmesh.v1.StatusResponse
-	(*RemoteStatus)(nil),         // 5: crdtmesh.v1.RemoteStatus
-	(*StorageStatus)(nil),        // 6: crdtmesh.v1.StorageStatus
-	(*UnheldStore)(nil),          // 7: crdtmesh.v1.UnheldStore
-	(*PeerLag)(nil),              // 8: crdtmesh.v1.PeerLag
-	(*MajorityStatus)(nil),       // 9: crdtmesh.v1.MajorityStatus
-	(*SecurityStatus)(nil),       // 10: crdtmesh.v1.SecurityStatus
-	(*PeerStatus)(nil),           // 11: crdtmesh.v1.PeerStatus
-	(*SystemStatus)(nil),         // 12: crdtmesh.v1.SystemStatus
-	(*RemoveMemberRequest)(nil),  // 13: crdtmesh.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil), // 14: crdtmesh.v1.RemoveMemberResponse
-	(*ReclaimRequest)(nil),       // 15: crdtmesh.v1.ReclaimRequest
-	(*ReclaimResponse)(nil),      // 16: crdtmesh.v1.ReclaimResponse
-	(*StrandedCounter)(nil),      // 17: crdtmesh.v1.StrandedCounter
-	(*RevokeRequest)(nil),        // 18: crdtmesh.v1.RevokeRequest
-	(*RevokeResponse)(nil),       // 19: crdtmesh.v1.RevokeResponse
-	(*LeaveRequest)(nil),         // 20: crdtmesh.v1.LeaveRequest
-	(*LeaveResponse)(nil),        // 21: crdtmesh.v1.LeaveResponse
-	(*ExplainRequest)(nil),       // 22: crdtmesh.v1.ExplainRequest
-	(*ExplainResponse)(nil),      // 23: crdtmesh.v1.ExplainResponse
-	(*EntryWriter)(nil),          // 24: crdtmesh.v1.EntryWriter
-	(*DotInterval)(nil),          // 25: crdtmesh.v1.DotInterval
-	(*ChangesRequest)(nil),       // 26: crdtmesh.v1.ChangesRequest
-	(*ChangesResponse)(nil),      // 27: crdtmesh.v1.ChangesResponse
-	(*EntryChange)(nil),          // 28: crdtmesh.v1.EntryChange
-	(*Revision)(nil),             // 29: crdtmesh.v1.Revision
-	(*WorkStatus)(nil),           // 30: crdtmesh.v1.WorkStatus
-	(*SourceLag)(nil),            // 31: crdtmesh.v1.SourceLag
-	nil,                          // 32: crdtmesh.v1.Member.TagsEntry
-	nil,                          // 33: crdtmesh.v1.StatusResponse.CountersEntry
-	(*StateKey)(nil),             // 34: crdtmesh.v1.StateKey
-	(*Value)(nil),                // 35: crdtmesh.v1.Value
+	(*PauseStatus)(nil),          // 5: crdtmesh.v1.PauseStatus
+	(*RemoteStatus)(nil),         // 6: crdtmesh.v1.RemoteStatus
+	(*StorageStatus)(nil),        // 7: crdtmesh.v1.StorageStatus
+	(*UnheldStore)(nil),          // 8: crdtmesh.v1.UnheldStore
+	(*PeerLag)(nil),              // 9: crdtmesh.v1.PeerLag
+	(*MajorityStatus)(nil),       // 10: crdtmesh.v1.MajorityStatus
+	(*SecurityStatus)(nil),       // 11: crdtmesh.v1.SecurityStatus
+	(*PeerStatus)(nil),           // 12: crdtmesh.v1.PeerStatus
+	(*SystemStatus)(nil),         // 13: crdtmesh.v1.SystemStatus
+	(*RemoveMemberRequest)(nil),  // 14: crdtmesh.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil), // 15: crdtmesh.v1.RemoveMemberResponse
+	(*ReclaimRequest)(nil),       // 16: crdtmesh.v1.ReclaimRequest
+	(*ReclaimResponse)(nil),      // 17: crdtmesh.v1.ReclaimResponse
+	(*StrandedCounter)(nil),      // 18: crdtmesh.v1.StrandedCounter
+	(*RevokeRequest)(nil),        // 19: crdtmesh.v1.RevokeRequest
+	(*RevokeResponse)(nil),       // 20: crdtmesh.v1.RevokeResponse
+	(*LeaveRequest)(nil),         // 21: crdtmesh.v1.LeaveRequest
+	(*LeaveResponse)(nil),        // 22: crdtmesh.v1.LeaveResponse
+	(*ExplainRequest)(nil),       // 23: crdtmesh.v1.ExplainRequest
+	(*ExplainResponse)(nil),      // 24: crdtmesh.v1.ExplainResponse
+	(*EntryWriter)(nil),          // 25: crdtmesh.v1.EntryWriter
+	(*DotInterval)(nil),          // 26: crdtmesh.v1.DotInterval
+	(*ChangesRequest)(nil),       // 27: crdtmesh.v1.ChangesRequest
+	(*ChangesResponse)(nil),      // 28: crdtmesh.v1.ChangesResponse
+	(*EntryChange)(nil),          // 29: crdtmesh.v1.EntryChange
+	(*Revision)(nil),             // 30: crdtmesh.v1.Revision
+	(*WorkStatus)(nil),           // 31: crdtmesh.v1.WorkStatus
+	(*SourceLag)(nil),            // 32: crdtmesh.v1.SourceLag
+	nil,                          // 33: crdtmesh.v1.Member.TagsEntry
+	nil,                          // 34: crdtmesh.v1.StatusResponse.CountersEntry
+	(*StateKey)(nil),             // 35: crdtmesh.v1.StateKey
+	(*Value)(nil),                // 36: crdtmesh.v1.Value
 }
 var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.MembersResponse.members:type_name -> crdtmesh.v1.Member
-	32, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
-	11, // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
-	12, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
-	33, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
-	10, // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
-	8,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
-	9,  // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
-	6,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
-	30, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
-	31, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
-	31, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
-	5,  // 12: crdtmesh.v1.StatusResponse.remotes:type_name -> crdtmesh.v1.RemoteStatus
-	7,  // 13: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
-	17, // 14: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
-	34, // 15: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
-	34, // 16: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
-	35, // 17: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
-	24, // 18: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
-	23, // 19: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
-	25, // 20: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
-	25, // 21: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
-	25, // 22: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
-	34, // 23: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
-	34, // 24: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
-	28, // 25: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
-	29, // 26: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
-	35, // 27: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
-	35, // 28: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
-	35, // 29: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
-	0,  // 30: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
-	3,  // 31: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
-	13, // 32: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
-	18, // 33: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
-	15, // 34: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
-	22, // 35: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
-	26, // 36: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
-	20, // 37: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
-	1,  // 38: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
-	4,  // 39: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
-	14, // 40: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
-	19, // 41: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
-	16, // 42: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
-	23, // 43: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
-	27, // 44: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
-	21, // 45: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
-	38, // [38:46] is the sub-list for method output_type
-	30, // [30:38] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	33, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
+	12, // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
+	13, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
+	34, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
+	11, // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
+	9,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
+	10, // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
+	7,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
+	31, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
+	32, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
+	32, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
+	6,  // 12: crdtmesh.v1.StatusResponse.remotes:type_name -> crdtmesh.v1.RemoteStatus
+	5,  // 13: crdtmesh.v1.StatusResponse.pauses:type_name -> crdtmesh.v1.PauseStatus
+	8,  // 14: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
+	18, // 15: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
+	35, // 16: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
+	35, // 17: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
+	36, // 18: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
+	25, // 19: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
+	24, // 20: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
+	26, // 21: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
+	26, // 22: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
+	26, // 23: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
+	35, // 24: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
+	35, // 25: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
+	29, // 26: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
+	30, // 27: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
+	36, // 28: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
+	36, // 29: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
+	36, // 30: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
+	0,  // 31: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
+	3,  // 32: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
+	14, // 33: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
+	19, // 34: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
+	16, // 35: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
+	23, // 36: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
+	27, // 37: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
+	21, // 38: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
+	1,  // 39: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
+	4,  // 40: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
+	15, // 41: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
+	20, // 42: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
+	17, // 43: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
+	24, // 44: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
+	28, // 45: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
+	22, // 46: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
+	39, // [39:47] is the sub-list for method output_type
+	31, // [31:39] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_cluster_proto_init() }
@@ -2814,7 +2912,7 @@ func file_crdtmesh_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_cluster_proto_rawDesc), len(file_crdtmesh_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -413,6 +413,265 @@ func (x *KeptCallsChanged) GetFound() []bool {
 	return nil
 }
 
+// An empty field matches everything. A pause needs a system and an actor.
+type WorkSelector struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	// An actor, or a template with all its instances.
+	Actor         string `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
+	Action        string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkSelector) Reset() {
+	*x = WorkSelector{}
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkSelector) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkSelector) ProtoMessage() {}
+
+func (x *WorkSelector) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkSelector.ProtoReflect.Descriptor instead.
+func (*WorkSelector) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *WorkSelector) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *WorkSelector) GetActor() string {
+	if x != nil {
+		return x.Actor
+	}
+	return ""
+}
+
+func (x *WorkSelector) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+type PauseResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the work was in the requested state already.
+	HasChanged bool `protobuf:"varint,1,opt,name=has_changed,json=hasChanged,proto3" json:"has_changed,omitempty"`
+	// The members that have not confirmed the change. They follow it when they reconnect.
+	Unreached []string `protobuf:"bytes,2,rep,name=unreached,proto3" json:"unreached,omitempty"`
+	// The members whose version ignores pauses.
+	Older []string `protobuf:"bytes,3,rep,name=older,proto3" json:"older,omitempty"`
+	// Warnings to show to the user, such as that no host declares the actor.
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PauseResponse) Reset() {
+	*x = PauseResponse{}
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PauseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PauseResponse) ProtoMessage() {}
+
+func (x *PauseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
+func (*PauseResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PauseResponse) GetHasChanged() bool {
+	if x != nil {
+		return x.HasChanged
+	}
+	return false
+}
+
+func (x *PauseResponse) GetUnreached() []string {
+	if x != nil {
+		return x.Unreached
+	}
+	return nil
+}
+
+func (x *PauseResponse) GetOlder() []string {
+	if x != nil {
+		return x.Older
+	}
+	return nil
+}
+
+func (x *PauseResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+type WorkRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Selector *WorkSelector          `protobuf:"bytes,1,opt,name=selector,proto3" json:"selector,omitempty"`
+	// "waiting" (due, or awaiting a retry) or "delayed". `FindWork` also takes "running", and "" for all three.
+	Phase string `protobuf:"bytes,2,opt,name=phase,proto3" json:"phase,omitempty"`
+	// Allows `DropWork` with an empty selector.
+	All           bool `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkRequest) Reset() {
+	*x = WorkRequest{}
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkRequest) ProtoMessage() {}
+
+func (x *WorkRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkRequest.ProtoReflect.Descriptor instead.
+func (*WorkRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *WorkRequest) GetSelector() *WorkSelector {
+	if x != nil {
+		return x.Selector
+	}
+	return nil
+}
+
+func (x *WorkRequest) GetPhase() string {
+	if x != nil {
+		return x.Phase
+	}
+	return ""
+}
+
+func (x *WorkRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+// The counts are those of this page alone.
+type WorkPage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Calls []*KeptCall            `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
+	// How many items match the selector in each other phase.
+	Others map[string]uint64 `protobuf:"bytes,2,rep,name=others,proto3" json:"others,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// How many jobs could not be cancelled in time, because their node or a majority is unreachable.
+	Undecided     uint64 `protobuf:"varint,3,opt,name=undecided,proto3" json:"undecided,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkPage) Reset() {
+	*x = WorkPage{}
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkPage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkPage) ProtoMessage() {}
+
+func (x *WorkPage) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkPage.ProtoReflect.Descriptor instead.
+func (*WorkPage) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *WorkPage) GetCalls() []*KeptCall {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+func (x *WorkPage) GetOthers() map[string]uint64 {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
+func (x *WorkPage) GetUndecided() uint64 {
+	if x != nil {
+		return x.Undecided
+	}
+	return 0
+}
+
 type ForgetSiteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name in the site's token or certificate, without the role; "local" for sites that needed neither.
@@ -423,7 +682,7 @@ type ForgetSiteRequest struct {
 
 func (x *ForgetSiteRequest) Reset() {
 	*x = ForgetSiteRequest{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -435,7 +694,7 @@ func (x *ForgetSiteRequest) String() string {
 func (*ForgetSiteRequest) ProtoMessage() {}
 
 func (x *ForgetSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -448,7 +707,7 @@ func (x *ForgetSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetSiteRequest.ProtoReflect.Descriptor instead.
 func (*ForgetSiteRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{5}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ForgetSiteRequest) GetName() string {
@@ -468,7 +727,7 @@ type ForgetSiteResponse struct {
 
 func (x *ForgetSiteResponse) Reset() {
 	*x = ForgetSiteResponse{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -480,7 +739,7 @@ func (x *ForgetSiteResponse) String() string {
 func (*ForgetSiteResponse) ProtoMessage() {}
 
 func (x *ForgetSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -493,7 +752,7 @@ func (x *ForgetSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetSiteResponse.ProtoReflect.Descriptor instead.
 func (*ForgetSiteResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{6}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ForgetSiteResponse) GetIsUnknown() bool {
@@ -514,7 +773,7 @@ type CancelCallRequest struct {
 
 func (x *CancelCallRequest) Reset() {
 	*x = CancelCallRequest{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +785,7 @@ func (x *CancelCallRequest) String() string {
 func (*CancelCallRequest) ProtoMessage() {}
 
 func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,7 +798,7 @@ func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallRequest.ProtoReflect.Descriptor instead.
 func (*CancelCallRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{7}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CancelCallRequest) GetSystem() string {
@@ -566,7 +825,7 @@ type CancelCallResponse struct {
 
 func (x *CancelCallResponse) Reset() {
 	*x = CancelCallResponse{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -578,7 +837,7 @@ func (x *CancelCallResponse) String() string {
 func (*CancelCallResponse) ProtoMessage() {}
 
 func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -591,7 +850,7 @@ func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallResponse.ProtoReflect.Descriptor instead.
 func (*CancelCallResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{8}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CancelCallResponse) GetCancelled() bool {
@@ -615,7 +874,7 @@ type ScheduleRequest struct {
 
 func (x *ScheduleRequest) Reset() {
 	*x = ScheduleRequest{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -627,7 +886,7 @@ func (x *ScheduleRequest) String() string {
 func (*ScheduleRequest) ProtoMessage() {}
 
 func (x *ScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -640,7 +899,7 @@ func (x *ScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ScheduleRequest) GetCall() *InvocationRequest {
@@ -678,7 +937,7 @@ type ScheduleResponse struct {
 
 func (x *ScheduleResponse) Reset() {
 	*x = ScheduleResponse{}
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -690,7 +949,7 @@ func (x *ScheduleResponse) String() string {
 func (*ScheduleResponse) ProtoMessage() {}
 
 func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_kept_calls_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -703,7 +962,7 @@ func (x *ScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_kept_calls_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ScheduleResponse) GetNextMs() int64 {
@@ -762,7 +1021,28 @@ const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	"\vKeptCallIds\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\"(\n" +
 	"\x10KeptCallsChanged\x12\x14\n" +
-	"\x05found\x18\x01 \x03(\bR\x05found\"'\n" +
+	"\x05found\x18\x01 \x03(\bR\x05found\"T\n" +
+	"\fWorkSelector\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
+	"\x05actor\x18\x02 \x01(\tR\x05actor\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\"\x80\x01\n" +
+	"\rPauseResponse\x12\x1f\n" +
+	"\vhas_changed\x18\x01 \x01(\bR\n" +
+	"hasChanged\x12\x1c\n" +
+	"\tunreached\x18\x02 \x03(\tR\tunreached\x12\x14\n" +
+	"\x05older\x18\x03 \x03(\tR\x05older\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"l\n" +
+	"\vWorkRequest\x125\n" +
+	"\bselector\x18\x01 \x01(\v2\x19.crdtmesh.v1.WorkSelectorR\bselector\x12\x14\n" +
+	"\x05phase\x18\x02 \x01(\tR\x05phase\x12\x10\n" +
+	"\x03all\x18\x03 \x01(\bR\x03all\"\xcb\x01\n" +
+	"\bWorkPage\x12+\n" +
+	"\x05calls\x18\x01 \x03(\v2\x15.crdtmesh.v1.KeptCallR\x05calls\x129\n" +
+	"\x06others\x18\x02 \x03(\v2!.crdtmesh.v1.WorkPage.OthersEntryR\x06others\x12\x1c\n" +
+	"\tundecided\x18\x03 \x01(\x04R\tundecided\x1a9\n" +
+	"\vOthersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"'\n" +
 	"\x11ForgetSiteRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"3\n" +
 	"\x12ForgetSiteResponse\x12\x1d\n" +
@@ -794,33 +1074,41 @@ func file_crdtmesh_v1_kept_calls_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_kept_calls_proto_rawDescData
 }
 
-var file_crdtmesh_v1_kept_calls_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_crdtmesh_v1_kept_calls_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_crdtmesh_v1_kept_calls_proto_goTypes = []any{
 	(*ListKeptCallsRequest)(nil),  // 0: crdtmesh.v1.ListKeptCallsRequest
 	(*ListKeptCallsResponse)(nil), // 1: crdtmesh.v1.ListKeptCallsResponse
 	(*KeptCall)(nil),              // 2: crdtmesh.v1.KeptCall
 	(*KeptCallIds)(nil),           // 3: crdtmesh.v1.KeptCallIds
 	(*KeptCallsChanged)(nil),      // 4: crdtmesh.v1.KeptCallsChanged
-	(*ForgetSiteRequest)(nil),     // 5: crdtmesh.v1.ForgetSiteRequest
-	(*ForgetSiteResponse)(nil),    // 6: crdtmesh.v1.ForgetSiteResponse
-	(*CancelCallRequest)(nil),     // 7: crdtmesh.v1.CancelCallRequest
-	(*CancelCallResponse)(nil),    // 8: crdtmesh.v1.CancelCallResponse
-	(*ScheduleRequest)(nil),       // 9: crdtmesh.v1.ScheduleRequest
-	(*ScheduleResponse)(nil),      // 10: crdtmesh.v1.ScheduleResponse
-	(*ActorId)(nil),               // 11: spawn.actors.ActorId
-	(*anypb.Any)(nil),             // 12: google.protobuf.Any
-	(*InvocationRequest)(nil),     // 13: spawn.InvocationRequest
+	(*WorkSelector)(nil),          // 5: crdtmesh.v1.WorkSelector
+	(*PauseResponse)(nil),         // 6: crdtmesh.v1.PauseResponse
+	(*WorkRequest)(nil),           // 7: crdtmesh.v1.WorkRequest
+	(*WorkPage)(nil),              // 8: crdtmesh.v1.WorkPage
+	(*ForgetSiteRequest)(nil),     // 9: crdtmesh.v1.ForgetSiteRequest
+	(*ForgetSiteResponse)(nil),    // 10: crdtmesh.v1.ForgetSiteResponse
+	(*CancelCallRequest)(nil),     // 11: crdtmesh.v1.CancelCallRequest
+	(*CancelCallResponse)(nil),    // 12: crdtmesh.v1.CancelCallResponse
+	(*ScheduleRequest)(nil),       // 13: crdtmesh.v1.ScheduleRequest
+	(*ScheduleResponse)(nil),      // 14: crdtmesh.v1.ScheduleResponse
+	nil,                           // 15: crdtmesh.v1.WorkPage.OthersEntry
+	(*ActorId)(nil),               // 16: spawn.actors.ActorId
+	(*anypb.Any)(nil),             // 17: google.protobuf.Any
+	(*InvocationRequest)(nil),     // 18: spawn.InvocationRequest
 }
 var file_crdtmesh_v1_kept_calls_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.ListKeptCallsResponse.calls:type_name -> crdtmesh.v1.KeptCall
-	11, // 1: crdtmesh.v1.KeptCall.actor:type_name -> spawn.actors.ActorId
-	12, // 2: crdtmesh.v1.KeptCall.argument:type_name -> google.protobuf.Any
-	13, // 3: crdtmesh.v1.ScheduleRequest.call:type_name -> spawn.InvocationRequest
-	4,  // [4:4] is the sub-list for method output_type
-	4,  // [4:4] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	16, // 1: crdtmesh.v1.KeptCall.actor:type_name -> spawn.actors.ActorId
+	17, // 2: crdtmesh.v1.KeptCall.argument:type_name -> google.protobuf.Any
+	5,  // 3: crdtmesh.v1.WorkRequest.selector:type_name -> crdtmesh.v1.WorkSelector
+	2,  // 4: crdtmesh.v1.WorkPage.calls:type_name -> crdtmesh.v1.KeptCall
+	15, // 5: crdtmesh.v1.WorkPage.others:type_name -> crdtmesh.v1.WorkPage.OthersEntry
+	18, // 6: crdtmesh.v1.ScheduleRequest.call:type_name -> spawn.InvocationRequest
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_kept_calls_proto_init() }
@@ -836,7 +1124,7 @@ func file_crdtmesh_v1_kept_calls_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_kept_calls_proto_rawDesc), len(file_crdtmesh_v1_kept_calls_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -141,6 +141,26 @@ class ActorsStub:
                 request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallIds.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallsChanged.FromString,
                 _registered_method=True)
+        self.PauseCalls = channel.unary_unary(
+                '/crdtmesh.v1.Actors/PauseCalls',
+                request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkSelector.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.PauseResponse.FromString,
+                _registered_method=True)
+        self.ResumeCalls = channel.unary_unary(
+                '/crdtmesh.v1.Actors/ResumeCalls',
+                request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkSelector.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.PauseResponse.FromString,
+                _registered_method=True)
+        self.FindWork = channel.unary_stream(
+                '/crdtmesh.v1.Actors/FindWork',
+                request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkPage.FromString,
+                _registered_method=True)
+        self.DropWork = channel.unary_stream(
+                '/crdtmesh.v1.Actors/DropWork',
+                request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkPage.FromString,
+                _registered_method=True)
         self.ForgetSite = channel.unary_unary(
                 '/crdtmesh.v1.Actors/ForgetSite',
                 request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.ForgetSiteRequest.SerializeToString,
@@ -338,6 +358,34 @@ class ActorsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PauseCalls(self, request, context):
+        """Keeps the jobs, durable calls and durable messages of an actor or an action from starting. Needs no majority.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ResumeCalls(self, request, context):
+        """Ends a pause. Without an action, it also ends the pauses of the actor's actions.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def FindWork(self, request, context):
+        """Streams the selected jobs, durable calls and durable messages that have not ended, in no particular order.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DropWork(self, request, context):
+        """Drops what `FindWork` would find, and streams it. Jobs are cancelled. It stops if the caller leaves.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ForgetSite(self, request, context):
         """Makes single-writer actors forget the unconfirmed durable calls of another mesh that is permanently gone.
         """
@@ -474,6 +522,26 @@ def add_ActorsServicer_to_server(servicer, server):
                     servicer.DropCalls,
                     request_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallIds.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallsChanged.SerializeToString,
+            ),
+            'PauseCalls': grpc.unary_unary_rpc_method_handler(
+                    servicer.PauseCalls,
+                    request_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkSelector.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.PauseResponse.SerializeToString,
+            ),
+            'ResumeCalls': grpc.unary_unary_rpc_method_handler(
+                    servicer.ResumeCalls,
+                    request_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkSelector.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.PauseResponse.SerializeToString,
+            ),
+            'FindWork': grpc.unary_stream_rpc_method_handler(
+                    servicer.FindWork,
+                    request_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkPage.SerializeToString,
+            ),
+            'DropWork': grpc.unary_stream_rpc_method_handler(
+                    servicer.DropWork,
+                    request_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.WorkPage.SerializeToString,
             ),
             'ForgetSite': grpc.unary_unary_rpc_method_handler(
                     servicer.ForgetSite,
@@ -1063,6 +1131,114 @@ class Actors:
             '/crdtmesh.v1.Actors/DropCalls',
             crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallIds.SerializeToString,
             crdtmesh_dot_v1_dot_kept__calls__pb2.KeptCallsChanged.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PauseCalls(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Actors/PauseCalls',
+            crdtmesh_dot_v1_dot_kept__calls__pb2.WorkSelector.SerializeToString,
+            crdtmesh_dot_v1_dot_kept__calls__pb2.PauseResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ResumeCalls(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Actors/ResumeCalls',
+            crdtmesh_dot_v1_dot_kept__calls__pb2.WorkSelector.SerializeToString,
+            crdtmesh_dot_v1_dot_kept__calls__pb2.PauseResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FindWork(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/crdtmesh.v1.Actors/FindWork',
+            crdtmesh_dot_v1_dot_kept__calls__pb2.WorkRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_kept__calls__pb2.WorkPage.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DropWork(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/crdtmesh.v1.Actors/DropWork',
+            crdtmesh_dot_v1_dot_kept__calls__pb2.WorkRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_kept__calls__pb2.WorkPage.FromString,
             options,
             channel_credentials,
             insecure,

@@ -64,7 +64,7 @@ class StatusRequest(_message.Message):
     def __init__(self, digests: _Optional[bool] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes", "hints")
+    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes", "hints", "pauses", "knows_rates")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -96,6 +96,8 @@ class StatusResponse(_message.Message):
     PROJECTION_LAGS_FIELD_NUMBER: _ClassVar[int]
     REMOTES_FIELD_NUMBER: _ClassVar[int]
     HINTS_FIELD_NUMBER: _ClassVar[int]
+    PAUSES_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_RATES_FIELD_NUMBER: _ClassVar[int]
     name: str
     cluster: str
     version: str
@@ -120,7 +122,21 @@ class StatusResponse(_message.Message):
     projection_lags: _containers.RepeatedCompositeFieldContainer[SourceLag]
     remotes: _containers.RepeatedCompositeFieldContainer[RemoteStatus]
     hints: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ..., hints: _Optional[_Iterable[str]] = ...) -> None: ...
+    pauses: _containers.RepeatedCompositeFieldContainer[PauseStatus]
+    knows_rates: bool
+    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ..., hints: _Optional[_Iterable[str]] = ..., pauses: _Optional[_Iterable[_Union[PauseStatus, _Mapping]]] = ..., knows_rates: _Optional[bool] = ...) -> None: ...
+
+class PauseStatus(_message.Message):
+    __slots__ = ("system", "actor", "action", "since_ms")
+    SYSTEM_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    system: str
+    actor: str
+    action: str
+    since_ms: int
+    def __init__(self, system: _Optional[str] = ..., actor: _Optional[str] = ..., action: _Optional[str] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class RemoteStatus(_message.Message):
     __slots__ = ("system", "connected", "route", "problem", "backlog", "oldest_s")

@@ -77,6 +77,55 @@ class KeptCallsChanged(_message.Message):
     found: _containers.RepeatedScalarFieldContainer[bool]
     def __init__(self, found: _Optional[_Iterable[bool]] = ...) -> None: ...
 
+class WorkSelector(_message.Message):
+    __slots__ = ("system", "actor", "action")
+    SYSTEM_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    system: str
+    actor: str
+    action: str
+    def __init__(self, system: _Optional[str] = ..., actor: _Optional[str] = ..., action: _Optional[str] = ...) -> None: ...
+
+class PauseResponse(_message.Message):
+    __slots__ = ("has_changed", "unreached", "older", "warnings")
+    HAS_CHANGED_FIELD_NUMBER: _ClassVar[int]
+    UNREACHED_FIELD_NUMBER: _ClassVar[int]
+    OLDER_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    has_changed: bool
+    unreached: _containers.RepeatedScalarFieldContainer[str]
+    older: _containers.RepeatedScalarFieldContainer[str]
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, has_changed: _Optional[bool] = ..., unreached: _Optional[_Iterable[str]] = ..., older: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class WorkRequest(_message.Message):
+    __slots__ = ("selector", "phase", "all")
+    SELECTOR_FIELD_NUMBER: _ClassVar[int]
+    PHASE_FIELD_NUMBER: _ClassVar[int]
+    ALL_FIELD_NUMBER: _ClassVar[int]
+    selector: WorkSelector
+    phase: str
+    all: bool
+    def __init__(self, selector: _Optional[_Union[WorkSelector, _Mapping]] = ..., phase: _Optional[str] = ..., all: _Optional[bool] = ...) -> None: ...
+
+class WorkPage(_message.Message):
+    __slots__ = ("calls", "others", "undecided")
+    class OthersEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    OTHERS_FIELD_NUMBER: _ClassVar[int]
+    UNDECIDED_FIELD_NUMBER: _ClassVar[int]
+    calls: _containers.RepeatedCompositeFieldContainer[KeptCall]
+    others: _containers.ScalarMap[str, int]
+    undecided: int
+    def __init__(self, calls: _Optional[_Iterable[_Union[KeptCall, _Mapping]]] = ..., others: _Optional[_Mapping[str, int]] = ..., undecided: _Optional[int] = ...) -> None: ...
+
 class ForgetSiteRequest(_message.Message):
     __slots__ = ("name",)
     NAME_FIELD_NUMBER: _ClassVar[int]

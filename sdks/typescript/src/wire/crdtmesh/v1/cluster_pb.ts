@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/cluster.proto.
  */
 export const file_crdtmesh_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLVAgoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQSDwoHdmVyc2lvbhgKIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYCyABKAQSEAoIdW5saW5rZWQYDCADKAkSEQoJcmVhZF9vbmx5GA0gASgIEhMKC2NhdGNoaW5nX3VwGA4gASgIGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIiAKDVN0YXR1c1JlcXVlc3QSDwoHZGlnZXN0cxgBIAEoCCKRBgoOU3RhdHVzUmVzcG9uc2USDAoEbmFtZRgBIAEoCRIPCgdjbHVzdGVyGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSEAoIc3RhcnRfaWQYBCABKAkSEAoIdXB0aW1lX3MYBSABKAESDQoFc3RhdGUYBiABKAkSEQoJbGlzdGVuZXJzGAcgAygJEiYKBXBlZXJzGAggAygLMhcuY3JkdG1lc2gudjEuUGVlclN0YXR1cxIqCgdzeXN0ZW1zGAkgAygLMhkuY3JkdG1lc2gudjEuU3lzdGVtU3RhdHVzEg0KBWhvc3RzGAogASgNEg0KBWNhbGxzGAsgASgEEhQKDGNhbGxzX2ZhaWxlZBgMIAEoBBIQCgh3YXJuaW5ncxgNIAMoCRI7Cghjb3VudGVycxgOIAMoCzIpLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSLQoIc2VjdXJpdHkYDyABKAsyGy5jcmR0bWVzaC52MS5TZWN1cml0eVN0YXR1cxIiCgRsYWdzGBAgAygLMhQuY3JkdG1lc2gudjEuUGVlckxhZxItCghtYWpvcml0eRgRIAEoCzIbLmNyZHRtZXNoLnYxLk1ham9yaXR5U3RhdHVzEhAKCGNvbXBpbGVkGBIgASgIEisKB3N0b3JhZ2UYGCABKAsyGi5jcmR0bWVzaC52MS5TdG9yYWdlU3RhdHVzEiUKBHdvcmsYHiADKAsyFy5jcmR0bWVzaC52MS5Xb3JrU3RhdHVzEi0KDWNvbnN1bWVyX2xhZ3MYHyADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcSLwoPcHJvamVjdGlvbl9sYWdzGCAgAygLMhYuY3JkdG1lc2gudjEuU291cmNlTGFnEioKB3JlbW90ZXMYKCADKAsyGS5jcmR0bWVzaC52MS5SZW1vdGVTdGF0dXMSDQoFaGludHMYKSADKAkaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBInQKDFJlbW90ZVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSEQoJY29ubmVjdGVkGAIgASgIEg0KBXJvdXRlGAMgASgJEg8KB3Byb2JsZW0YBCABKAkSDwoHYmFja2xvZxgFIAEoBBIQCghvbGRlc3RfcxgGIAEoASKHAQoNU3RvcmFnZVN0YXR1cxINCgVzdG9yZRgBIAEoCRIMCgRrZXlzGAIgAygJEhcKD3Jvd3NfdG9fZW5jcnlwdBgDIAEoBBIWCg5yb3dzX2VuY3J5cHRlZBgEIAEoBBIoCgZ1bmhlbGQYBSADKAsyGC5jcmR0bWVzaC52MS5VbmhlbGRTdG9yZSJGCgtVbmhlbGRTdG9yZRIMCgRub2RlGAEgASgJEgwKBHBvb2wYAiABKAkSDAoEa2V5cxgDIAMoCRINCgV2b3RlchgEIAEoCCIzCgdQZWVyTGFnEgwKBG5hbWUYASABKAkSDgoGZXZlbnRzGAIgASgEEgoKAm1zGAMgASgEIqABCg5NYWpvcml0eVN0YXR1cxIMCgRsaXN0GAEgASgJEg4KBnZvdGVycxgCIAMoCRIPCgdtaXNzaW5nGAMgAygJEhMKC21heV9iZV9hd2F5GAQgASgNEg0KBXZvdGVzGAUgASgIEhYKDmV4cGVjdGVkX25vZGVzGAYgASgNEg8KB2lzX2xvc3QYByABKAgSEgoKdm90ZXJzX21heBgIIAEoDSJ0Cg5TZWN1cml0eVN0YXR1cxIXCg9saW5rc19lbmNyeXB0ZWQYASABKAgSGAoQZ29zc2lwX2VuY3J5cHRlZBgCIAEoCBITCgtjZXJ0aWZpY2F0ZRgDIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYBCABKAMiVwoKUGVlclN0YXR1cxIMCgRuYW1lGAEgASgJEg4KBmxpbmtlZBgCIAEoCBIVCg1hd2FpdHNfcmVwYWlyGAMgASgIEhQKDHF1ZXVlZF9ieXRlcxgEIAEoBCJfCgxTeXN0ZW1TdGF0dXMSDgoGc3lzdGVtGAEgASgJEg8KB2VudHJpZXMYAiABKAQSDgoGZXZlbnRzGAMgASgEEg4KBmRpZ2VzdBgEIAEoCRIOCgZ2b3RlcnMYBSADKAkiMgoTUmVtb3ZlTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEg0KBWZvcmNlGAIgASgIIicKFFJlbW92ZU1lbWJlclJlc3BvbnNlEg8KB3N5c3RlbXMYASADKAkiLwoOUmVjbGFpbVJlcXVlc3QSDwoHZHJ5X3J1bhgBIAEoCBIMCgRza2lwGAIgASgNIngKD1JlY2xhaW1SZXNwb25zZRIuCghjb3VudGVycxgBIAMoCzIcLmNyZHRtZXNoLnYxLlN0cmFuZGVkQ291bnRlchIRCglyZW1haW5pbmcYAiABKA0SEQoJdW5kZWNpZGVkGAMgASgEEg8KB2F3YWl0ZWQYBCADKAkiTQoPU3RyYW5kZWRDb3VudGVyEg4KBnN5c3RlbRgBIAEoCRILCgNrZXkYAiABKAkSDgoGYW1vdW50GAMgASgEEg0KBW5vZGVzGAQgAygJIjQKDVJldm9rZVJlcXVlc3QSDwoHcmVjb3JkcxgBIAEoCRISCgpnb3NzaXBfa2V5GAIgASgMImgKDlJldm9rZVJlc3BvbnNlEg8KB3JlY29yZHMYASABKAkSEQoJbGFja3Nfa2V5GAIgASgIEhMKC3VuY29uZmlybWVkGAMgAygJEg4KBnVuYWJsZRgEIAMoCRINCgVvbGRlchgFIAMoCSIOCgxMZWF2ZVJlcXVlc3QiDwoNTGVhdmVSZXNwb25zZSJCCg5FeHBsYWluUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIMCgRwZWVyGAIgASgJIpUCCg9FeHBsYWluUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFc2hhcmQYAiABKA0SDQoFZm91bmQYAyABKAgSDwoHdmVyc2lvbhgEIAEoBBIhCgV2YWx1ZRgFIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCnNpemVfYnl0ZXMYBiABKAQSEwoLZmluZ2VycHJpbnQYByABKAkSKQoHd3JpdGVycxgIIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5V3JpdGVyEgwKBG5vZGUYCSABKAkSKgoEcGVlchgKIAEoCzIcLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZSLaAQoLRW50cnlXcml0ZXISEgoKcmVwbGljYV9pZBgBIAEoCRIMCgRub2RlGAIgASgJEiYKBGxpdmUYAyADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBISCgpsaXZlX2NvdW50GAQgASgEEgwKBGxhc3QYBSABKAQSKQoHYXBwbGllZBgGIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEicKBWtub3duGAcgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSCwoDbG93GAggASgEIioKC0RvdEludGVydmFsEg0KBWZpcnN0GAEgASgEEgwKBGxhc3QYAiABKAQiQwoOQ2hhbmdlc1JlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFbGltaXQYAiABKA0iigEKD0NoYW5nZXNSZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgdjaGFuZ2VzGAIgAygLMhguY3JkdG1lc2gudjEuRW50cnlDaGFuZ2USKAoJcmV2aXNpb25zGAMgAygLMhUuY3JkdG1lc2gudjEuUmV2aXNpb24ipgEKC0VudHJ5Q2hhbmdlEg0KBWF0X21zGAEgASgDEg0KBW5vZGVzGAIgAygJEiIKBmJlZm9yZRgDIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEiEKBWFmdGVyGAQgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKaXNfdW5rbm93bhgFIAEoCBIOCgZhY3Rpb24YBiABKAkSDgoGY2FsbGVyGAcgASgJIj0KCFJldmlzaW9uEg4KBm51bWJlchgBIAEoBBIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlIpwBCgpXb3JrU3RhdHVzEgwKBGtpbmQYASABKAkSDgoGc3lzdGVtGAIgASgJEg0KBWFjdG9yGAMgASgJEg4KBmFjdGlvbhgEIAEoCRIPCgd3YWl0aW5nGAUgASgEEg8KB2RlbGF5ZWQYBiABKAQSDwoHcnVubmluZxgHIAEoBBIMCgRkZWFkGAggASgEEhAKCG9sZGVzdF9zGAkgASgBIm4KCVNvdXJjZUxhZxIOCgZzeXN0ZW0YASABKAkSDQoFYWN0b3IYAiABKAkSDgoGc291cmNlGAMgASgJEg8KB3BlbmRpbmcYBCABKAQSEAoIb2xkZXN0X3MYBSABKAESDwoHcHJvYmxlbRgGIAEoCTK8BAoHQ2x1c3RlchJECgdNZW1iZXJzEhsuY3JkdG1lc2gudjEuTWVtYmVyc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5NZW1iZXJzUmVzcG9uc2USQQoGU3RhdHVzEhouY3JkdG1lc2gudjEuU3RhdHVzUmVxdWVzdBobLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlElMKDFJlbW92ZU1lbWJlchIgLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlcXVlc3QaIS5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXNwb25zZRJBCgZSZXZva2USGi5jcmR0bWVzaC52MS5SZXZva2VSZXF1ZXN0GhsuY3JkdG1lc2gudjEuUmV2b2tlUmVzcG9uc2USRAoHUmVjbGFpbRIbLmNyZHRtZXNoLnYxLlJlY2xhaW1SZXF1ZXN0GhwuY3JkdG1lc2gudjEuUmVjbGFpbVJlc3BvbnNlEkQKB0V4cGxhaW4SGy5jcmR0bWVzaC52MS5FeHBsYWluUmVxdWVzdBocLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZRJECgdDaGFuZ2VzEhsuY3JkdG1lc2gudjEuQ2hhbmdlc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5DaGFuZ2VzUmVzcG9uc2USPgoFTGVhdmUSGS5jcmR0bWVzaC52MS5MZWF2ZVJlcXVlc3QaGi5jcmR0bWVzaC52MS5MZWF2ZVJlc3BvbnNlYgZwcm90bzM", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLVAgoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQSDwoHdmVyc2lvbhgKIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYCyABKAQSEAoIdW5saW5rZWQYDCADKAkSEQoJcmVhZF9vbmx5GA0gASgIEhMKC2NhdGNoaW5nX3VwGA4gASgIGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIiAKDVN0YXR1c1JlcXVlc3QSDwoHZGlnZXN0cxgBIAEoCCLQBgoOU3RhdHVzUmVzcG9uc2USDAoEbmFtZRgBIAEoCRIPCgdjbHVzdGVyGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSEAoIc3RhcnRfaWQYBCABKAkSEAoIdXB0aW1lX3MYBSABKAESDQoFc3RhdGUYBiABKAkSEQoJbGlzdGVuZXJzGAcgAygJEiYKBXBlZXJzGAggAygLMhcuY3JkdG1lc2gudjEuUGVlclN0YXR1cxIqCgdzeXN0ZW1zGAkgAygLMhkuY3JkdG1lc2gudjEuU3lzdGVtU3RhdHVzEg0KBWhvc3RzGAogASgNEg0KBWNhbGxzGAsgASgEEhQKDGNhbGxzX2ZhaWxlZBgMIAEoBBIQCgh3YXJuaW5ncxgNIAMoCRI7Cghjb3VudGVycxgOIAMoCzIpLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSLQoIc2VjdXJpdHkYDyABKAsyGy5jcmR0bWVzaC52MS5TZWN1cml0eVN0YXR1cxIiCgRsYWdzGBAgAygLMhQuY3JkdG1lc2gudjEuUGVlckxhZxItCghtYWpvcml0eRgRIAEoCzIbLmNyZHRtZXNoLnYxLk1ham9yaXR5U3RhdHVzEhAKCGNvbXBpbGVkGBIgASgIEisKB3N0b3JhZ2UYGCABKAsyGi5jcmR0bWVzaC52MS5TdG9yYWdlU3RhdHVzEiUKBHdvcmsYHiADKAsyFy5jcmR0bWVzaC52MS5Xb3JrU3RhdHVzEi0KDWNvbnN1bWVyX2xhZ3MYHyADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcSLwoPcHJvamVjdGlvbl9sYWdzGCAgAygLMhYuY3JkdG1lc2gudjEuU291cmNlTGFnEioKB3JlbW90ZXMYKCADKAsyGS5jcmR0bWVzaC52MS5SZW1vdGVTdGF0dXMSDQoFaGludHMYKSADKAkSKAoGcGF1c2VzGDIgAygLMhguY3JkdG1lc2gudjEuUGF1c2VTdGF0dXMSEwoLa25vd3NfcmF0ZXMYMyABKAgaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIk4KC1BhdXNlU3RhdHVzEg4KBnN5c3RlbRgBIAEoCRINCgVhY3RvchgCIAEoCRIOCgZhY3Rpb24YAyABKAkSEAoIc2luY2VfbXMYBCABKAMidAoMUmVtb3RlU3RhdHVzEg4KBnN5c3RlbRgBIAEoCRIRCgljb25uZWN0ZWQYAiABKAgSDQoFcm91dGUYAyABKAkSDwoHcHJvYmxlbRgEIAEoCRIPCgdiYWNrbG9nGAUgASgEEhAKCG9sZGVzdF9zGAYgASgBIocBCg1TdG9yYWdlU3RhdHVzEg0KBXN0b3JlGAEgASgJEgwKBGtleXMYAiADKAkSFwoPcm93c190b19lbmNyeXB0GAMgASgEEhYKDnJvd3NfZW5jcnlwdGVkGAQgASgEEigKBnVuaGVsZBgFIAMoCzIYLmNyZHRtZXNoLnYxLlVuaGVsZFN0b3JlIkYKC1VuaGVsZFN0b3JlEgwKBG5vZGUYASABKAkSDAoEcG9vbBgCIAEoCRIMCgRrZXlzGAMgAygJEg0KBXZvdGVyGAQgASgIIjMKB1BlZXJMYWcSDAoEbmFtZRgBIAEoCRIOCgZldmVudHMYAiABKAQSCgoCbXMYAyABKAQioAEKDk1ham9yaXR5U3RhdHVzEgwKBGxpc3QYASABKAkSDgoGdm90ZXJzGAIgAygJEg8KB21pc3NpbmcYAyADKAkSEwoLbWF5X2JlX2F3YXkYBCABKA0SDQoFdm90ZXMYBSABKAgSFgoOZXhwZWN0ZWRfbm9kZXMYBiABKA0SDwoHaXNfbG9zdBgHIAEoCBISCgp2b3RlcnNfbWF4GAggASgNInQKDlNlY3VyaXR5U3RhdHVzEhcKD2xpbmtzX2VuY3J5cHRlZBgBIAEoCBIYChBnb3NzaXBfZW5jcnlwdGVkGAIgASgIEhMKC2NlcnRpZmljYXRlGAMgASgJEhoKEmNlcnRpZmljYXRlX2VuZHNfcxgEIAEoAyJXCgpQZWVyU3RhdHVzEgwKBG5hbWUYASABKAkSDgoGbGlua2VkGAIgASgIEhUKDWF3YWl0c19yZXBhaXIYAyABKAgSFAoMcXVldWVkX2J5dGVzGAQgASgEIl8KDFN5c3RlbVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSDwoHZW50cmllcxgCIAEoBBIOCgZldmVudHMYAyABKAQSDgoGZGlnZXN0GAQgASgJEg4KBnZvdGVycxgFIAMoCSIyChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgiJwoUUmVtb3ZlTWVtYmVyUmVzcG9uc2USDwoHc3lzdGVtcxgBIAMoCSIvCg5SZWNsYWltUmVxdWVzdBIPCgdkcnlfcnVuGAEgASgIEgwKBHNraXAYAiABKA0ieAoPUmVjbGFpbVJlc3BvbnNlEi4KCGNvdW50ZXJzGAEgAygLMhwuY3JkdG1lc2gudjEuU3RyYW5kZWRDb3VudGVyEhEKCXJlbWFpbmluZxgCIAEoDRIRCgl1bmRlY2lkZWQYAyABKAQSDwoHYXdhaXRlZBgEIAMoCSJNCg9TdHJhbmRlZENvdW50ZXISDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIOCgZhbW91bnQYAyABKAQSDQoFbm9kZXMYBCADKAkiNAoNUmV2b2tlUmVxdWVzdBIPCgdyZWNvcmRzGAEgASgJEhIKCmdvc3NpcF9rZXkYAiABKAwiaAoOUmV2b2tlUmVzcG9uc2USDwoHcmVjb3JkcxgBIAEoCRIRCglsYWNrc19rZXkYAiABKAgSEwoLdW5jb25maXJtZWQYAyADKAkSDgoGdW5hYmxlGAQgAygJEg0KBW9sZGVyGAUgAygJIg4KDExlYXZlUmVxdWVzdCIPCg1MZWF2ZVJlc3BvbnNlIkIKDkV4cGxhaW5SZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EgwKBHBlZXIYAiABKAkilQIKD0V4cGxhaW5SZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVzaGFyZBgCIAEoDRINCgVmb3VuZBgDIAEoCBIPCgd2ZXJzaW9uGAQgASgEEiEKBXZhbHVlGAUgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKc2l6ZV9ieXRlcxgGIAEoBBITCgtmaW5nZXJwcmludBgHIAEoCRIpCgd3cml0ZXJzGAggAygLMhguY3JkdG1lc2gudjEuRW50cnlXcml0ZXISDAoEbm9kZRgJIAEoCRIqCgRwZWVyGAogASgLMhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlItoBCgtFbnRyeVdyaXRlchISCgpyZXBsaWNhX2lkGAEgASgJEgwKBG5vZGUYAiABKAkSJgoEbGl2ZRgDIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEhIKCmxpdmVfY291bnQYBCABKAQSDAoEbGFzdBgFIAEoBBIpCgdhcHBsaWVkGAYgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSJwoFa25vd24YByADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBILCgNsb3cYCCABKAQiKgoLRG90SW50ZXJ2YWwSDQoFZmlyc3QYASABKAQSDAoEbGFzdBgCIAEoBCJDCg5DaGFuZ2VzUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVsaW1pdBgCIAEoDSKKAQoPQ2hhbmdlc1Jlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKB2NoYW5nZXMYAiADKAsyGC5jcmR0bWVzaC52MS5FbnRyeUNoYW5nZRIoCglyZXZpc2lvbnMYAyADKAsyFS5jcmR0bWVzaC52MS5SZXZpc2lvbiKmAQoLRW50cnlDaGFuZ2USDQoFYXRfbXMYASABKAMSDQoFbm9kZXMYAiADKAkSIgoGYmVmb3JlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSIQoFYWZ0ZXIYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgppc191bmtub3duGAUgASgIEg4KBmFjdGlvbhgGIAEoCRIOCgZjYWxsZXIYByABKAkiPQoIUmV2aXNpb24SDgoGbnVtYmVyGAEgASgEEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUinAEKCldvcmtTdGF0dXMSDAoEa2luZBgBIAEoCRIOCgZzeXN0ZW0YAiABKAkSDQoFYWN0b3IYAyABKAkSDgoGYWN0aW9uGAQgASgJEg8KB3dhaXRpbmcYBSABKAQSDwoHZGVsYXllZBgGIAEoBBIPCgdydW5uaW5nGAcgASgEEgwKBGRlYWQYCCABKAQSEAoIb2xkZXN0X3MYCSABKAEibgoJU291cmNlTGFnEg4KBnN5c3RlbRgBIAEoCRINCgVhY3RvchgCIAEoCRIOCgZzb3VyY2UYAyABKAkSDwoHcGVuZGluZxgEIAEoBBIQCghvbGRlc3RfcxgFIAEoARIPCgdwcm9ibGVtGAYgASgJMrwECgdDbHVzdGVyEkQKB01lbWJlcnMSGy5jcmR0bWVzaC52MS5NZW1iZXJzUmVxdWVzdBocLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXNwb25zZRJBCgZTdGF0dXMSGi5jcmR0bWVzaC52MS5TdGF0dXNSZXF1ZXN0GhsuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2USUwoMUmVtb3ZlTWVtYmVyEiAuY3JkdG1lc2gudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBohLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlc3BvbnNlEkEKBlJldm9rZRIaLmNyZHRtZXNoLnYxLlJldm9rZVJlcXVlc3QaGy5jcmR0bWVzaC52MS5SZXZva2VSZXNwb25zZRJECgdSZWNsYWltEhsuY3JkdG1lc2gudjEuUmVjbGFpbVJlcXVlc3QaHC5jcmR0bWVzaC52MS5SZWNsYWltUmVzcG9uc2USRAoHRXhwbGFpbhIbLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXF1ZXN0GhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlEkQKB0NoYW5nZXMSGy5jcmR0bWVzaC52MS5DaGFuZ2VzUmVxdWVzdBocLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXNwb25zZRI+CgVMZWF2ZRIZLmNyZHRtZXNoLnYxLkxlYXZlUmVxdWVzdBoaLmNyZHRtZXNoLnYxLkxlYXZlUmVzcG9uc2ViBnByb3RvMw", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.MembersRequest
@@ -306,6 +306,18 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
    * @generated from field: repeated string hints = 41;
    */
   hints: string[];
+
+  /**
+   * @generated from field: repeated crdtmesh.v1.PauseStatus pauses = 50;
+   */
+  pauses: PauseStatus[];
+
+  /**
+   * The node applies the tag `crdtmesh.rates`. A host that declares a rate must not register without it.
+   *
+   * @generated from field: bool knows_rates = 51;
+   */
+  knowsRates: boolean;
 };
 
 /**
@@ -314,6 +326,44 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
  */
 export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 4);
+
+/**
+ * Queued work that an operator has paused.
+ *
+ * @generated from message crdtmesh.v1.PauseStatus
+ */
+export type PauseStatus = Message<"crdtmesh.v1.PauseStatus"> & {
+  /**
+   * @generated from field: string system = 1;
+   */
+  system: string;
+
+  /**
+   * @generated from field: string actor = 2;
+   */
+  actor: string;
+
+  /**
+   * Empty for all actions.
+   *
+   * @generated from field: string action = 3;
+   */
+  action: string;
+
+  /**
+   * When the pause began, in milliseconds since 1970.
+   *
+   * @generated from field: int64 since_ms = 4;
+   */
+  sinceMs: bigint;
+};
+
+/**
+ * Describes the message crdtmesh.v1.PauseStatus.
+ * Use `create(PauseStatusSchema)` to create a new message.
+ */
+export const PauseStatusSchema: GenMessage<PauseStatus> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 5);
 
 /**
  * An actor system in another mesh, which the setting `remote` of this node or of a peer names.
@@ -367,7 +417,7 @@ export type RemoteStatus = Message<"crdtmesh.v1.RemoteStatus"> & {
  * Use `create(RemoteStatusSchema)` to create a new message.
  */
 export const RemoteStatusSchema: GenMessage<RemoteStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 5);
+  messageDesc(file_crdtmesh_v1_cluster, 6);
 
 /**
  * Where a node stores its state, and the status of its encryption.
@@ -415,7 +465,7 @@ export type StorageStatus = Message<"crdtmesh.v1.StorageStatus"> & {
  * Use `create(StorageStatusSchema)` to create a new message.
  */
 export const StorageStatusSchema: GenMessage<StorageStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 6);
+  messageDesc(file_crdtmesh_v1_cluster, 7);
 
 /**
  * A store in a database whose node is not running. Nobody updates or re-encrypts it.
@@ -453,7 +503,7 @@ export type UnheldStore = Message<"crdtmesh.v1.UnheldStore"> & {
  * Use `create(UnheldStoreSchema)` to create a new message.
  */
 export const UnheldStoreSchema: GenMessage<UnheldStore> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 7);
+  messageDesc(file_crdtmesh_v1_cluster, 8);
 
 /**
  * The replication events that this node has applied and a peer lacks. For an unreachable peer, these are lower bounds.
@@ -484,7 +534,7 @@ export type PeerLag = Message<"crdtmesh.v1.PeerLag"> & {
  * Use `create(PeerLagSchema)` to create a new message.
  */
 export const PeerLagSchema: GenMessage<PeerLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 8);
+  messageDesc(file_crdtmesh_v1_cluster, 9);
 
 /**
  * The nodes that count in majorities.
@@ -550,7 +600,7 @@ export type MajorityStatus = Message<"crdtmesh.v1.MajorityStatus"> & {
  * Use `create(MajorityStatusSchema)` to create a new message.
  */
 export const MajorityStatusSchema: GenMessage<MajorityStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 9);
+  messageDesc(file_crdtmesh_v1_cluster, 10);
 
 /**
  * @generated from message crdtmesh.v1.SecurityStatus
@@ -588,7 +638,7 @@ export type SecurityStatus = Message<"crdtmesh.v1.SecurityStatus"> & {
  * Use `create(SecurityStatusSchema)` to create a new message.
  */
 export const SecurityStatusSchema: GenMessage<SecurityStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 10);
+  messageDesc(file_crdtmesh_v1_cluster, 11);
 
 /**
  * @generated from message crdtmesh.v1.PeerStatus
@@ -622,7 +672,7 @@ export type PeerStatus = Message<"crdtmesh.v1.PeerStatus"> & {
  * Use `create(PeerStatusSchema)` to create a new message.
  */
 export const PeerStatusSchema: GenMessage<PeerStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 11);
+  messageDesc(file_crdtmesh_v1_cluster, 12);
 
 /**
  * @generated from message crdtmesh.v1.SystemStatus
@@ -665,7 +715,7 @@ export type SystemStatus = Message<"crdtmesh.v1.SystemStatus"> & {
  * Use `create(SystemStatusSchema)` to create a new message.
  */
 export const SystemStatusSchema: GenMessage<SystemStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 12);
+  messageDesc(file_crdtmesh_v1_cluster, 13);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberRequest
@@ -689,7 +739,7 @@ export type RemoveMemberRequest = Message<"crdtmesh.v1.RemoveMemberRequest"> & {
  * Use `create(RemoveMemberRequestSchema)` to create a new message.
  */
 export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 13);
+  messageDesc(file_crdtmesh_v1_cluster, 14);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberResponse
@@ -708,7 +758,7 @@ export type RemoveMemberResponse = Message<"crdtmesh.v1.RemoveMemberResponse"> &
  * Use `create(RemoveMemberResponseSchema)` to create a new message.
  */
 export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 14);
+  messageDesc(file_crdtmesh_v1_cluster, 15);
 
 /**
  * @generated from message crdtmesh.v1.ReclaimRequest
@@ -734,7 +784,7 @@ export type ReclaimRequest = Message<"crdtmesh.v1.ReclaimRequest"> & {
  * Use `create(ReclaimRequestSchema)` to create a new message.
  */
 export const ReclaimRequestSchema: GenMessage<ReclaimRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 15);
+  messageDesc(file_crdtmesh_v1_cluster, 16);
 
 /**
  * @generated from message crdtmesh.v1.ReclaimResponse
@@ -773,7 +823,7 @@ export type ReclaimResponse = Message<"crdtmesh.v1.ReclaimResponse"> & {
  * Use `create(ReclaimResponseSchema)` to create a new message.
  */
 export const ReclaimResponseSchema: GenMessage<ReclaimResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 16);
+  messageDesc(file_crdtmesh_v1_cluster, 17);
 
 /**
  * @generated from message crdtmesh.v1.StrandedCounter
@@ -807,7 +857,7 @@ export type StrandedCounter = Message<"crdtmesh.v1.StrandedCounter"> & {
  * Use `create(StrandedCounterSchema)` to create a new message.
  */
 export const StrandedCounterSchema: GenMessage<StrandedCounter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 17);
+  messageDesc(file_crdtmesh_v1_cluster, 18);
 
 /**
  * @generated from message crdtmesh.v1.RevokeRequest
@@ -833,7 +883,7 @@ export type RevokeRequest = Message<"crdtmesh.v1.RevokeRequest"> & {
  * Use `create(RevokeRequestSchema)` to create a new message.
  */
 export const RevokeRequestSchema: GenMessage<RevokeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 18);
+  messageDesc(file_crdtmesh_v1_cluster, 19);
 
 /**
  * @generated from message crdtmesh.v1.RevokeResponse
@@ -880,7 +930,7 @@ export type RevokeResponse = Message<"crdtmesh.v1.RevokeResponse"> & {
  * Use `create(RevokeResponseSchema)` to create a new message.
  */
 export const RevokeResponseSchema: GenMessage<RevokeResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 19);
+  messageDesc(file_crdtmesh_v1_cluster, 20);
 
 /**
  * @generated from message crdtmesh.v1.LeaveRequest
@@ -893,7 +943,7 @@ export type LeaveRequest = Message<"crdtmesh.v1.LeaveRequest"> & {
  * Use `create(LeaveRequestSchema)` to create a new message.
  */
 export const LeaveRequestSchema: GenMessage<LeaveRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 20);
+  messageDesc(file_crdtmesh_v1_cluster, 21);
 
 /**
  * @generated from message crdtmesh.v1.LeaveResponse
@@ -906,7 +956,7 @@ export type LeaveResponse = Message<"crdtmesh.v1.LeaveResponse"> & {
  * Use `create(LeaveResponseSchema)` to create a new message.
  */
 export const LeaveResponseSchema: GenMessage<LeaveResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 21);
+  messageDesc(file_crdtmesh_v1_cluster, 22);
 
 /**
  * @generated from message crdtmesh.v1.ExplainRequest
@@ -932,7 +982,7 @@ export type ExplainRequest = Message<"crdtmesh.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 22);
+  messageDesc(file_crdtmesh_v1_cluster, 23);
 
 /**
  * @generated from message crdtmesh.v1.ExplainResponse
@@ -1008,7 +1058,7 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 23);
+  messageDesc(file_crdtmesh_v1_cluster, 24);
 
 /**
  * What this node knows of the dots of one replica id, which is one run of one node.
@@ -1076,7 +1126,7 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
  * Use `create(EntryWriterSchema)` to create a new message.
  */
 export const EntryWriterSchema: GenMessage<EntryWriter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 24);
+  messageDesc(file_crdtmesh_v1_cluster, 25);
 
 /**
  * @generated from message crdtmesh.v1.DotInterval
@@ -1098,7 +1148,7 @@ export type DotInterval = Message<"crdtmesh.v1.DotInterval"> & {
  * Use `create(DotIntervalSchema)` to create a new message.
  */
 export const DotIntervalSchema: GenMessage<DotInterval> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 25);
+  messageDesc(file_crdtmesh_v1_cluster, 26);
 
 /**
  * @generated from message crdtmesh.v1.ChangesRequest
@@ -1124,7 +1174,7 @@ export type ChangesRequest = Message<"crdtmesh.v1.ChangesRequest"> & {
  * Use `create(ChangesRequestSchema)` to create a new message.
  */
 export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 26);
+  messageDesc(file_crdtmesh_v1_cluster, 27);
 
 /**
  * @generated from message crdtmesh.v1.ChangesResponse
@@ -1155,7 +1205,7 @@ export type ChangesResponse = Message<"crdtmesh.v1.ChangesResponse"> & {
  * Use `create(ChangesResponseSchema)` to create a new message.
  */
 export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 27);
+  messageDesc(file_crdtmesh_v1_cluster, 28);
 
 /**
  * One change. If `before` or `after` is absent, the entry did not exist at that point.
@@ -1215,7 +1265,7 @@ export type EntryChange = Message<"crdtmesh.v1.EntryChange"> & {
  * Use `create(EntryChangeSchema)` to create a new message.
  */
 export const EntryChangeSchema: GenMessage<EntryChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 28);
+  messageDesc(file_crdtmesh_v1_cluster, 29);
 
 /**
  * @generated from message crdtmesh.v1.Revision
@@ -1237,7 +1287,7 @@ export type Revision = Message<"crdtmesh.v1.Revision"> & {
  * Use `create(RevisionSchema)` to create a new message.
  */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 29);
+  messageDesc(file_crdtmesh_v1_cluster, 30);
 
 /**
  * The durable work of one kind for one action.
@@ -1308,7 +1358,7 @@ export type WorkStatus = Message<"crdtmesh.v1.WorkStatus"> & {
  * Use `create(WorkStatusSchema)` to create a new message.
  */
 export const WorkStatusSchema: GenMessage<WorkStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 30);
+  messageDesc(file_crdtmesh_v1_cluster, 31);
 
 /**
  * How far a consumer group or a projection is behind one source.
@@ -1360,7 +1410,7 @@ export type SourceLag = Message<"crdtmesh.v1.SourceLag"> & {
  * Use `create(SourceLagSchema)` to create a new message.
  */
 export const SourceLagSchema: GenMessage<SourceLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 31);
+  messageDesc(file_crdtmesh_v1_cluster, 32);
 
 /**
  * @generated from service crdtmesh.v1.Cluster

@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/kept_calls.proto.
  */
 export const file_crdtmesh_v1_kept_calls: GenFile = /*@__PURE__*/
-  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSJxChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRINCgVwaGFzZRgCIAEoCRIMCgRraW5kGAMgASgJEg0KBWFjdG9yGAQgASgJEg4KBmFjdGlvbhgFIAEoCRIOCgZvZmZzZXQYBiABKA0iYAoVTGlzdEtlcHRDYWxsc1Jlc3BvbnNlEiQKBWNhbGxzGAEgAygLMhUuY3JkdG1lc2gudjEuS2VwdENhbGwSDQoFY291bnQYAiABKAQSEgoKbWF5X2NoYW5nZRgDIAEoCCKDAgoIS2VwdENhbGwSCgoCaWQYASABKAkSDAoEa2luZBgCIAEoCRINCgVwaGFzZRgDIAEoCRIkCgVhY3RvchgEIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgFIAEoCRINCgVhdF9tcxgGIAEoAxINCgV0aW1lcxgHIAEoCRIOCgZyZWFzb24YCCABKAkSCgoCYnkYCSABKAkSJgoIYXJndW1lbnQYCiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EhAKCGZyYWN0aW9uGAsgASgBEgwKBHRleHQYDCABKAkSFgoOYXJndW1lbnRfYnl0ZXMYDSABKAQiGgoLS2VwdENhbGxJZHMSCwoDaWRzGAEgAygJIiEKEEtlcHRDYWxsc0NoYW5nZWQSDQoFZm91bmQYASADKAgiIQoRRm9yZ2V0U2l0ZVJlcXVlc3QSDAoEbmFtZRgBIAEoCSIoChJGb3JnZXRTaXRlUmVzcG9uc2USEgoKaXNfdW5rbm93bhgBIAEoCCI0ChFDYW5jZWxDYWxsUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDwoHY2FsbF9pZBgCIAEoCSInChJDYW5jZWxDYWxsUmVzcG9uc2USEQoJY2FuY2VsbGVkGAEgASgIIlUKD1NjaGVkdWxlUmVxdWVzdBImCgRjYWxsGAEgASgLMhguc3Bhd24uSW52b2NhdGlvblJlcXVlc3QSDAoEY3JvbhgCIAEoCRIMCgR6b25lGAMgASgJIkcKEFNjaGVkdWxlUmVzcG9uc2USDwoHbmV4dF9tcxgBIAEoAxIQCghyZXBsYWNlZBgCIAEoCBIQCgh3YXJuaW5ncxgDIAMoCWIGcHJvdG8z", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
+  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSJxChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRINCgVwaGFzZRgCIAEoCRIMCgRraW5kGAMgASgJEg0KBWFjdG9yGAQgASgJEg4KBmFjdGlvbhgFIAEoCRIOCgZvZmZzZXQYBiABKA0iYAoVTGlzdEtlcHRDYWxsc1Jlc3BvbnNlEiQKBWNhbGxzGAEgAygLMhUuY3JkdG1lc2gudjEuS2VwdENhbGwSDQoFY291bnQYAiABKAQSEgoKbWF5X2NoYW5nZRgDIAEoCCKDAgoIS2VwdENhbGwSCgoCaWQYASABKAkSDAoEa2luZBgCIAEoCRINCgVwaGFzZRgDIAEoCRIkCgVhY3RvchgEIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgFIAEoCRINCgVhdF9tcxgGIAEoAxINCgV0aW1lcxgHIAEoCRIOCgZyZWFzb24YCCABKAkSCgoCYnkYCSABKAkSJgoIYXJndW1lbnQYCiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EhAKCGZyYWN0aW9uGAsgASgBEgwKBHRleHQYDCABKAkSFgoOYXJndW1lbnRfYnl0ZXMYDSABKAQiGgoLS2VwdENhbGxJZHMSCwoDaWRzGAEgAygJIiEKEEtlcHRDYWxsc0NoYW5nZWQSDQoFZm91bmQYASADKAgiPQoMV29ya1NlbGVjdG9yEg4KBnN5c3RlbRgBIAEoCRINCgVhY3RvchgCIAEoCRIOCgZhY3Rpb24YAyABKAkiWAoNUGF1c2VSZXNwb25zZRITCgtoYXNfY2hhbmdlZBgBIAEoCBIRCgl1bnJlYWNoZWQYAiADKAkSDQoFb2xkZXIYAyADKAkSEAoId2FybmluZ3MYBCADKAkiVgoLV29ya1JlcXVlc3QSKwoIc2VsZWN0b3IYASABKAsyGS5jcmR0bWVzaC52MS5Xb3JrU2VsZWN0b3ISDQoFcGhhc2UYAiABKAkSCwoDYWxsGAMgASgIIqUBCghXb3JrUGFnZRIkCgVjYWxscxgBIAMoCzIVLmNyZHRtZXNoLnYxLktlcHRDYWxsEjEKBm90aGVycxgCIAMoCzIhLmNyZHRtZXNoLnYxLldvcmtQYWdlLk90aGVyc0VudHJ5EhEKCXVuZGVjaWRlZBgDIAEoBBotCgtPdGhlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIiEKEUZvcmdldFNpdGVSZXF1ZXN0EgwKBG5hbWUYASABKAkiKAoSRm9yZ2V0U2l0ZVJlc3BvbnNlEhIKCmlzX3Vua25vd24YASABKAgiNAoRQ2FuY2VsQ2FsbFJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg8KB2NhbGxfaWQYAiABKAkiJwoSQ2FuY2VsQ2FsbFJlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoCCJVCg9TY2hlZHVsZVJlcXVlc3QSJgoEY2FsbBgBIAEoCzIYLnNwYXduLkludm9jYXRpb25SZXF1ZXN0EgwKBGNyb24YAiABKAkSDAoEem9uZRgDIAEoCSJHChBTY2hlZHVsZVJlc3BvbnNlEg8KB25leHRfbXMYASABKAMSEAoIcmVwbGFjZWQYAiABKAgSEAoId2FybmluZ3MYAyADKAliBnByb3RvMw", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
 
 /**
  * @generated from message crdtmesh.v1.ListKeptCallsRequest
@@ -235,6 +235,141 @@ export const KeptCallsChangedSchema: GenMessage<KeptCallsChanged> = /*@__PURE__*
   messageDesc(file_crdtmesh_v1_kept_calls, 4);
 
 /**
+ * An empty field matches everything. A pause needs a system and an actor.
+ *
+ * @generated from message crdtmesh.v1.WorkSelector
+ */
+export type WorkSelector = Message<"crdtmesh.v1.WorkSelector"> & {
+  /**
+   * @generated from field: string system = 1;
+   */
+  system: string;
+
+  /**
+   * An actor, or a template with all its instances.
+   *
+   * @generated from field: string actor = 2;
+   */
+  actor: string;
+
+  /**
+   * @generated from field: string action = 3;
+   */
+  action: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.WorkSelector.
+ * Use `create(WorkSelectorSchema)` to create a new message.
+ */
+export const WorkSelectorSchema: GenMessage<WorkSelector> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_kept_calls, 5);
+
+/**
+ * @generated from message crdtmesh.v1.PauseResponse
+ */
+export type PauseResponse = Message<"crdtmesh.v1.PauseResponse"> & {
+  /**
+   * False if the work was in the requested state already.
+   *
+   * @generated from field: bool has_changed = 1;
+   */
+  hasChanged: boolean;
+
+  /**
+   * The members that have not confirmed the change. They follow it when they reconnect.
+   *
+   * @generated from field: repeated string unreached = 2;
+   */
+  unreached: string[];
+
+  /**
+   * The members whose version ignores pauses.
+   *
+   * @generated from field: repeated string older = 3;
+   */
+  older: string[];
+
+  /**
+   * Warnings to show to the user, such as that no host declares the actor.
+   *
+   * @generated from field: repeated string warnings = 4;
+   */
+  warnings: string[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.PauseResponse.
+ * Use `create(PauseResponseSchema)` to create a new message.
+ */
+export const PauseResponseSchema: GenMessage<PauseResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_kept_calls, 6);
+
+/**
+ * @generated from message crdtmesh.v1.WorkRequest
+ */
+export type WorkRequest = Message<"crdtmesh.v1.WorkRequest"> & {
+  /**
+   * @generated from field: crdtmesh.v1.WorkSelector selector = 1;
+   */
+  selector?: WorkSelector | undefined;
+
+  /**
+   * "waiting" (due, or awaiting a retry) or "delayed". `FindWork` also takes "running", and "" for all three.
+   *
+   * @generated from field: string phase = 2;
+   */
+  phase: string;
+
+  /**
+   * Allows `DropWork` with an empty selector.
+   *
+   * @generated from field: bool all = 3;
+   */
+  all: boolean;
+};
+
+/**
+ * Describes the message crdtmesh.v1.WorkRequest.
+ * Use `create(WorkRequestSchema)` to create a new message.
+ */
+export const WorkRequestSchema: GenMessage<WorkRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_kept_calls, 7);
+
+/**
+ * The counts are those of this page alone.
+ *
+ * @generated from message crdtmesh.v1.WorkPage
+ */
+export type WorkPage = Message<"crdtmesh.v1.WorkPage"> & {
+  /**
+   * @generated from field: repeated crdtmesh.v1.KeptCall calls = 1;
+   */
+  calls: KeptCall[];
+
+  /**
+   * How many items match the selector in each other phase.
+   *
+   * @generated from field: map<string, uint64> others = 2;
+   */
+  others: { [key: string]: bigint };
+
+  /**
+   * How many jobs could not be cancelled in time, because their node or a majority is unreachable.
+   *
+   * @generated from field: uint64 undecided = 3;
+   */
+  undecided: bigint;
+};
+
+/**
+ * Describes the message crdtmesh.v1.WorkPage.
+ * Use `create(WorkPageSchema)` to create a new message.
+ */
+export const WorkPageSchema: GenMessage<WorkPage> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_kept_calls, 8);
+
+/**
  * @generated from message crdtmesh.v1.ForgetSiteRequest
  */
 export type ForgetSiteRequest = Message<"crdtmesh.v1.ForgetSiteRequest"> & {
@@ -251,7 +386,7 @@ export type ForgetSiteRequest = Message<"crdtmesh.v1.ForgetSiteRequest"> & {
  * Use `create(ForgetSiteRequestSchema)` to create a new message.
  */
 export const ForgetSiteRequestSchema: GenMessage<ForgetSiteRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 5);
+  messageDesc(file_crdtmesh_v1_kept_calls, 9);
 
 /**
  * @generated from message crdtmesh.v1.ForgetSiteResponse
@@ -270,7 +405,7 @@ export type ForgetSiteResponse = Message<"crdtmesh.v1.ForgetSiteResponse"> & {
  * Use `create(ForgetSiteResponseSchema)` to create a new message.
  */
 export const ForgetSiteResponseSchema: GenMessage<ForgetSiteResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 6);
+  messageDesc(file_crdtmesh_v1_kept_calls, 10);
 
 /**
  * @generated from message crdtmesh.v1.CancelCallRequest
@@ -294,7 +429,7 @@ export type CancelCallRequest = Message<"crdtmesh.v1.CancelCallRequest"> & {
  * Use `create(CancelCallRequestSchema)` to create a new message.
  */
 export const CancelCallRequestSchema: GenMessage<CancelCallRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 7);
+  messageDesc(file_crdtmesh_v1_kept_calls, 11);
 
 /**
  * @generated from message crdtmesh.v1.CancelCallResponse
@@ -313,7 +448,7 @@ export type CancelCallResponse = Message<"crdtmesh.v1.CancelCallResponse"> & {
  * Use `create(CancelCallResponseSchema)` to create a new message.
  */
 export const CancelCallResponseSchema: GenMessage<CancelCallResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 8);
+  messageDesc(file_crdtmesh_v1_kept_calls, 12);
 
 /**
  * @generated from message crdtmesh.v1.ScheduleRequest
@@ -346,7 +481,7 @@ export type ScheduleRequest = Message<"crdtmesh.v1.ScheduleRequest"> & {
  * Use `create(ScheduleRequestSchema)` to create a new message.
  */
 export const ScheduleRequestSchema: GenMessage<ScheduleRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 9);
+  messageDesc(file_crdtmesh_v1_kept_calls, 13);
 
 /**
  * @generated from message crdtmesh.v1.ScheduleResponse
@@ -379,5 +514,5 @@ export type ScheduleResponse = Message<"crdtmesh.v1.ScheduleResponse"> & {
  * Use `create(ScheduleResponseSchema)` to create a new message.
  */
 export const ScheduleResponseSchema: GenMessage<ScheduleResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_kept_calls, 10);
+  messageDesc(file_crdtmesh_v1_kept_calls, 14);
 

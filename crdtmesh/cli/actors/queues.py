@@ -1,0 +1,147 @@
+"""The parts of `crdtmesh calls` that concern whole queues: pauses, and work that has not ended."""
+
+from __future__ import annotations
+
+import dataclasses
+import heapq
+import json
+from collections import Counter
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import aclosing, closing, suppress
+from typing import TYPE_CHECKING
+
+import click
+
+from crdtmesh.cli.actors.dead_letters import Selection
+from crdtmesh.cli.support.client import fail, split_name, system_name
+from crdtmesh.cli.support.progress import Progress
+from crdtmesh.cli.support.tables import echo
+from crdtmesh.errors import ConfigError
+
+if TYPE_CHECKING:
+    from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.client.kept_calls import KeptCall
+    from crdtmesh.wire.gen.crdtmesh.v1 import kept_calls_pb2
+
+
+class SelectedWork:
+    """One pass over the jobs, calls and messages of a selection.
+
+    Attributes:
+        count: how many it has found or dropped so far.
+        others: how many matched in each other phase.
+    """
+
+    def __init__(self, client: Client, selection: Selection, output: str) -> None:
+        self._client = client
+        self._selection = selection
+        self._output = output
+        self._undecided = 0
+        self.count = 0
+        self.others: Counter[str] = Counter()
+
+    async def first(self, limit: int) -> list[KeptCall]:
+        """Returns the `limit` items that are due first."""
+        from crdtmesh.sdk.client.kept_calls import read_call
+
+        found: list[kept_calls_pb2.KeptCall] = []
+        async for calls in self._pages(drops=False):
+            found = heapq.nsmallest(limit, [*found, *calls], key=lambda call: call.at_ms)
+        return [read_call(call) for call in found]
+
+    async def drop(self) -> None:
+        """Drops the work, unless this is a dry run. Also after an error or Ctrl-C, it prints how far it got."""
+        is_json, dry_run = self._output == "json", self._selection.dry_run
+        if is_json:  # the ids are printed as they arrive, so that memory does not grow with their number
+            click.echo('{"dropped": [', nl=False)
+        try:
+            async for calls in self._pages(drops=not dry_run):
+                if is_json and calls:
+                    separator = ", " if self.count > len(calls) else ""
+                    click.echo(separator + ", ".join(json.dumps(call.id) for call in calls), nl=False)
+        finally:
+            if is_json:
+                click.echo(f'], "dry_run": {json.dumps(dry_run)}, "others": {json.dumps(self.others)}}}')
+            else:
+                click.echo(f"dropped {self.count}")
+                echo_others(self.others)
+        if self._undecided:
+            problem = f"{self._undecided} or more jobs may still run, because their node or a majority is unreachable"
+            fail(f"{problem}; pause them, and drop again later", output=self._output, outcome="unknown")
+
+    async def _pages(self, *, drops: bool) -> AsyncIterator[Sequence[kept_calls_pb2.KeptCall]]:
+        from crdtmesh.sdk.client.queues import work_pages
+        from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import WorkRequest, WorkSelector
+
+        selection = self._selection
+        system, actor = await _target(self._client, selection.system, selection.actor)
+        selector = WorkSelector(system=system, actor=actor, action=selection.action)
+        request = WorkRequest(selector=selector, phase=selection.phase, all=selection.everything)
+        with closing(Progress("dropped" if drops else "found", None, self._output)) as progress:
+            async with aclosing(work_pages(self._client, request, drops=drops)) as pages:
+                async for page in pages:
+                    self.count += len(page.calls)
+                    self.others.update(dict(page.others))
+                    self._undecided += page.undecided
+                    progress.show(self.count)
+                    yield page.calls
+
+
+async def count_unfinished(client: Client, selection: Selection, output: str) -> Mapping[str, int]:
+    """Counts by phase what a selection matches besides dead letters. Returns nothing if that cannot be found out."""
+    from crdtmesh.sdk.errors import CallError
+
+    work = SelectedWork(client, selection._replace(phase="running"), output)  # the phase with the fewest rows to send
+    with suppress(CallError, ConfigError, click.UsageError):
+        await work.first(0)
+        return work.others + Counter(running=work.count)
+    return {}
+
+
+def echo_others(others: Mapping[str, int]) -> None:
+    """Says how much work a drop has left alone, and which option selects it."""
+    for phase, count in sorted(others.items(), reverse=True):
+        advice = "running work finishes" if phase == "running" else f"select them with --phase {phase}"
+        click.echo(f"also matching: {count} {phase}; {advice}")
+
+
+async def set_paused(client: Client, selection: Selection, output: str, *, is_paused: bool) -> None:
+    """Pauses or resumes a queue, and names the nodes that may not obey."""
+    selection.check_empty(is_strict=True)
+    if not selection.actor:
+        raise click.UsageError("Missing option '--actor'")
+    system, actor = await _target(client, selection.system, selection.actor)
+    action = selection.action or ""
+    if not system:
+        raise click.UsageError(f"no single system has an actor {actor!r}; use --actor SYSTEM/NAME")
+    result = await (client.pause_calls if is_paused else client.resume_calls)(system, actor, action)
+    done = "paused" if is_paused else "resumed"
+    target = f"{system}/{actor} {action}".strip()
+    if output == "json":
+        click.echo(json.dumps({done: target, **dataclasses.asdict(result)}))
+        return
+    unchanged = "was paused already" if is_paused else "had no pause of its own"
+    echo(f"{done} {target}" if result.has_changed else f"{target} {unchanged}")
+    for warning in result.warnings:
+        echo(f"warning: {warning}", err=True)
+    if result.unreached:
+        echo(f"warning: not reached: {', '.join(result.unreached)}; they follow when they reconnect", err=True)
+    if result.older and is_paused:
+        echo(f"warning: too old to obey: {', '.join(result.older)}; stop their hosts, or upgrade them", err=True)
+
+
+async def _target(client: Client, system: str | None, actor: str | None) -> tuple[str, str]:
+    """Returns the system and the actor that the options name. A bare actor gets its system if only one has it."""
+    system = system_name(system) if system else ""
+    if not actor or (system and "/" not in actor):
+        return system, actor or ""
+    if "/" in actor:
+        named, name = split_name(actor)
+        if system not in ("", named):
+            raise click.UsageError(f"--actor {actor} is not in --system {system}")
+        return named, name
+    status = await client.status()
+    systems = {each.system for each in await client.actors() if actor in (each.name, *each.other_names)}
+    systems.update(row.system for row in status.work if row.actor == actor)
+    systems.update(pause.system for pause in status.pauses if pause.actor == actor)
+    return systems.pop() if len(systems) == 1 else "", actor
