@@ -308,7 +308,7 @@ method.not_served
 
 link.disk_conflicts
     No state is exchanged with a peer, because counters would count twice. One of the two has an old disk's state.
-  > Restart the node on that disk. If the warning stays, [empty one side](operations/storage.md#snapshots-and-images).
+  > If the warning stays, [empty the side that `status` names](operations/storage.md#snapshots-and-images).
 
 watch.on_cancel_failed
     The action that runs at the end of a watch failed.

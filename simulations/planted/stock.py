@@ -104,7 +104,7 @@ PLANTED: Sequence[Planted] = (
     Planted(fetch_rights_only_for_sales, busy_tills),
     Planted(hide_transfers_from_running_turns, busy_tills),
     Planted(hand_over_rights_at_every_stop, stocktaking, first=35),
-    Planted(hand_over_only_to_sellers, stocktaking),
+    Planted(hand_over_only_to_sellers, stocktaking, first=6),
     Planted(await_a_majority_despite_the_promise, stocktaking),
     Planted(free_the_stock_of_absent_members, stocktaking),
     Planted(leave_stock_with_replaced_disks, stocktaking),

@@ -121,7 +121,7 @@ class RestartHistory:
         self.restarts += 1
         self.mesh.start(name)
         self.mesh.link(name, without=self._away)
-        self.mesh.wait(100, 200, 1_000)
+        self.mesh.wait(*[100, 200, 1_000] * 2)  # the members confirm the claim, and then the seals
 
     def _heal(self) -> None:
         self._away = ""
