@@ -20,6 +20,7 @@ from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.routing.peer_requests import RequestKind
 from crdtmesh.runtime.turns.dispatch import Turns
+from crdtmesh.runtime.turns.pending_routes import PendingRoutes
 from crdtmesh.runtime.turns.task_pins import Admission, TaskPins
 from simulations.outages.sleep import asleep
 from simulations.planted.patching import Patch
@@ -191,6 +192,11 @@ def _sleeps(kind: str, seed: int) -> list[str]:
     return execute(asleep(plan, kind)).failures
 
 
+def skip_the_route_in_a_retry(patch: Patch) -> None:
+    """Violates: a retry repeats a pipe or forward that has not succeeded."""
+    patch.setattr(PendingRoutes, "repeated_call", lambda self, turn: None)
+
+
 PLANTED: Sequence[Planted] = (
     Planted(overlook_a_sleep, history=partial(_sleeps, "stop")),
     Planted(keep_the_lease_through_a_suspend, history=partial(_sleeps, "suspend")),
@@ -206,6 +212,7 @@ PLANTED: Sequence[Planted] = (
     Planted(recall_no_task, history=orderly_stops.owner_restarts_with_a_backlog),
     Planted(run_all_tasks_without_a_majority, history=stories.owner_is_isolated),
     Planted(run_no_task_without_a_majority, history=stories.owner_is_isolated),
+    Planted(skip_the_route_in_a_retry, history=stories.forward_fails_and_its_owner_is_isolated),
     Planted(stand_in_beside_a_majority, history=stories.node_without_a_host_reaches_only_the_owner),
     Planted(start_a_task_that_was_removed_meanwhile, history=stories.next_owner_lacks_a_removal),
     Planted(start_tasks_without_a_lease, history=stories.owner_resumes),

@@ -32,6 +32,7 @@ RELAY: Final = "relay"
 TARGETS: Final = (TALLY, f"{SHARE}-0", f"{SHARE}-1", PORTER, VAULT, HERMIT)
 
 WORK: Final = "work"
+FORWARD: Final = "forward"
 NUMBERS: Final = "numbers"
 ATTEMPTS: Final = 3
 
@@ -76,6 +77,12 @@ def declare(
                 ctx.state.increment()
             run.has_succeeded = True
 
+    class Vault(Target):
+        @action(name=FORWARD, retry=Retry(ATTEMPTS, backoff="200ms"))
+        def forward(self, ctx: Context[Any], number: int) -> Any:
+            del number
+            return ctx.forward(VAULT, WORK)
+
     class Relay:
         @action(name=WORK)
         def work(self, ctx: Context[Any], number: int) -> None:
@@ -86,5 +93,5 @@ def declare(
     system.actor(TALLY, *[HERMIT] * has_hermit, state="PNCounter")(Target)
     system.actor(SHARE, state="PNCounter", unnamed=True)(Target)
     system.actor(PORTER)(Target)
-    system.actor(VAULT, state=dict)(Target)
+    system.actor(VAULT, state=dict)(Vault)
     system.actor(RELAY)(Relay)

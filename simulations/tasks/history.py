@@ -15,6 +15,7 @@ class Task:
         node: where it was submitted.
         target: the name of its actor.
         is_relayed: a stateless actor requests it as an outbox call; otherwise a client sends it.
+        is_forwarded: a first turn of its actor forwards it to the action that does the work.
         delay_ms: the delay until it is due.
         work_ms: how long its handler takes.
         failing: the number of initial attempts in which its handler raises.
@@ -27,6 +28,7 @@ class Task:
     node: str
     target: str
     is_relayed: bool = False
+    is_forwarded: bool = False
     delay_ms: int = 0
     work_ms: int = 0
     failing: int = 0

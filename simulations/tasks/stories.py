@@ -287,3 +287,16 @@ def call_fails_twice(seed: int) -> list[str]:
         story.advance(3)
         attempts = [[run.attempt for run in task.runs] for task in tasks]
         return story.verdict() + ([] if attempts == [[1, 2, 3]] * 2 else [f"the attempts were {attempts}"])
+
+
+def forward_fails_and_its_owner_is_isolated(seed: int) -> list[str]:
+    """The target of one forward raises once. Another forward is running when its node loses the majority."""
+    with open_story(seed, target=VAULT) as story:
+        story.submit(story.others[0], is_forwarded=True, failing=1)
+        story.advance(2)
+        running = story.submit(story.others[0], is_forwarded=True, work_ms=2_000)
+        story.advance(1)
+        with story.isolating(story.owner):
+            story.wait_for(lambda: running.number in story.work.vault_at(story.others[0]), 40)
+        story.advance(10)
+        return story.verdict()

@@ -161,7 +161,8 @@ class TaskWork(Workload):
                 metadata = {CALL_ID_METADATA: actors.call_id_of(task)} if task.cancel_ms is not None else {}
                 actor = actors.address_of(task.target)
                 extra = CallExtra(metadata, None, scheduled_ms=caller.node.engine.agreed_ms() + task.delay_ms)
-            call = (number, actor, actors.WORK, *payloads.encode(task.number), TIMEOUT_MS, extra)
+            action = actors.FORWARD if task.is_forwarded else actors.WORK
+            call = (number, actor, action, *payloads.encode(task.number), TIMEOUT_MS, extra)
             caller.node.engine.woken().invoke(caller.id, [call])
 
         self._request(task.node, send, partial(self._submitted, task))
@@ -227,6 +228,8 @@ class TaskWork(Workload):
             failing=rng.randint(1, actors.ATTEMPTS) if rng.random() < plan.failing else 0,
             cancel_ms=rng.choice((delay_ms, rng.randint(0, delay_ms))) if rng.random() < plan.cancelled else None,
         )
+        if task.target == actors.VAULT and not task.is_relayed and task.cancel_ms is None:
+            task.is_forwarded = len(self.task_history.tasks) % 2 == 0
         self.submit(task)
         self._think()
 
