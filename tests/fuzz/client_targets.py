@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
@@ -9,6 +10,7 @@ from typing import Final
 from google.protobuf.message import DecodeError as ProtobufError
 
 from crdtmesh.common.field_paths import declared_paths
+from crdtmesh.common.sqlite_values import only_reads
 from crdtmesh.common.state_formats import parse_format
 from crdtmesh.crdts.errors import CodecError, CrdtError
 from crdtmesh.edge.adapters import registration
@@ -24,6 +26,7 @@ from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.messages import StateUpdate
+from crdtmesh.sdk.entries import queries
 from crdtmesh.wire import payloads, values
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
@@ -31,6 +34,7 @@ from crdtmesh.wire.model_notes import apply_notes
 from tests.fuzz.engine import Target
 from tests.unit.crdtmesh.replication.ended_runs.aged import aged, compact
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add
+from tests.unit.crdtmesh.sdk.entries.test_queries import bills
 
 ACTOR: Final = ActorAddress("shop", "list")
 
@@ -131,6 +135,27 @@ def _state_format(data: bytes) -> None:
         hash(found.identity)
 
 
+def _sql_query(data: bytes) -> None:
+    query = data.decode("utf-8", "replace")
+    queries.table_names(query)
+    with bills() as tables:
+        text = queries.prepare(tables, query, "").text
+        tables.database.set_authorizer(only_reads)
+        try:
+            tables.database.execute(f"EXPLAIN {query}")
+        except sqlite3.Error:
+            return
+        tables.database.execute(f"EXPLAIN {text}")  # the annotations must keep a valid query valid
+
+
+def _sql_queries() -> list[bytes]:
+    return [
+        b"select max(b.total) m, stock -1 from bill b where total > stock group by code having m between -1 and 2.5",
+        b"with t(a) as (select line ->> '$.price' from bill) select min(a) as c from t where 1e1 < a -- due",
+        b"select value from bill join basket using (at), json_each(bill.taxes) where strftime('%Y', at) = 2030;",
+    ]
+
+
 TARGETS: Final = (
     Target(
         "session_token",
@@ -158,6 +183,7 @@ TARGETS: Final = (
         ],
         _state_format,
     ),
+    Target("sql_query", ("crdtmesh.sdk.entries.",), _sql_queries, _sql_query),
     Target("turn_answer", ("crdtmesh.wire.",), _turn_answers, _turn_answer),
     Target(
         "http_answer",

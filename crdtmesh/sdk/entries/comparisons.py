@@ -41,6 +41,7 @@ def by_value(
     decimals = {name for name in names if kinds.get(name) == DECIMAL}
     decimals |= words.aliases(decimals)
     others = {*kinds, *(column.lower() for table in tables for column in (*table.keys, *table.columns.values()))}
+    others -= words.own_columns()
     others |= words.aliases(others)
     parts, end, position = [], 0, 0
     for at, match in enumerate(words.matches):

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.sqlite_values import only_reads, quoted
 from crdtmesh.sdk.entries.comparisons import Parameters, by_value
-from crdtmesh.sdk.entries.query_words import Words
+from crdtmesh.sdk.entries.query_words import BOUNDARIES, COMPARISONS, Words
 from crdtmesh.sdk.entries.table import Table
 from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.entries.text_decimals import may_compare_as_text
@@ -18,6 +18,8 @@ MIXED_ZONES: Final = (
     "a time without a zone counts as UTC, but was compared with times of another zone; "
     "give it an offset, as in 2030-01-31T00:00-08:00"
 )
+
+_TEXT_AND_NUMBER: Final = "strftime returns text, which SQLite finds greater than any number; quote the number"
 
 # In these versions, the Bloom filter of an automatic index ignores the collation, so a join misses 9.5 = 9.50.
 _HAS_FAULTY_BLOOM_FILTER: Final = (3, 38) <= sqlite3.sqlite_version_info < (3, 42)
@@ -49,11 +51,13 @@ def prepare(tables: Tables, query: str, option: str, parameters: Parameters = ()
     warnings = [warning for table in read for warning in table.warnings()]
     if not tables.has_numeric_decimals and (risky := _risky_columns(words, read, parameters)):
         warnings.append(f"the decimals in {', '.join(risky)} are text, and may compare as text here; use {option}")
+    if _compares_strftime_with_number(words):
+        warnings.append(_TEXT_AND_NUMBER)
     text = by_value(query, words, read, parameters, has_numeric_decimals=tables.has_numeric_decimals)
     if _HAS_FAULTY_BLOOM_FILTER:
         program = _explain(database, text, cells, {})
         if any(opcode == "OpenAutoindex" and "crdtmesh_" in str(operands) for _, opcode, *operands in program):
-            _replace_automatic_indexes(database, read)
+            _replace_automatic_indexes(database, _with_join_columns(tables, words, read))
     return Prepared(text, warnings)
 
 
@@ -123,6 +127,27 @@ def _risky_columns(words: Words, read: dict[Table, set[str]], parameters: Parame
         for column in sorted(columns)
         if any(may_compare_as_text(words, column, shape, texts) for shape in table.shapes_of(column))
     ]
+
+
+def _compares_strftime_with_number(words: Words) -> bool:
+    """Whether a query has a filter such as `strftime('%Y', at) = 2030`, which no row matches."""
+    for at, word in enumerate(words.all):
+        if word == "strftime" and (words[at - 1] in BOUNDARIES or words[at - 1] == "("):
+            end = words.closing(at + 1)
+            if words[end + 1] in COMPARISONS and words[end + 2].isdigit():
+                return True
+    return False
+
+
+def _with_join_columns(tables: Tables, words: Words, read: dict[Table, set[str]]) -> dict[Table, set[str]]:
+    """Adds the columns that `USING` or `NATURAL` may compare, because SQLite does not report those as read."""
+    names = {words.name(at) for at in range(len(words.all))}
+    found = dict(read)
+    for table in tables.all:
+        if names & {"using", "natural"} and table.name.lower() in names:
+            joined = {column for column in table.columns.values() if "natural" in names or column.lower() in names}
+            found[table] = joined.union(read.get(table, ()))
+    return found
 
 
 def _replace_automatic_indexes(database: sqlite3.Connection, read: dict[Table, set[str]]) -> None:

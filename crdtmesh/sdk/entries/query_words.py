@@ -18,6 +18,9 @@ BOUNDARIES: Final = COMPARISONS | {
 
 _NESTING: Final = {"(": 1, ")": -1, "case": 1, "end": -1}
 
+_NAME_START: Final = re.compile(r'[\w"`\[]')
+_OPERAND_END: Final = re.compile(r"""[\w"`\]')]""")
+
 # The tokens of views, and also a whole number with its sign and fraction, and a numbered parameter.
 _TOKEN: Final = re.compile(
     rf"(?:(?<=[<>=\s])-)?\d+(?:\.\d*)?(?:[eE][-+]?\d+)?(?![\w.])|\?\d*|{TOKEN.pattern}", re.DOTALL
@@ -68,9 +71,32 @@ class Words:
         return names
 
     def aliases(self, names: set[str]) -> set[str]:
-        """Returns the names that `AS` gives to expressions which use any of these names."""
+        """Returns the names that are given, with or without `AS`, to expressions which use any of these names."""
         found: set[str] = set()
         for at, word in enumerate(self.all):
-            if word == "as" and self.operand_names(at - 1, -1) & (names | found):
-                found.add(self.name(at + 1))
+            if word == "as" or self._is_bare_alias(at + 1):
+                last = at - 1 if word == "as" else at
+                if self.operand_names(last, -1) & (names | found):
+                    found.add(self.name(at + 1))
         return found
+
+    def own_columns(self) -> set[str]:
+        """Returns the columns of `WITH t(a, b)` and of `json_each`, which may have the names of a table's columns."""
+        found = {"value", "atom"} if {"json_each", "json_tree"}.intersection(self.all) else set()
+        for at, word in enumerate(self.all):
+            if (word, self[at + 1]) == (")", "as") and self[at + 2] in ("(", "not", "materialized"):
+                found |= self.operand_names(at, -1)
+        return found
+
+    def closing(self, at: int) -> int:
+        """Returns the position of the parenthesis that closes the one at `at`, or the end of the query."""
+        depth = 1
+        while depth and self[at]:
+            at += 1
+            depth += (self[at] == "(") - (self[at] == ")")
+        return at
+
+    def _is_bare_alias(self, at: int) -> bool:
+        """Whether a name ends a result column, and directly follows an operand."""
+        is_last = self[at + 1] in (",", "from") and self[at] not in BOUNDARIES and self[at] != "end"
+        return is_last and bool(_NAME_START.match(self[at]) and _OPERAND_END.match(self[at - 1][-1:]))

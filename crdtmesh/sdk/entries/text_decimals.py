@@ -14,6 +14,7 @@ from crdtmesh.sdk.entries.query_words import BOUNDARIES, COMPARISONS, Words
 
 _ARITHMETIC: Final = frozenset("+-*/")
 _NUMERIC_FUNCTIONS: Final = frozenset({"sum", "total", "avg", "count", "round", "abs"})
+_NUMERIC_TYPES: Final = frozenset({"real", "float", "double", "numeric", "decimal", "integer", "int"})
 _BEFORE_TERM: Final = frozenset({"select", "distinct", ",", "by", "as"})
 _AFTER_TERM: Final = frozenset({"", ";", ",", "from", "as", "asc", "desc", "nulls", "having", "order", "limit"})
 
@@ -63,6 +64,8 @@ def _is_by_value(words: Words, at: int) -> bool:
         return "/" not in words.all  # the text 10 becomes an integer, whose division truncates
     if before == "(" and words[start - 2] in _NUMERIC_FUNCTIONS and after in (")", ","):
         return True
+    if (words[start - 2], before, after) == ("cast", "(", "as"):
+        return words[at + 2] in _NUMERIC_TYPES
     if before != "(" and before not in BOUNDARIES:
         return False
     if after == "is":

@@ -66,6 +66,8 @@ def rows(tables, query):
         ("select b.total as due, line from bill b where total > 10 order by due desc", False),
         ("select code, sum(total), max(total) from bill where total is not null group by code", False),
         ("select code from bill where line ->> '$.sku' = '12'", False),
+        ("select code from bill where cast(total as real) > 10", False),
+        ("select code from bill where cast(total as text) > 10", True),
         ("select max(total) as due from bill having due > 2 * 3", True),
         ("select min(total, 50) from basket", True),
         ("select code from bill where stock > (select total from bill)", True),
@@ -83,10 +85,35 @@ def test_only_a_query_that_may_compare_decimals_as_text_warns(query, warns):
 @pytest.mark.parametrize(
     "condition", ["stock -1 > 0", "code = 7", "7 = lower(code)", "c = 7", "line ->> '$.sku' = 12", "total -1 < 0"]
 )
-def test_selected_decimal_does_not_change_another_filter(condition):
-    query = f"select code as c, total from bill where {condition}"
+@pytest.mark.parametrize("alias", ["as c", "c"])
+def test_selected_decimal_does_not_change_another_filter(condition, alias):
+    query = f"select code {alias}, total from bill where {condition}"
     with bills() as tables:
         assert tables.database.execute(query).fetchall() == rows(tables, query)
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "select name from (select name, max(total) stock from bill group by name) where stock > 10",
+        "with t(name, stock) as (select name, max(total) from bill group by name) select name from t where stock > 10",
+        "select name, total from bill, json_each(taxes) tax where tax.value > 10",
+    ],
+)
+def test_decimal_under_the_name_of_another_column_compares_by_value(query):
+    with bills({"total": "100.00", "taxes": {"vat": "19.00"}, "value": 1}) as tables:
+        assert ["1"] == [name for name, *_ in rows(tables, query)]
+
+
+@pytest.mark.parametrize(
+    ("condition", "count"),
+    [("strftime('%Y', date(at)) = 2030", 0), ("strftime('%Y', at) = '2030'", 1), ("0 + strftime('%Y', at) = 2030", 1)],
+)
+def test_year_that_is_compared_as_text_with_a_number_warns(condition, count):
+    query = f"select total from bill where {condition}"
+    with bills() as tables:
+        assert count == len(rows(tables, query))
+        assert (count == 0) == ("strftime" in str(queries.prepare(tables, query, "").warnings))
 
 
 def test_numeric_decimals_convert_only_what_is_declared_as_a_decimal():
@@ -112,6 +139,14 @@ def test_join_of_decimals_uses_a_real_index_where_an_automatic_one_loses_rows(mo
     with bills({"total": "-9.5", "stock": 3}) as tables:
         assert [("0",)] == rows(tables, query)
         assert "USING INDEX crdtmesh" in str(tables.database.execute(f"explain query plan {query}").fetchall())
+
+
+def test_join_with_using_gets_a_real_index_too(monkeypatch):
+    monkeypatch.setattr(queries, "_HAS_FAULTY_BLOOM_FILTER", True)
+    query = "select count(*) from bill a join bill b using (total)"
+    with bills({"total": "-9.5"}) as tables:
+        assert [(4,)] == rows(tables, query)
+        assert "INDEX crdtmesh" in str(tables.database.execute(f"explain query plan {query}").fetchall())
 
 
 @pytest.mark.parametrize(
