@@ -12,6 +12,7 @@ from mypy_extensions import mypyc_attr
 from crdtmesh.edge.access import LOCAL, current
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs, tracing
+from crdtmesh.observability.call_fields import CallLogLimit, call_fields
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.call_commands import CallCommands
@@ -32,9 +33,9 @@ class PendingCalls:
         self._caller = engine.open_caller(self)
         self._waiting: dict[int, asyncio.Future[Reply | CallFailure]] = {}
         self._last = 0
-        # Descriptions of the one-way calls in flight, by call number. Their failures are logged.
-        self._alone: dict[int, str] = {}
-        self._limit = logs.RateLimit(5.0)
+        # Actor, action and optional fields of the one-way calls in flight, by call number. Their failures are logged.
+        self._alone: dict[int, tuple[ActorAddress, str, CallExtra | None]] = {}
+        self._may_log = CallLogLimit(logs.RateLimit(5.0))
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
         """Completes the futures of the calls that have a reply."""
@@ -82,7 +83,7 @@ class PendingCalls:
         if future.done():
             return reply if isinstance(reply := future.result(), CallFailure) else None
         self._forget(call)
-        self._alone[call] = f"{action} of {actor}"
+        self._alone[call] = actor, action, extra
         return None
 
     def update(self, update: Update) -> Coroutine[Any, Any, Reply | CallFailure]:
@@ -157,9 +158,17 @@ class PendingCalls:
     def _wake(self, call: int, reply: Reply | CallFailure) -> None:
         future = self._forget(call)
         if future is None:
-            what = self._alone.pop(call, "")
-            if what and isinstance(reply, CallFailure) and self._limit():
-                code = reply.code.name.lower()
-                logs.event(_LOG, logging.WARNING, "call.failed", call=what, code=code, detail=reply.message)
+            one_way = self._alone.pop(call, None)
+            if one_way is not None and isinstance(reply, CallFailure):
+                actor, action, extra = one_way
+                self._log_failure(actor, action, extra, reply)
         elif not future.done():
             future.set_result(reply)
+
+    def _log_failure(self, actor: ActorAddress, action: str, extra: CallExtra | None, failure: CallFailure) -> None:
+        code = failure.code.name.lower()
+        fields = call_fields(actor, action, {} if extra is None else extra.metadata)
+        if self._may_log(fields, code):
+            what = f"{action} of {actor}"
+            detail = logs.without_values(failure.message)
+            logs.event(_LOG, logging.WARNING, "call.failed", call=what, code=code, detail=detail, **fields)

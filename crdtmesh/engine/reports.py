@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import logging
-from typing import Any, Final
+from typing import Final
 
 from crdtmesh.engine.ports import Counters, Hooks
 from crdtmesh.observability import logs
-from crdtmesh.observability.call_fields import call_fields
+from crdtmesh.observability.call_fields import CallLogLimit, call_fields
 from crdtmesh.replication.outputs import (
     Alarm,
     CaughtUp,
@@ -40,8 +40,7 @@ class Reports:
         self._hooks = hooks
         self._counters = counters
         self._limit = logs.RateLimit(5.0)
-        self._is_rare = logs.RepeatFilter()
-        self._rare_limit = logs.RateLimit(20.0)
+        self._may_log_call = CallLogLimit(self._limit)
 
     def client_rejected(self, reason: str, detail: str) -> None:
         """Counts and logs a protocol violation by a client or host. `reason` becomes part of the counter's name."""
@@ -90,12 +89,8 @@ class Reports:
         fields = call_fields(event.actor, event.action, event.metadata) | {"attempt": event.attempt}
         if self._may_log_call(fields, code):
             what = f"{event.action} of {event.actor}"
-            logs.event(_LOG, logging.WARNING, "call.failed", call=what, code=code, detail=failure.message, **fields)
-
-    def _may_log_call(self, fields: dict[str, Any], cause: str) -> bool:
-        """Whether to log a failed call. The first of its kind in a minute does not compete with frequent lines."""
-        is_rare = self._is_rare(fields.get("actor", ""), fields.get("action", ""), cause)
-        return (is_rare and self._rare_limit()) or self._limit()
+            detail = logs.without_values(failure.message)
+            logs.event(_LOG, logging.WARNING, "call.failed", call=what, code=code, detail=detail, **fields)
 
     def runtime_event(self, event: Event) -> None:
         """Counts or logs a notification from the actor runtime, or passes it to the node's hook for it."""

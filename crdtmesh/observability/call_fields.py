@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_ENDED_METADATA, JOB_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.observability import logs
 from crdtmesh.observability.tracing import TRACEPARENT
 
 # W3C Trace Context: version, trace id, parent id and flags. A later version may append fields.
@@ -37,3 +38,17 @@ def trace_id_of(traceparent: str) -> str:
     """Returns the trace id in a `traceparent`; empty if that is malformed."""
     match = _TRACEPARENT.fullmatch(traceparent)
     return match[1] if match else ""
+
+
+class CallLogLimit:
+    """Limits the lines about failed calls. The first of its kind in a minute does not compete with frequent lines."""
+
+    def __init__(self, limit: logs.RateLimit) -> None:
+        self._limit = limit
+        self._is_rare = logs.RepeatFilter()
+        self._rare_limit = logs.RateLimit(20.0)
+
+    def __call__(self, fields: Mapping[str, Any], cause: str) -> bool:
+        """Whether to log a failure of the call with these fields."""
+        is_rare = self._is_rare(fields.get("actor", ""), fields.get("action", ""), cause)
+        return (is_rare and self._rare_limit()) or self._limit()

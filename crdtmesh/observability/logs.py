@@ -13,6 +13,7 @@ import logging
 import logging.handlers
 import os
 import queue
+import re
 import reprlib
 import signal
 import sys
@@ -49,6 +50,9 @@ _STANDARD_ATTRIBUTES: Final = frozenset(
 )
 _LINE_KEYS: Final = frozenset({"time", "level", "event", "exception"})
 
+# How the Python SDK quotes an argument or a stored field that does not fit its annotation; see `sdk.actors.mismatch`.
+_QUOTED_VALUE: Final = re.compile(r", got .{1,64} \((str|bytes|int|float|bool|list|tuple|dict)\)")
+
 _INDENT: Final = "    "
 
 _formats: Final = {"current": "text"}
@@ -70,6 +74,7 @@ class _BoundedQueueHandler(logging.handlers.QueueHandler):
         record.fields = _all_fields(record)
         if record.exc_info:
             record.exc_text = "".join(traceback.format_exception(*record.exc_info)).rstrip()
+            record.exc_text = without_values(record.exc_text)
         record.msg, record.args, record.exc_info = record.getMessage(), None, None
         return record
 
@@ -186,6 +191,11 @@ def is_configured() -> bool:
 def fields_text(fields: dict[str, Any]) -> str:
     """Formats fields for a line of text."""
     return " ".join(f"{_short('', key)}={_short(key, value)}" for key, value in fields.items())
+
+
+def without_values(message: str) -> str:
+    """Replaces the value in a failed type check's message by its type. The caller may see it, but a log must not."""
+    return _QUOTED_VALUE.sub(r", got \1", message)
 
 
 def current_format() -> str:

@@ -12,6 +12,7 @@ import pytest
 
 from crdtmesh.observability import logs
 from crdtmesh.sdk import CallError, Context, Retry, System, action
+from crdtmesh.sdk.actors.mismatch import mismatch
 from crdtmesh.sdk.host.turn_logs import FailureLog
 from crdtmesh.testing import ActorTestKit
 
@@ -79,6 +80,26 @@ async def test_lines_of_a_jobs_thread_name_the_job_and_the_attempt() -> None:
 
     named = [(line["event"], line["job_id"], line["attempt"]) for line in lines if line["event"] != "turn.failed"]
     assert [("grinding", job.id, 1), ("grinding", job.id, 2), ("call.failed", job.id, 2)] == named
+
+
+async def test_failed_one_way_call_is_named_without_its_unfit_argument() -> None:
+    with json_log() as lines:
+        async with ActorTestKit.running(system) as kit:
+            await kit.send("town", "left", "bake", ["secret"], parent="oven", operation_id="7")
+            with pytest.raises(CallError, match="secret"):
+                await kit.invoke("town", "left", "bake", ["secret"], parent="oven")
+
+    (line,) = lines
+    assert {"event": "call.failed", "instance": "left", "action": "bake", "operation_id": "7"}.items() <= line.items()
+    assert line["detail"].endswith("got list")
+
+
+def test_traceback_of_an_unfit_state_has_no_value() -> None:
+    with json_log() as lines:
+        FailureLog(lambda: 0.0).add(mismatch("int", "top (str) secret" * 9))
+
+    assert "expected int, got str" in str(lines)
+    assert "secret" not in str(lines)
 
 
 async def test_program_with_its_own_logging_sees_the_call(caplog: Any) -> None:
