@@ -16,6 +16,7 @@ from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.actors.evolution import is_event_class, upcasters_of
 from crdtmesh.sdk.actors.opaque import LoadedState, OpaqueType
+from crdtmesh.sdk.actors.type_aliases import without_aliases
 from crdtmesh.sdk.actors.type_hints import class_of
 from crdtmesh.sdk.actors.unknown_fields import UnknownFields
 from crdtmesh.sdk.live.base import FixedDict, LiveState, identify
@@ -223,6 +224,7 @@ def object_state(state: Any) -> type[LiveState]:
 
 def _new_state(state: Any, initial: tuple[Any, ...], named: dict[str, Any]) -> Any:
     """Returns the result of a call such as `LWWMap[Product]({"tea": Product()})`, which a test of a handler makes."""
+    state = without_aliases(state)
     if holds_objects(state):
         return object_state(state)(*json_value(initial), **json_value(named))
     return state.__origin__(*initial, **named)

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
+from crdtmesh.sdk.actors.results import encode_result
 from crdtmesh.sdk.actors.status_error import STATUS_NUMBERS, StatusError
-from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 from crdtmesh.wire.response_fields import BINARY_SUFFIX, FIELDS_SIZE_BYTES_MAX, check_field, size_of
@@ -84,7 +84,7 @@ def put(item: pb.StreamItem, answer: Any, response: Response | None) -> None:
             status can be sent.
     """
     if not isinstance(answer, StatusError):
-        item.value.type_url, item.value.value = payloads.encode(answer)
+        item.value.type_url, item.value.value = encode_result(answer)
         return
     if response is None or not response.is_contract_call:
         raise answer

@@ -19,8 +19,8 @@ from typing import Any, Final, cast
 
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.responses import put
+from crdtmesh.sdk.actors.results import encode_result
 from crdtmesh.sdk.actors.status_error import StatusError
-from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
 ANSWERS_MAX: Final = 32
@@ -130,7 +130,7 @@ class HandlerTask:
         if isinstance(value, StatusError):
             self._ready.append(value)
         else:
-            answer = payloads.encode(value)
+            answer = encode_result(value)
             self._ready.append(answer)
             self._ready_size += len(answer[1])
         self._wake_turn()

@@ -12,6 +12,7 @@ from crdtmesh.sdk.actors.call_options import needs_newer_node
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.opaque import StateUnreadable
 from crdtmesh.sdk.actors.responses import answered, refused
+from crdtmesh.sdk.actors.results import encode_result
 from crdtmesh.sdk.actors.status_error import StatusError
 from crdtmesh.sdk.actors.system import ActionSpec
 from crdtmesh.sdk.errors import Refused
@@ -153,7 +154,7 @@ def _effects(record: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEf
 
 def _encode(state: LiveState | None, result: Any, effects: pb.TurnEffects | None) -> tuple[str, bytes, bytes]:
     """Encodes a turn's output. Returns the result's type URL and bytes, and the operations on its CRDT state."""
-    type_url, payload = payloads.encode(result)
+    type_url, payload = encode_result(result)
     mutations = b"" if state is None else values.mutations_to_bytes(state.pending)
     size = len(payload) + len(mutations) + (0 if effects is None else effects.ByteSize())
     if size > ANSWER_SIZE_BYTES_MAX:

@@ -41,7 +41,8 @@ class Snapshot(LiveState, Generic[V]):
         def __class_getitem__(cls, of):
             kind = get_origin(of) or of
             is_record = isinstance(kind, type) and sent_fields(kind) is not None
-            return _OfObjects(cls, of) if is_record else super().__class_getitem__(of)
+            is_alias = type(kind).__name__ == "TypeAliasType"  # the call expands it
+            return _OfObjects(cls, of) if is_record or is_alias else super().__class_getitem__(of)
 
     def load_value(self, value: PlainValue) -> None:
         """Loads a full state."""

@@ -56,3 +56,8 @@ async def test_aliases_work_in_states_arguments_results_and_handles():
         assert Decimal("0.30") == await kit.invoke("shop", "till", "book", "0.20", returns=Money)
         assert Decimal("0.20") == await kit.actor(Shops, "shops").open(till)
         assert {"a": till} == await kit.map("shop", "shops", of=State).get()
+
+
+def test_state_for_a_unit_test_holds_objects_if_an_alias_names_their_class():
+    assert Till() == LWWMap[State]({"a": Till()})["a"]
+    assert {"b": 1} == LWWMap[ByName[int]]({"a": {"b": 1}})["a"]
