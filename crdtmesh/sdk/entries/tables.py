@@ -190,7 +190,10 @@ class Tables:
             table.column(field)
         for name in other_names:
             if name not in self._views and name.casefold() != table.name.casefold():
-                self._tables.pop(name, None)
+                # If the owner's name was taken, as `events` is, its table `events_` stays. Existing queries may use
+                # the name of its view, `events__`.
+                if name != owner:
+                    self._tables.pop(name, None)
                 view = self._views[name] = free_name(name, self._taken())
                 self.database.execute(f"DROP TABLE IF EXISTS {quoted(view)}")  # an empty table of the mirror
                 query = f"SELECT {OWN} * FROM {quoted(table.name)}"  # noqa: S608

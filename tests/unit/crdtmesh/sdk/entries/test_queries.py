@@ -181,3 +181,13 @@ def test_csv_has_a_negative_decimal_as_a_number_and_equal_text_as_text():
 )
 def test_tables_of_a_query_are_found_without_any_schema(query, names):
     assert names == queries.table_names(query)
+
+
+@pytest.mark.parametrize("name", ["events", "calls", "Bill"])
+def test_template_whose_name_is_taken_keeps_its_typed_table(name):
+    with bills() as tables:
+        tables.declare(name, (), StateReader(Bill, "Bill").format, [name])
+        tables.put((entry_key("a", name), "LWWRegister"), BILL)
+
+        for table in (f"{name}_", f"{name}__"):
+            assert [("a",)] == rows(tables, f"select name from {table} where total < 0")
