@@ -128,7 +128,7 @@ class Records:
     def _object_or_plain(self, stored: Any) -> Any:
         try:
             return self._object(stored)
-        except (Mismatch, payloads.PayloadError):
+        except Exception:  # the class's own validation may raise anything
             warn_once(
                 f"a write was applied, but its result has plain data for a value that does not fit {self._expected()}"
             )
