@@ -151,7 +151,7 @@ def _sql_query(data: bytes) -> None:
 def _sql_queries() -> list[bytes]:
     return [
         b"select max(b.total) m, stock -1 from bill b where total > stock group by code having m between -1 and 2.5",
-        b"with t(a) as (select line ->> '$.price' from bill) select min(a) as c from t where 1e1 < a -- due",
+        b"with t(a) as (select line ->> '$.price' from bill) select min(a) as c from t where .5e-1 < a -- due",
         b"select value from bill join basket using (at), json_each(bill.taxes) where strftime('%Y', at) = 2030;",
     ]
 

@@ -23,7 +23,7 @@ _OPERAND_END: Final = re.compile(r"""[\w"`\]')]""")
 
 # The tokens of views, and also a whole number with its sign and fraction, and a numbered parameter.
 _TOKEN: Final = re.compile(
-    rf"(?:(?<=[<>=\s])-)?\d+(?:\.\d*)?(?:[eE][-+]?\d+)?(?![\w.])|\?\d*|{TOKEN.pattern}", re.DOTALL
+    rf"(?:(?<=[<>=\s])-)?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d+)?(?![\w.])|\?\d*|{TOKEN.pattern}", re.DOTALL
 )
 
 
