@@ -31,6 +31,7 @@ type ActorType[S State] struct {
 	inOrder    []string
 	retries    map[string]Retry
 	limits     map[string]int
+	rates      map[string]string
 	was        earlierNames
 	err        error
 }
@@ -268,6 +269,7 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 	}
 	called = append(called, slices.Sorted(maps.Keys(a.retries))...)
 	called = append(called, sortedKeys(a.limits)...)
+	called = append(called, sortedKeys(a.rates)...)
 	for _, action := range called {
 		if a.handlers[action] == nil {
 			return fmt.Errorf("actor %s has no action %q for its timer, topic, limit or retry policy", a.name, action)
@@ -300,6 +302,13 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 			return err
 		}
 		declared.Metadata.Tags["crdtmesh.retry"] = string(text)
+	}
+	if len(a.rates) > 0 {
+		text, err := json.Marshal(a.rates)
+		if err != nil {
+			return err
+		}
+		declared.Metadata.Tags[ratesTag] = string(text)
 	}
 	if len(a.limits) > 0 {
 		limits := [][2]any{}

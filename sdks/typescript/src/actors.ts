@@ -3,6 +3,7 @@
 import type { ActionTypes } from './action-types.js'
 import { warn } from './logging.js'
 import { Opaque } from './opaque.js'
+import { checkRates } from './rate.js'
 import { type Retry, retryTag } from './retry.js'
 import { Replicated } from './states.js'
 import type { Turn } from './turn.js'
@@ -60,6 +61,11 @@ export interface ActorOptions {
   prefetch?: number
   /** How many jobs of an action this host runs at once, 16 by default: `{ encode: 2 }`. */
   limits?: Record<string, number>
+  /**
+   * How often the jobs of an action start in the whole cluster, retries included: `{ send: '5/s' }`, or `100/m`,
+   * `1000/h`, `20/d` or `1/10s`. Starts are spread evenly. In a partition each side may use the whole rate.
+   */
+  rates?: Record<string, string>
   /** Retry policies, by action: `{ charge: { attempts: 5, backoff: 1, maxBackoff: 300 } }`. */
   retries?: Record<string, Retry>
   /**
@@ -88,8 +94,9 @@ export function actor<S extends AnyState>(
   handlers: Record<string, Handler<S>>,
   options: ActorOptions = {},
 ): Hosted<S> {
-  const { timers = {}, crons = {}, listens = {}, schemas = {}, retries = {}, limits = {} } = options
+  const { timers = {}, crons = {}, listens = {}, schemas = {}, retries = {}, limits = {}, rates = {} } = options
   retryTag(retries)
+  checkRates(rates)
   for (const action of [
     ...Object.keys(timers),
     ...Object.keys(crons),
@@ -97,6 +104,7 @@ export function actor<S extends AnyState>(
     ...Object.keys(schemas),
     ...Object.keys(retries),
     ...Object.keys(limits),
+    ...Object.keys(rates),
     ...Object.keys(options.actionsWere ?? {}),
   ]) {
     if (!Object.hasOwn(handlers, action)) throw new TypeError(`actor ${name} has no action ${JSON.stringify(action)}`)

@@ -139,6 +139,9 @@ export class Host {
     let isTaken = false
     await node.prepare(this.mesh.timeoutMs)
     if (node.isOlder) this.#refuseNewerOptions()
+    if (!node.knowsRates && this.actors.some(({ options }) => Object.keys(options.rates ?? {}).length > 0)) {
+      throw notApplied('refused', `the actors of ${this.system}: a rate limit needs version 0.5.0 on all nodes`)
+    }
     // A node whose store does not work sends a movable host away.
     const isMovable = this.mesh.nodes.length > 1 || node.isName
     const stream = await openStream(
@@ -195,6 +198,7 @@ export class Host {
           options.listens ||
           options.retries ||
           options.limits ||
+          options.rates ||
           write ||
           was) && {
           metadata: {
@@ -204,6 +208,7 @@ export class Host {
               ...(options.inOrder && { 'crdtmesh.in-order': JSON.stringify(options.inOrder) }),
               ...(options.retries && { 'crdtmesh.retry': retryTag(options.retries) }),
               ...(options.limits && { 'crdtmesh.limits': JSON.stringify(Object.entries(options.limits)) }),
+              ...(options.rates && { 'crdtmesh.rates': JSON.stringify(options.rates) }),
               ...(options.crons && { 'crdtmesh.cron': cronTag(options.crons) }),
               ...(write && { 'crdtmesh.write': write }),
               ...(was && { 'crdtmesh.was': was }),

@@ -31,6 +31,7 @@ export {
   type TicketTerms,
 } from './mesh.js'
 export { Opaque, type OpaqueOptions, opaque } from './opaque.js'
+export { RetryAfter } from './rate.js'
 export type { Upcaster } from './releases.js'
 export type { Retry } from './retry.js'
 export { Session } from './session.js'
