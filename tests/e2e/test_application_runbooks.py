@@ -105,6 +105,18 @@ async def test_wrong_data_is_restored_from_a_backup_or_rebuilt_from_events(offic
         assert 251 == await client.invoke("shop", "ledger", "pay", 1)
 
 
+async def test_runaway_queue_is_paused_dropped_and_resumed(office: Machine) -> None:
+    (office.folder / "fixed").touch()
+    async with client_of(office) as client:
+        assert "PAUSED" in await follow(office, "A runaway queue", 0)
+        await client.send("shop", "mailer", "send", "mistake", delay=0)
+        output = await follow(office, "A runaway queue", 1)
+        assert "1 would be dropped" in output
+        assert "dropped 1" in output
+        await client.send("shop", "mailer", "send", "welcome", delay=0)
+        assert {"welcome"} == {*await eventually(client.set("shop", "mailer").get)}
+
+
 async def test_stuck_work_is_listed_and_then_cancelled_dropped_or_retried(office: Machine) -> None:
     async with client_of(office) as client:
         job = await client.submit("shop", "importer", "run", job_id="import-7")

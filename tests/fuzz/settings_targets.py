@@ -9,6 +9,7 @@ from typing import Final
 from crdtmesh.common.cron_times import CronInvalid, parse_cron
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.common.nested_calls import parse_nested
+from crdtmesh.common.rates import parse_rates
 from crdtmesh.common.retry_policy import parse_policies
 from crdtmesh.config.remotes import parse_remotes
 from crdtmesh.controller import render
@@ -86,6 +87,11 @@ def _cron(data):
         parse_cron(data.decode("utf-8", "replace")).after(1_774_746_000_000)  # the night of a clock change
 
 
+def _rates(data):
+    with suppress(ValueError):
+        parse_rates(data.decode("utf-8", "replace"))
+
+
 def _retry_policies(data):
     with suppress(ValueError):
         parse_policies(data.decode("utf-8", "replace"))
@@ -135,6 +141,7 @@ TARGETS: Final = (
     ),
     Target("nested_call", ("crdtmesh.common.nested_calls",), lambda: [b"a,b,2,1"], _nested_call),
     Target("receipts", ("crdtmesh.runtime.state.receipts",), _receipt_seeds, _receipts),
+    Target("rates", ("crdtmesh.common.rates",), lambda: [b'{"a":"5/s","b":"1 / 10 minutes"}'], _rates),
     Target("retry_policies", ("crdtmesh.common.retry_policy",), lambda: [b'{"a":[5,1000,9000]}'], _retry_policies),
     Target("kubernetes_resources", ("crdtmesh.controller.",), lambda: [_RESOURCES], _resources),
     Target("invitation", ("crdtmesh.identity.invitations",), _token_seeds, _token),

@@ -89,3 +89,25 @@ test("operators see counts, filter the work, read a traceback, retry in bulk, an
   await page.getByRole("heading", { name: "render" }).waitFor();
   assert.deepEqual(page.faults, []);
 });
+
+test("an operator pauses an action and resumes it", async (t) => {
+  const [node, browser] = await Promise.all([startUp(t, "--drain-timeout-s", "0", "--actors", "tests.page.films:system"), launch(t)]);
+  const bill = () => promisify(execFile)(PYTHON, ["-m", "crdtmesh", "submit", "films/render", "bill", "studio", "--endpoint", node.grpc], { cwd: ROOT });
+  await bill();
+  const page = await open(t, browser, `http://${node.http}/mesh/ui/#calls`, { viewport: { width: 1360, height: 800 } });
+  const button = (name) => page.getByRole("button", { name, exact: true });
+  const paused = page.getByRole("region", { name: "Paused work" });
+
+  await button("Pause films/render bill").click();
+  await paused.getByRole("rowheader", { name: "films/render bill" }).waitFor();
+  await bill();
+  await button("1 waiting").waitFor();
+  if (process.env.PICTURES) await page.screenshot({ path: `${process.env.PICTURES}/paused.png` });
+  await page.setViewportSize({ width: 360, height: 740 });
+  await checkLayout(page, "paused-phone");
+
+  await button("Resume films/render bill").click();
+  await paused.waitFor({ state: "detached" });
+  await button("2 dead letters").waitFor();
+  assert.deepEqual(page.faults, []);
+});

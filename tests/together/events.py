@@ -20,6 +20,7 @@ from tests.together.nursery import REPLACE_AFTER_S
 from tests.together.world import MACHINES_MAX, MACHINES_MIN, VOTERS_MAX, Backup, World, voters_at
 
 BURST_CALLS = 300
+MISTAKEN_CALLS = 10
 PATIENT = ("--timeout", "60")
 
 
@@ -153,6 +154,31 @@ async def partition(world: World, _: Clients) -> None:
     await serve_without(world, alone)
     for machine in world.machines:
         machine.isolate_from([])
+
+
+async def runaway_queue(world: World, clients: Clients) -> None:
+    """Queues stay paused through a fault. The mistaken calls of `slow` are dropped, and all other work must follow."""
+    actors = ("slow", "worker", "outbox", "delayed", "topic")
+
+    async def pause(actor: str) -> None:
+        assert () == (await clients.any_client().pause_calls("shop", actor)).unreached
+
+    for actor in actors:
+        await until("pause", functools.partial(pause, actor))
+    for number in range(MISTAKEN_CALLS):  # the model does not have them, so it reports any that runs
+        await clients.any_client().send("shop", "slow", "record", f"mistake-{number}", delay=0, write="majority")
+    await world.random.choice((partition, functools.partial(restart, end=Machine.kill)))(world, clients)
+    operator = world.random.choice(world.machines)
+
+    async def all_wait(count: int) -> None:
+        for machine in world.machines:
+            assert count == sum(row.waiting for row in (await machine.client.status()).work if row.actor == "slow")
+
+    await until("paused work", functools.partial(all_wait, MISTAKEN_CALLS))
+    await operator.run("calls", "drop", "--actor", "shop/slow", "--phase", "waiting", *PATIENT)
+    await until("dropped work", functools.partial(all_wait, 0))
+    for actor in actors:
+        await operator.run("calls", "resume", "--actor", f"shop/{actor}", *PATIENT)
 
 
 async def burst(world: World, clients: Clients) -> None:
@@ -321,6 +347,7 @@ EVENTS: dict[str, Event] = {
     "crash": Event(functools.partial(restart, end=Machine.kill)),
     "night": Event(night),
     "partition": Event(partition),
+    "runaway_queue": Event(runaway_queue, OUTAGE, lambda world: world.has_new_commands),
     "burst": Event(burst, SLOWNESS),
     "hanging_disk": Event(hanging_disk, OUTAGE, lambda world: world.versions.can_hang_disks and not world.is_old),
     "backup": Event(backup, SLOWNESS, holds_restored=True),

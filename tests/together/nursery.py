@@ -23,7 +23,7 @@ PRELOADED = ("crdtmesh.cli", "crdtmesh.identity", "crdtmesh.mirror", "crdtmesh.s
 
 # Replaces the minutes after which `voters_max` replaces an unreachable voter.
 REPLACE_AFTER_S = 10.0
-# The variable that names a bug of `simulations.planted.voters`, to plant in every node.
+# The variable that names a bug of `simulations.planted.voters` or `queues`, to plant in every node.
 PLANTED = "TOGETHER_PLANTED"
 
 
@@ -61,9 +61,9 @@ def _adapt_voters_max() -> None:
     if chooser := sys.modules.get("crdtmesh.node.voting.chooser"):  # the previous release has none
         chooser.Chooser.__init__.__kwdefaults__["replace_after_s"] = REPLACE_AFTER_S
         if bug := os.environ.get(PLANTED):
-            from simulations.planted import patching, voters
+            from simulations.planted import patching, queues, voters
 
-            getattr(voters, bug)(patching.Patch())
+            getattr(queues if hasattr(queues, bug) else voters, bug)(patching.Patch())
 
 
 def main() -> None:
