@@ -27,7 +27,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, check_definitions
 from crdtmesh.runtime.durable.scheduled_calls import is_client_call
 from crdtmesh.runtime.durable.task import ScheduledCall
-from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused, ShuttingDown
+from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
 from crdtmesh.runtime.messages import (
     CallerId,
@@ -178,8 +178,6 @@ class Runtime:
         declared = self._type_rules.applied(declared)
         check_definitions(declared)
         check_types(declared)
-        if any(each.rates for each in declared) and (older := self.gate_0_5.refusal("a rate limit")):
-            raise RegistrationRefused(older)
         self.remote_systems.check_registration(declared, self._remote_offers.is_live)
         plan = self.renames.plan(declared)
         self._conflicts.check(host, plan.names.definitions)

@@ -116,7 +116,7 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 		return false, fmt.Errorf("%w of %s: %s needs version 0.3.0 on all nodes", errRefused, h.system, option)
 	}
 	if h.hasRate() && !node.knowsRates.Load() {
-		return false, fmt.Errorf("%w of %s: a rate limit needs version 0.5.0 on all nodes", errRefused, h.system)
+		return false, fmt.Errorf("%w of %s: a rate limit needs a node of version 0.5.0", errRefused, h.system)
 	}
 	var flags []string
 	if h.mesh.calls.hasOther { // a node whose store does not work then sends this host away

@@ -57,7 +57,7 @@ FORMING_NS: Final = 5 * SECOND_NS
 
 
 def sometimes_controlled(plan: RunPlan, rng: random.Random) -> RunPlan:
-    """Returns the plan with an operator in some runs. Under `voters_max`, an older member would refuse the rate."""
+    """Returns the plan with an operator in some runs. Runs with `voters_max` have an operator of their own."""
     if plan.voters_max or not (plan.tasks or plan.jobs or plan.messages) or rng.random() >= CONTROLLED_RUNS:
         return plan
     return replace(plan, has_queue_control=True)

@@ -20,7 +20,7 @@ async def require_support(channel: Any, system: System) -> None:
         raise RegistrationRefused(f"the actors of {system.name!r}: {option} needs version 0.3.0 on all nodes")
     has_rate = any(action.rate for actor in system.actors.values() for action in actor.actions.values())
     if has_rate and not (await status_of(channel)).knows_rates:
-        raise RegistrationRefused(f"the actors of {system.name!r}: rate= needs version 0.5.0 on all nodes")
+        raise RegistrationRefused(f"the actors of {system.name!r}: rate= needs a node of version 0.5.0")
 
 
 def _newer_options(system: System) -> Iterator[str]:

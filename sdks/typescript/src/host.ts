@@ -140,7 +140,7 @@ export class Host {
     await node.prepare(this.mesh.timeoutMs)
     if (node.isOlder) this.#refuseNewerOptions()
     if (!node.knowsRates && this.actors.some(({ options }) => Object.keys(options.rates ?? {}).length > 0)) {
-      throw notApplied('refused', `the actors of ${this.system}: a rate limit needs version 0.5.0 on all nodes`)
+      throw notApplied('refused', `the actors of ${this.system}: a rate limit needs a node of version 0.5.0`)
     }
     // A node whose store does not work sends a movable host away.
     const isMovable = this.mesh.nodes.length > 1 || node.isName

@@ -5,7 +5,6 @@ from itertools import pairwise
 import pytest
 
 from crdtmesh.common.rates import parse_rate
-from crdtmesh.runtime.errors import RegistrationRefused
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.mesh import ECHO, TYPE_URL, Node, definition
 
@@ -52,9 +51,9 @@ def test_remaining_nodes_share_the_rate_when_the_pacer_is_lost():
     assert 12 <= len(start_times(cluster, 3_000, nodes="bc")) <= 15
 
 
-def test_rate_is_refused_while_an_older_node_would_ignore_it():
+def test_rate_is_accepted_while_the_version_of_a_member_is_unknown():
     node = Node()
-    node.runtime.gate_0_5.older = ("old",)
+    node.runtime.gate_0_5.older = ("absent",)
     node.runtime.gate_0_5.is_latched = False
-    with pytest.raises(RegistrationRefused, match="upgrade 'old'"):
-        node.connect(definition(ECHO, rates=(("echo", parse_rate("5/s")),)))
+    node.connect(definition(ECHO, rates=(("echo", parse_rate("5/s")),)))
+    assert node.runtime.is_hosted(ECHO.system, ECHO.name)
