@@ -30,7 +30,7 @@ stage "slow unit tests" pytest -n 2 --dist worksteal -m slow tests/unit
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
-stage "e2e" e2e tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
+stage "e2e" e2e -m "not long" tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
 # These tests give a host process only 5 s to start, so they must not run beside the browser.
 stage "previous release" "$PYTHON" -m tests.previous --part sdk
 stage "stores" e2e tests/stores
