@@ -59,6 +59,9 @@ REVISION_METADATA: Final = "crdtmesh-revision"
 # a node is shutting down: it still serves open calls but accepts no new connections.
 _UNSENT: Final = "failed to connect to all addresses"
 
+# gRPC's error message for a method that the server lacks.
+_NO_METHOD: Final = "Method not found!"
+
 STREAMED_FROM: Final = 8
 """Number of the unary call at which a client stops making separate gRPC calls, and opens one shared stream.
 
@@ -276,6 +279,8 @@ def call_error(error: grpc.aio.AioRpcError) -> CallError:
     # CANCELLED also means a lost connection: the SDK raises `CancelledError` for its own cancellations.
     if error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED):
         return ConnectionLost(message, outcome="unknown")
+    if error.code() is grpc.StatusCode.UNIMPLEMENTED and message == _NO_METHOD:
+        return InvalidRequest(f"{message} The node is older than this client; upgrade it", outcome="not_applied")
     if error.code() in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.INVALID_ARGUMENT):
         return InvalidRequest(message, outcome="not_applied")
     return CallError(message, outcome="unknown")
