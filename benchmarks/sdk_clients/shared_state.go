@@ -42,7 +42,9 @@ func main() {
 		log.Fatal(err)
 	}
 	names := collection("go_set", crdtmesh.ORSet[string], func(s *crdtmesh.Set[string], p product) { s.Add(p.Name) })
-	catalog := collection("go_map", crdtmesh.LWWMap[product], func(m *crdtmesh.Map[product], p product) { m.Put(p.Name, p) })
+	catalog := collection("go_map", crdtmesh.LWWMap[any], func(m *crdtmesh.Map[any], p product) {
+		m.Put(p.Name, map[string]any{"name": p.Name, "cents": p.Cents})
+	})
 	host, err := mesh.Serve(ctx, "shared", names, catalog)
 	if err != nil {
 		log.Fatal(err)
