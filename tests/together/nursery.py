@@ -60,7 +60,8 @@ def _adapt_voters_max() -> None:
     """Shortens the wait for an unreachable voter, and plants the bug that the environment names."""
     if chooser := sys.modules.get("crdtmesh.node.voting.chooser"):  # the previous release has none
         chooser.Chooser.__init__.__kwdefaults__["replace_after_s"] = REPLACE_AFTER_S
-        if bug := os.environ.get(PLANTED):
+        # The planted bugs import modules that the previous release lacks.
+        if "crdtmesh.runtime.registry.pauses" in sys.modules and (bug := os.environ.get(PLANTED)):
             from simulations.planted import patching, queues, voters
 
             getattr(queues if hasattr(queues, bug) else voters, bug)(patching.Patch())
