@@ -27,7 +27,7 @@ CONFIRM_S: Final = 2.0
 POLL_S: Final = 0.05
 
 RECALL_S: Final = 0.3
-"""The time that hosts get to return prefetched tasks before a drop. Those that they still have count as running."""
+"""The wait before a drop, in which hosts return prefetched tasks, and the last starts of jobs are replicated."""
 
 
 class Batch(NamedTuple):
@@ -80,7 +80,8 @@ class Queues:
         It stops early if no job of a full batch could be cancelled, because the majority is then missing.
         """
         poll = Poll.WITHHOLD if phase is Phase.WAITING else Poll.RUNNING
-        if await self._running(selector, poll):
+        if poll is Poll.WITHHOLD:
+            await self._poll(selector, poll)
             await asyncio.sleep(RECALL_S)
         for tasks in _batches(self._control.scan(selector)):
             if not tasks:
