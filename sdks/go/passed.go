@@ -3,10 +3,19 @@ package crdtmesh
 import (
 	"context"
 	"maps"
+	"regexp"
 	"slices"
 )
 
 const callIDMetadata = "crdtmesh.call-id"
+
+// A copy never keeps the id that a node gives a pipe or forward. Routes had none in version 0.4.0, so programs pass
+// their metadata on to stateless actors, which refuse a client's id.
+var routeID = regexp.MustCompile(`^(task-|job-)?route-[0-9a-f]{24}$`)
+
+func hasUsableID(metadata map[string]string) bool {
+	return metadata[operationMetadata] != "" && !routeID.MatchString(metadata[operationMetadata])
+}
 
 // withIdentity sets an ID that stays even if the other options copy the metadata of the running turn.
 func withIdentity(name, id string) CallOption {
@@ -45,7 +54,7 @@ func (t *Turn) isCopiedTo(metadata map[string]string) bool {
 			return false
 		}
 	}
-	return len(metadata) > 1 || metadata[operationMetadata] == ""
+	return len(metadata) > 1 || !hasUsableID(metadata)
 }
 
 // clientOptions completes the options of [Call] and [Send], if the context is that of a turn. The returned function
@@ -56,7 +65,7 @@ func (t *Turn) isCopiedTo(metadata map[string]string) bool {
 func clientOptions(ctx context.Context, actor Actor, action string, argument any, given []CallOption) ([]CallOption, func(error)) {
 	turn := TurnOf(ctx)
 	options := traced(ctx, turn.withoutIdentity(given))
-	if turn == nil || termsOfCall(given).metadata[operationMetadata] == "" || termsOfCall(options).metadata[operationMetadata] != "" {
+	if turn == nil || !hasUsableID(termsOfCall(given).metadata) || termsOfCall(options).metadata[operationMetadata] != "" {
 		return options, func(error) {}
 	}
 	target := digest("client", actor.name.system, actor.name.name, actor.name.parent)

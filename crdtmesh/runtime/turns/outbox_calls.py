@@ -30,6 +30,7 @@ from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
+from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
@@ -245,9 +246,12 @@ class OutboxCalls:
             # No host declares the target's template now, but one may by the time that the call is due.
             actor = actor._replace(parent=effect.templates[0])
         metadata = inherited(turn.metadata, is_route=False, voters=len(self._kernel.lease.voters))
-        if effect.scheduled_ms:
-            metadata[OPERATION_METADATA] = name or self._name(turn, number, effect)
         metadata.update(effect.metadata)
+        if turn.origin is Origin.ROUTE and metadata.get(OPERATION_METADATA) == turn.operation_id:
+            # Routes had no id in version 0.4.0, so its hosts copy this one into all effects without meaning to.
+            del metadata[OPERATION_METADATA]
+        if effect.scheduled_ms and OPERATION_METADATA not in metadata:
+            metadata[OPERATION_METADATA] = name or self._name(turn, number, effect)
         return actor, CallExtra(metadata, effect.caller or source, scheduled_ms=effect.scheduled_ms)
 
     def _name(self, turn: Turn, number: int, effect: Invocation) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import itertools
+import re
 from collections.abc import Hashable, Iterator, Mapping
 from contextvars import ContextVar
 from typing import Final
@@ -19,15 +20,23 @@ from crdtmesh.sdk.transport.refs import ActorRef
 
 _IDENTITY: Final = frozenset({OPERATION_METADATA, CALL_ID_METADATA, JOB_METADATA, SCOPE_METADATA})
 
+# A copy never keeps the id that a node gives a pipe or forward. Routes had none in version 0.4.0, so programs pass
+# their metadata on to stateless actors, which refuse a client's id.
+_ROUTE_ID: Final = re.compile("(task-|job-)?route-[0-9a-f]{24}")
+
 
 def without_identity(given: Mapping[str, str], running: Mapping[str, str]) -> Mapping[str, str]:
     """Returns `given` without the copied identity keys, if it has all keys of the running call's metadata.
 
     A mapping that has only an operation id is the handler's own choice, and stays.
     """
-    if not running.keys() <= given.keys() or given.keys() == {OPERATION_METADATA}:
+    if not running.keys() <= given.keys() or (len(given) == 1 and _has_usable_id(given)):
         return given
     return {key: text for key, text in given.items() if key not in _IDENTITY or text != running.get(key)}
+
+
+def _has_usable_id(metadata: Mapping[str, str]) -> bool:
+    return OPERATION_METADATA in metadata and not _ROUTE_ID.fullmatch(metadata[OPERATION_METADATA])
 
 
 class ClientCalls:
@@ -55,7 +64,7 @@ class ClientCalls:
         gets that call's id again.
         """
         metadata = self.completed(given)
-        if OPERATION_METADATA in metadata or OPERATION_METADATA not in given:
+        if OPERATION_METADATA in metadata or not _has_usable_id(given):
             yield metadata
             return
         failed = self._failed.get((target, request))

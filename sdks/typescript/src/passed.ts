@@ -9,10 +9,18 @@ type Metadata = Readonly<Record<string, string>>
 export const OPERATION_METADATA = 'crdtmesh.operation'
 const IDENTITY = new Set([OPERATION_METADATA, 'crdtmesh.call-id', 'crdtmesh.job', 'crdtmesh.scope'])
 
+// A copy never keeps the id that a node gives a pipe or forward. Routes had none in version 0.4.0, so programs pass
+// their metadata on to stateless actors, which refuse a client's id.
+const ROUTE_ID = /^(task-|job-)?route-[0-9a-f]{24}$/
+
+function usableId({ [OPERATION_METADATA]: id = '' }: Metadata): string {
+  return ROUTE_ID.test(id) ? '' : id
+}
+
 /** Removes the copied ids from metadata that has all keys of the running call's. A sole operation id stays. */
 export function withoutIdentity(given: Metadata | undefined, running: Metadata | undefined): Metadata {
   if (!given || !running) return given ?? {}
-  const isSoleId = Object.keys(given).length === 1 && OPERATION_METADATA in given
+  const isSoleId = Object.keys(given).length === 1 && usableId(given) !== ''
   if (isSoleId || !Object.keys(running).every((key) => key in given)) return given
   return Object.fromEntries(Object.entries(given).filter(([key, text]) => !IDENTITY.has(key) || text !== running[key]))
 }
@@ -40,7 +48,7 @@ export class ClientCalls {
     call: (metadata: Metadata) => Promise<T>,
   ): Promise<T> {
     const metadata = withoutIdentity(given, this.metadata)
-    const copied = given[OPERATION_METADATA]
+    const copied = usableId(given)
     if (!copied || OPERATION_METADATA in metadata) return call(metadata)
     const request = digest(target, action, payloadOf())
     const id = this.#failed.get(request) ?? this.#nextId(copied, target)

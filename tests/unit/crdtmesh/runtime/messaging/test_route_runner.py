@@ -20,7 +20,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, TurnEffects
 from crdtmesh.runtime.origins import route_id_source
 from crdtmesh.runtime.turns import task_pins
-from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
+from crdtmesh.runtime.workflow import Invocation, Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.helpers import later
 from tests.unit.crdtmesh.runtime.mesh import (
     ECHO,
@@ -234,3 +234,12 @@ def test_no_route_is_stored_beside_an_older_node(node, host, monkeypatch):
     pipe(host, VAULT)
     fail(host)
     assert STATE_REPEATED == node.reply(node.call(DESK, "echo", extra=ONCE)).type_url
+
+
+def test_effects_that_copy_the_id_of_a_route_are_all_applied(node, host):
+    node.call(DESK, "echo", extra=ONCE)
+    pipe(host, ECHO)
+    (turn,) = host.take()
+    effect = Invocation(VAULT, "echo", TYPE_URL, b"", True, None, turn.extra.metadata, 0, ())
+    host.answer([(turn.number, TYPE_URL, b"", TurnEffects((), None, Workflow((effect, effect), None, None)))], [])
+    assert [VAULT, VAULT] == [succeed(host).actor, succeed(host).actor]

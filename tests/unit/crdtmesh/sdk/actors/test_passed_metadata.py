@@ -7,6 +7,8 @@ import pytest
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA, SCOPE_METADATA, TICK_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.runtime.origins import ROUTE_ID_PREFIXES
+from crdtmesh.runtime.state.durable_calls import turn_name
 from crdtmesh.sdk import Context, Retry, System, action, listens
 from crdtmesh.sdk.actors.passed_metadata import ClientCalls
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -136,3 +138,11 @@ async def test_routes_of_jobs_obey_the_limit_of_their_action():
     async with ActorTestKit.running(system) as kit:
         jobs = await asyncio.gather(*(kit.submit("shop", "printer", "render") for _ in range(3)))
         assert [1, 1, 1] == [await job.result() for job in jobs]
+
+
+@pytest.mark.parametrize("prefix", ROUTE_ID_PREFIXES.values())
+def test_client_call_does_not_copy_the_id_of_a_route(prefix):
+    actor = ActorRef("shop", "orders")
+    running = {OPERATION_METADATA: prefix + turn_name(actor, "order-7")}
+    with ClientCalls(actor, running).calling(running, ActorRef("shop", "mail"), "send") as metadata:
+        assert {} == metadata
