@@ -58,7 +58,7 @@ type handler struct {
 	retriesOn func(error) bool
 	// limit is [ActorType.Limit]; 0 if there is none.
 	limit int
-	// repeatsCalls is [Retry.RepeatCalls] of the policy.
+	// repeatsCalls is set by [ActorType.RepeatCalls].
 	repeatsCalls bool
 }
 
@@ -295,7 +295,6 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 		policies := map[string][3]int64{}
 		for action, policy := range a.retries {
 			policies[action], a.handlers[action].retriesOn = policy.declared(), policy.On
-			a.handlers[action].repeatsCalls = policy.RepeatCalls
 		}
 		text, err := json.Marshal(policies)
 		if err != nil {

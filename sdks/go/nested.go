@@ -75,7 +75,7 @@ func (t *Turn) advise(mark string) {
 	case mark == markDiverged:
 		advice = "a retry wrote with another argument than an earlier attempt, so both calls were applied; if they are the same call, name it with WithOperationID"
 	case mark != "" && t.metadata[raisedMetadata] != "" && !t.repeatsCalls:
-		advice = "a retry skipped a write that an earlier attempt had applied; a handler that undoes its calls needs Retry.RepeatCalls"
+		advice = "a retry skipped a write that an earlier attempt had applied; a handler that undoes its calls needs ActorType.RepeatCalls"
 	default:
 		return
 	}

@@ -19,15 +19,18 @@ func TestNestedCallsGetTheIDsOfThePythonSDK(t *testing.T) {
 	text, _ := os.ReadFile("../conformance/nested.json")
 	expectEqual(t, nil, json.Unmarshal(text, &vectors))
 	for _, vector := range vectors {
-		till := NewActor("till", Stateless).Retry("do", Retry{Attempts: 2, RepeatCalls: vector.RepeatCalls})
-		actor := NewTestActor("shop", till.Handle("do", func(ctx context.Context, _ *None) error {
+		till := NewActor("till", Stateless).Handle("do", func(ctx context.Context, _ *None) error {
 			for _, call := range vector.Calls {
 				turn, nested := TurnOf(ctx), ""
 				expectEqual(t, nil, turn.Call(ctx, turn.Actor("tea").Of("stock"), "take", call.Argument, &nested, WithOperationID(call.Name)))
 				expectEqual(t, call.Nested, nested)
 			}
 			return nil
-		}))
+		})
+		if vector.RepeatCalls {
+			till.RepeatCalls("do")
+		}
+		actor := NewTestActor("shop", till)
 		actor.OnCall = func(call TestCall) (any, error) { return call.Metadata[nestedMetadata], nil }
 		_, err := actor.Call(t.Context(), "do", nil, func(chosen *terms) { chosen.metadata = vector.Metadata })
 		expectEqual(t, nil, err)

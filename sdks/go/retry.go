@@ -24,9 +24,6 @@ type Retry struct {
 	MaxBackoff time.Duration
 	// On reports whether an error is worth retrying; nil retries all errors. Panics are always retried.
 	On func(error) bool
-	// RepeatCalls makes the attempt after an error apply each [Turn.Call] again, which suits a job that undoes its calls
-	// before it fails. After a crash they are still deduplicated.
-	RepeatCalls bool
 }
 
 // Retry gives an action a retry policy. After its last attempt a task becomes a dead letter.
@@ -44,6 +41,17 @@ func (a *ActorType[S]) Retry(action string, policy Retry) *ActorType[S] {
 		a.retries = map[string]Retry{}
 	}
 	a.retries[action] = policy
+	return a
+}
+
+// RepeatCalls makes an action's attempt after an error apply each [Turn.Call] again, which suits a job that undoes its
+// calls before it fails. After a crash they are still deduplicated. Call it after [ActorType.Handle].
+func (a *ActorType[S]) RepeatCalls(action string) *ActorType[S] {
+	if handle := a.handlers[action]; handle != nil {
+		handle.repeatsCalls = true
+	} else {
+		a.refuse("actor %s has no action %q for RepeatCalls; call Handle first", a.name, action)
+	}
 	return a
 }
 

@@ -30,7 +30,7 @@ type Turn struct {
 	// For nested calls.
 	turns        *turns
 	number       uint64            // identifies the turn at its node
-	repeatsCalls bool              // see Retry.RepeatCalls
+	repeatsCalls bool              // see ActorType.RepeatCalls
 	callCounts   map[string]int    // guarded by turns.mutex
 	failedCalls  map[string]string // see swapFailed; guarded by turns.mutex
 }

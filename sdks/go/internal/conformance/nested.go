@@ -30,6 +30,6 @@ func flaky(ctx context.Context, state *crdtmesh.None, calls [][3]any) ([]any, er
 func runner() crdtmesh.Hosted {
 	actor := crdtmesh.NewActor("runner", crdtmesh.Stateless).Handle("nest", nest)
 	actor.Handle("flaky", flaky).Retry("flaky", crdtmesh.Retry{Attempts: 2, Backoff: time.Millisecond})
-	actor.Handle("repeat", flaky).Retry("repeat", crdtmesh.Retry{Attempts: 2, Backoff: time.Millisecond, RepeatCalls: true})
+	actor.Handle("repeat", flaky).Retry("repeat", crdtmesh.Retry{Attempts: 2, Backoff: time.Millisecond}).RepeatCalls("repeat")
 	return actor
 }
