@@ -101,7 +101,8 @@ export class Calls {
       return Promise.reject(notApplied('timeout', 'the deadline had passed before the call was made'))
     const timeoutMs = Math.min(call.timeoutMs, TIMER_MS_MAX - GRACE_MS)
     return new Promise((resolve, reject) => {
-      const pending: Pending = { ...call, id: 0n, deadline: performance.now() + timeoutMs, resolve, reject } as Pending
+      // The spread comes last, because V8 is slow to add properties to a cloned object.
+      const pending: Pending = { id: 0n, deadline: performance.now() + timeoutMs, resolve, reject, ...call } as Pending
       const giveUp = (code: string) => this.#giveUp(pending, code)
       pending.timer = setTimeout(() => {
         if (this.#queue.has(pending)) giveUp('timeout')

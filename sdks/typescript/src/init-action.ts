@@ -21,7 +21,7 @@ export function warnOfInitName(system: string, actor: Hosted): void {
 
 /** Warns if an action that has changed a CRDT state is the init action. */
 export function warnOfInitWrite(system: string, actor: Hosted, action: string): void {
-  if (action !== initActionOf(actor)) return
+  if (!INIT_ACTIONS.includes(action) || action !== initActionOf(actor)) return
   warnOnce(
     `actor ${system}/${actor.name}: the action ${action} changes a CRDT state, but every node runs it at every ` +
       'activation; read with a default, or seed the data with one call',
