@@ -18,19 +18,18 @@ A single-writer actor stores a *receipt* with its state for each durable call of
 | The receiver is restored from a backup | It loses the calls that it applied since. The sites do not send them again. |
 | The site's name changes, or the actor is deleted | Calls whose replies were lost can be applied twice. A rotated token keeps its name, even with another role. |
 | The site has never had a majority since `remote` was set | Its calls get no receipts until it has one. |
-| A member of either cluster runs 0.3.0 or older | Calls get no receipts and never wait for them. They are deduplicated [by operation id](../guides/errors.md#idempotent-retries) only, and the action's retry policy does not apply. |
 
 Sites can share a token, but only 256 of them get receipts at one actor. If an actor's receipts exceed 1 MiB, each site may have 32.
 
-Each site has its own operation ids, so equal ids of two sites do not suppress each other. The exception is a site of version 0.3.0 or older with the role `client`, which shares its ids with the receiver's own clients. A site that was cloned from another's data needs a token with its own name.
+Each site has its own operation ids, so equal ids of two sites do not suppress each other. A site that was cloned from another's data needs a token with its own name.
 
 ## The role `caller`
 
-It can call the actions that an actor declares, at once or later. It cannot use the built-in reads such as `get`, SQL views, `resolve`, methods that have only `@follows`, jobs or call ids, and it sees neither state nor members. A node of version 0.3.0 refuses such a token, and lists it as a `reader`. Upgrade all nodes before a policy names this role.
+It can call the actions that an actor declares, at once or later. It cannot use the built-in reads such as `get`, SQL views, `resolve`, methods that have only `@follows`, jobs or call ids, and it sees neither state nor members.
 
 ## The line
 
-A node sends about one second of the line's measured speed ahead, and at least 16 KiB. A larger call travels in parts. A receiver of version 0.3.0 cannot join parts, so a single call that takes over five seconds can break its connection.
+A node sends about one second of the line's measured speed ahead, and at least 16 KiB. A larger call travels in parts.
 
 A reply above 64 KiB also travels in parts, each of which counts as a response to the probes below.
 

@@ -57,7 +57,7 @@ Queued work waits if it has a field that the action's entry in `schemas` does no
 
 ## Fields of other releases
 
-When a host registers, its node records the fields in the schema of each action's argument, for the whole cluster and permanently. A Pydantic model ignores an unknown field of queued work only if no release of that action has declared it. While a node is older than 0.4.0, the record may be incomplete, so such work waits.
+When a host registers, its node records the fields in the schema of each action's argument, for the whole cluster and permanently. A Pydantic model ignores an unknown field of queued work only if no release of that action has declared it.
 
 ## Upcasters of nested classes
 

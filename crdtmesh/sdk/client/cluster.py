@@ -95,7 +95,7 @@ class Member:
         start_id: hex; fresh each time its process starts.
         state_ms: for how long it has been in this state, as the queried node saw it.
         heard_at_ms: when the queried node last heard from the member, in milliseconds since 1970; 0 for never.
-        version: its version of crdtmesh; empty if it or the queried node is older than 0.3.0.
+        version: its version of crdtmesh; empty if it or the queried node is too old to report it.
         certificate_ends_s: when its certificate expires, in seconds since 1970; 0 for none or unknown.
         unlinked: up to six live nodes to which it has had no link for several seconds.
         is_read_only, is_catching_up: why it does not count toward quorum at the moment.

@@ -274,7 +274,7 @@ class ActorsServicer:
     def Invoke(self, request, context):
         """One call with Spawn's own messages. A failure is a status in the response; its code and outcome are in the trailing
         metadata `crdtmesh-error` and `crdtmesh-outcome`. If a durable call names a consistency level in the metadata
-        `crdtmesh.store`, the status message of a success repeats it. A node of version 0.2.0 ignores the level.
+        `crdtmesh.store`, the status message of a success repeats it. A node that ignores the level does not.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -136,7 +136,7 @@ class StateServicer:
     def AwaitLock(self, request, context):
         """Waits in a lock's queue, and tries to acquire the lock when it is the caller's turn. Repeat the call with the
         response's ticket until an attempt succeeds. A call that fails or is cancelled removes the ticket. Renew and
-        release the lock with CompareAndSet. Needs version 0.4.0.
+        release the lock with CompareAndSet.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -152,7 +152,7 @@ class StateServicer:
         raise NotImplementedError('Method not implemented!')
 
     def FlushWatch(self, request, context):
-        """Waits until an open watch has sent all writes that this node and its reachable peers have now. Needs version 0.3.0.
+        """Waits until an open watch has sent all writes that this node and its reachable peers have now.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

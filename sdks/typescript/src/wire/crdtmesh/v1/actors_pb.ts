@@ -2475,7 +2475,7 @@ export const Actors: GenService<{
   /**
    * One call with Spawn's own messages. A failure is a status in the response; its code and outcome are in the trailing
    * metadata `crdtmesh-error` and `crdtmesh-outcome`. If a durable call names a consistency level in the metadata
-   * `crdtmesh.store`, the status message of a success repeats it. A node of version 0.2.0 ignores the level.
+   * `crdtmesh.store`, the status message of a success repeats it. A node that ignores the level does not.
    *
    * @generated from rpc crdtmesh.v1.Actors.Invoke
    */

@@ -1098,7 +1098,7 @@ export const State: GenService<{
   /**
    * Waits in a lock's queue, and tries to acquire the lock when it is the caller's turn. Repeat the call with the
    * response's ticket until an attempt succeeds. A call that fails or is cancelled removes the ticket. Renew and
-   * release the lock with CompareAndSet. Needs version 0.4.0.
+   * release the lock with CompareAndSet.
    *
    * @generated from rpc crdtmesh.v1.State.AwaitLock
    */
@@ -1120,7 +1120,7 @@ export const State: GenService<{
     output: typeof WatchStateResponseSchema;
   },
   /**
-   * Waits until an open watch has sent all writes that this node and its reachable peers have now. Needs version 0.3.0.
+   * Waits until an open watch has sent all writes that this node and its reachable peers have now.
    *
    * @generated from rpc crdtmesh.v1.State.FlushWatch
    */
