@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from crdtmesh.common.state_versions import state_version, versioned_url
+from crdtmesh.sdk import Operation
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.trial.local_node import LocalNode
 from crdtmesh.wire.payloads import JSON_TYPE_URL
@@ -174,6 +175,12 @@ async def _store(node: LocalNode, step: dict[str, Any]) -> None:
         await client.state.swap("conformance", step["store"], printed)
 
 
+async def _expire(node: LocalNode, step: dict[str, Any]) -> None:
+    async with Client(node.grpc) as client:
+        operations = [Operation("put", ("expiring", True))]
+        await client.state.update("conformance", step["expire"], "LWWMap", operations, ttl=1)
+
+
 async def _check_stored(node: LocalNode, step: dict[str, Any]) -> None:
     async with Client(node.grpc) as client:
         state = (await client.state.get("conformance", step["stored"])).value
@@ -191,7 +198,13 @@ async def _check_held(node: LocalNode, step: dict[str, Any]) -> None:
     assert "given up" != calls[0].phase, (step, calls)
 
 
-_NODE_STEPS = {"schema": _check_schema, "store": _store, "stored": _check_stored, "held": _check_held}
+_NODE_STEPS = {
+    "schema": _check_schema,
+    "store": _store,
+    "stored": _check_stored,
+    "held": _check_held,
+    "expire": _expire,
+}
 
 
 def _has(found: Any, expected: Any) -> bool:
