@@ -23,6 +23,9 @@ const (
 	// sentBytesMax is the largest message that a node accepts.
 	sentBytesMax = 16 << 20
 
+	// net/http sees only whole frames. On a slow line, one of its default 1 MiB would look like a silent node.
+	frameBytesMax = 16 << 10
+
 	serverName = "node.crdtmesh.internal" // in the certificate of every node
 )
 
@@ -73,7 +76,7 @@ func newConnection(address string, options *options) (*connection, error) {
 			TLSClientConfig:    &tls.Config{ServerName: serverName, RootCAs: current.authority, Certificates: current.certificates, MinVersion: tls.VersionTLS12},
 			DisableCompression: true,
 			// Pings detect a node that vanished without closing its connection. Nodes allow one every five seconds.
-			HTTP2:     &http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 5 * time.Second},
+			HTTP2:     &http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 5 * time.Second, MaxReadFrameSize: frameBytesMax},
 			Protocols: new(http.Protocols),
 		}
 		transport.Protocols.SetHTTP2(scheme == "https")

@@ -162,6 +162,7 @@ class Callers:
 
     async def _move_office(self, number: int) -> None:
         self._office.get_address(number)
+        self._office.ip("route change 10.7.0.0/24 dev eth0 congctl cubic")  # unlike BBR, it fills the line's buffer
         (self._folder / "hosts").write_text(f"10.7.0.{number} office.test spare.test\n")
         for _ in range(20):
             if await self._fetch(1, timeout_s=10) == {"1"}:
