@@ -486,6 +486,8 @@ class Dispatcher:
             self._router.pins.release(state, pin_of(task))
 
     def _is_only_task(self, actor: ActorAddress) -> bool:
+        if self._kernel.pauses.holds_any:  # a paused task is in no lane, and may have been applied before a restart
+            return False
         lane = self._lanes.get(actor)
         return lane is not None and lane.count == 1 and not lane.blocked and not self.attempts.has_any(actor)
 

@@ -2,12 +2,13 @@
 
 import pytest
 
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.runtime.definition import Channel
 from crdtmesh.runtime.durable.queue_control import WITHHOLD_NS, Poll
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.registry.pauses import Selector
-from crdtmesh.runtime.workflow import Broadcast
+from crdtmesh.runtime.workflow import Broadcast, Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.helpers import answer_all, restart
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, STOCK, SYSTEM, TYPE_URL, Node, definition
@@ -120,3 +121,23 @@ def test_pause_needs_no_majority_and_wins_over_a_concurrent_resume():
     set_paused(cluster["a"], False)
     cluster.deliver()
     assert [0, 1, 0] == cluster.started()
+
+
+def test_applied_call_keeps_its_pin_while_it_is_paused(node):
+    actors = definition(STOCK, is_stateful=True), definition(ECHO)
+    host = node.connect(*actors)
+    node.call(STOCK, "echo", extra=CallExtra({OPERATION_METADATA: "order-7"}, None, scheduled_ms=node.wall_ms))
+    node.advance(1)
+    (turn,) = host.take()
+    forward = Workflow((), None, Route(RouteKind.FORWARD, ECHO.name, "echo", ()))
+    host.answer([(turn.number, TYPE_URL, b"", TurnEffects((), None, forward))], [])
+    set_paused(node, True, STOCK, "echo")
+    restart(node, now_ns=node.now_ns)  # the call is applied, but not removed
+    host = node.connect(*actors)
+    node.advance(1)
+    node.advance(DAY_MS)
+    send(node, STOCK, "add")
+    node.advance(1)
+    assert ["add"] == answer_all(host)
+    set_paused(node, False, STOCK, "echo")
+    assert [] == answer_all(host)
