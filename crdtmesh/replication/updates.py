@@ -73,9 +73,10 @@ class Updates:
         earlier_ms = min(wall_ms, self.agreed_ms(wall_ms))
         return self._id_clock.read_ms(self._expiry.now_ns, earlier_ms, is_confirmed=self.has_majority())
 
-    def has_held_ids(self, ids_key: EntryKey) -> bool:
-        """Whether an unfinished job may still need one of the operation ids in this hidden entry."""
-        return operation_ids.has_held(self._systems.entry(ids_key), self.jobs_ms())
+    def has_held_ids(self, ids_key: EntryKey, wall_ms: int) -> bool:
+        """Whether an unfinished job or task may still need one of the operation ids in this hidden entry."""
+        kept = self._systems.entry(ids_key)
+        return operation_ids.has_held(kept, wall_ms=self.ids_now_ms(wall_ms), jobs_ms=self.jobs_ms())
 
     def ids_until_ms(self, wall_ms: int) -> int:
         """Returns the wall-clock time until which an operation id that is recorded now will be remembered."""

@@ -74,7 +74,7 @@ class ExpiryRemoval:
         rest_ms += GRACE_MS + self._voters.rank(key) * TAKEOVER_MS
         if rest_ms > 0:
             self._expiry.enqueue(key, wall_ms + rest_ms)
-        elif self._updates.has_held_ids(key):
+        elif self._updates.has_held_ids(key, wall_ms):
             self._expiry.enqueue(key, wall_ms + OPERATION_ID_MS)
         elif self._updates.remove_expired(key):
             self._expiry.forget_ids(key)

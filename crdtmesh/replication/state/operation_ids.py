@@ -7,6 +7,7 @@ newer ids from the same `IdSource`. Pruning scans all ids, so most updates skip 
 `expiry` removes the set.
 
 A job may resume after any time, so the ids of jobs' nested calls also outlast every job that is older (`is_held`).
+The id of a task whose pipe or forward has not succeeded is kept longer too (`_is_overdue`).
 
 A node knows only the ids of the updates that it has applied. A retry must therefore go to the same node, even after a
 restart, or to a node that has reached the update's session token. Two nodes that have not seen each other's update both
@@ -76,9 +77,23 @@ def is_held(until: int, jobs_time: int) -> bool:
     return until > jobs_time and until % SOURCE_MODULUS == remainder
 
 
-def has_held(kept: EntryView | None, jobs_ms: int) -> bool:
-    """Whether an unfinished job may still need one of a key's ids."""
-    return any(is_held(until_ms, jobs_ms) for until_ms, _, _ in _ids(_encoded(kept)))
+def has_held(kept: EntryView | None, *, wall_ms: int, jobs_ms: int) -> bool:
+    """Whether an unfinished job or task may still need one of a key's ids."""
+    ids = _ids(_encoded(kept))
+    return any(is_held(until_ms, jobs_ms) or _is_overdue(each, until_ms, wall_ms) for until_ms, _, each in ids)
+
+
+def _is_overdue(encoded: bytes, until_ms: int, wall_ms: int) -> bool:
+    """Whether an id outlasts its expiry time, because a CRDT state has applied a task whose route is still pending.
+
+    The task is retried for the sake of its route, and must not be applied again. An opaque state has a pin for that.
+    """
+    remainder: int = IdSource.TASK.value
+    is_of_task = until_ms % SOURCE_MODULUS == remainder
+    if not (is_of_task and wall_ms < until_ms + OVERDUE_MS_MAX and _PENDING_TEXT in encoded):
+        return False
+    answer = _answer(encoded)
+    return answer.type_url == PENDING_ROUTE and not answer.stamp
 
 
 def with_source(until: int, source: IdSource) -> int:
@@ -115,6 +130,9 @@ _PENDING_TEXT: Final = PENDING_ROUTE.encode()
 # How many ids of tasks with a pending route are kept in addition to the window. Exactly these tasks will be retried,
 # and a busy queue would displace them within one backoff. It equals the limit of a state's task pins.
 _PENDING_MAX: Final = 4_096
+
+OVERDUE_MS_MAX: Final = 7 * 24 * 3_600_000
+"""How long the id of a task with a pending route outlasts its expiry time. A dead letter is kept for as long."""
 
 PRUNE_EVERY: Final = 64
 """How often a key's old operation ids are removed. Doing so scans all its ids, which is too slow for every update.
@@ -177,7 +195,11 @@ def _answers(kept: EntryView | None, operation_id: str, wall_ms: int, jobs_ms: i
     if text not in b"".join(encoded):
         return []
     alike = [each for each in encoded if text in each]
-    live = [(found, each) for until_ms, found, each in _ids(alike) if until_ms > wall_ms or is_held(until_ms, jobs_ms)]
+    live = [
+        (found, each)
+        for until_ms, found, each in _ids(alike)
+        if until_ms > wall_ms or is_held(until_ms, jobs_ms) or _is_overdue(each, until_ms, wall_ms)
+    ]
     return [_answer(each) for found, each in live if found == operation_id]
 
 
@@ -228,7 +250,9 @@ def adding(
     # If this limit is reached, a multiple of PRUNE_EVERY remains, so that the next update continues the pruning.
     removed_max = _REMOVED_AT_ONCE_MAX - (-len(encoded) - 1) % PRUNE_EVERY
     live = {each: expiry_ms for expiry_ms, _, each in ids if expiry_ms > wall_ms or is_held(expiry_ms, jobs_ms)}
-    removed = [each for _, _, each in ids if each not in live][:removed_max]
+    overdue = [each for expiry_ms, _, each in ids if each not in live and _is_overdue(each, expiry_ms, wall_ms)]
+    spared = set(overdue[-OPERATION_IDS_PER_KEY_MAX:])
+    removed = [each for _, _, each in ids if each not in live and each not in spared][:removed_max]
     for owner in IdSource:
         remainder: int = owner.value
         window = [each for each, expiry_ms in live.items() if expiry_ms % SOURCE_MODULUS == remainder]

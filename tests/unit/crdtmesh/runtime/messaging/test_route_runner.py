@@ -10,6 +10,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.state.operation_ids import (
     OPERATION_ID_MS,
     OPERATION_IDS_PER_KEY_MAX,
+    OVERDUE_MS_MAX,
     PRUNE_EVERY,
     IdSource,
     ids_key,
@@ -243,3 +244,29 @@ def test_effects_that_copy_the_id_of_a_route_are_all_applied(node, host):
     effect = Invocation(VAULT, "echo", TYPE_URL, b"", True, None, turn.extra.metadata, 0, ())
     host.answer([(turn.number, TYPE_URL, b"", TurnEffects((), None, Workflow((effect, effect), None, None)))], [])
     assert [VAULT, VAULT] == [succeed(host).actor, succeed(host).actor]
+
+
+def test_crdt_actor_applies_a_task_once_although_its_route_fails_for_hours(node, host):
+    node.enlist(node.name)
+    start_task(node, LIST)
+    pipe(host, ECHO)
+    fail(host)
+    node.advance(30 * OPERATION_ID_MS)
+    fail(host)
+    for number in range(2 * PRUNE_EVERY):
+        node.call(LIST, "echo", extra=CallExtra({OPERATION_METADATA: str(number)}, None))
+        succeed(host)
+    node.advance(30 * OPERATION_ID_MS)
+    assert ECHO == succeed(host).actor
+
+
+def test_route_that_never_succeeds_is_removed_after_a_week(node, host):
+    node.enlist(node.name)
+    start_task(node, LIST)
+    pipe(host, ECHO, bytes(RESULT_BYTES_MAX + 1))
+    fail(host)
+    ids = ids_key(STOCK_KEY._replace(key=LIST.name))
+    node.advance(OVERDUE_MS_MAX)
+    assert node.replica.read(ids) is not None
+    node.advance(2 * OPERATION_ID_MS)
+    assert node.replica.read(ids) is None
