@@ -120,6 +120,8 @@ class RouteRunner:
             message = f"actor {route.turn.actor}{_ROUTE_FAILED}{message}"
         if route.is_stored and route.turn.origin is Origin.TASK and code in _UNAVAILABLE:
             code = ErrorCode.TIMEOUT
+        elif route.turn.origin is Origin.EVENT:  # too large to be stored, and projections do not log transient errors
+            code = ErrorCode.HANDLER_ERROR
         self._replies.fail(route.turn, code, Outcome.UNKNOWN, message)
 
     def cancel(self, turn: Turn) -> None:

@@ -17,6 +17,8 @@ been removed. `durable.site_calls` is the side of the sending mesh, the *site*, 
 Receipts are stored in a tag of plain text, which earlier versions take for an ordinary tag. Each site has a line:
 
     SITE GENERATION MARK RECEIPT RECEIPT ...
+
+A receipt is listed twice if its turn had a pipe or forward. Version 0.4.0 reads that, and drops both copies together.
 """
 
 import re
@@ -98,6 +100,10 @@ class Record(NamedTuple):
         """Whether the call has a receipt."""
         return f" {attempt.receipt[:CALL_CHARS]}" in " " + " ".join(self.receipts)
 
+    def has_route(self, attempt: Attempt) -> bool:
+        """Whether the call was applied by a turn that had a pipe or forward."""
+        return [receipt[:CALL_CHARS] for receipt in self.receipts].count(attempt.receipt[:CALL_CHARS]) > 1
+
     def is_outdated(self, attempt: Attempt) -> bool:
         """Whether an attempt may be of a call whose receipt was confirmed and dropped."""
         if self.mark in (NO_MARK, attempt.known_mark):
@@ -106,11 +112,12 @@ class Record(NamedTuple):
         marking_process, _, marking_number = self.mark.partition(".")
         return process != marking_process or int(number) <= int(marking_number)
 
-    def after(self, attempt: Attempt) -> "Record":
+    def after(self, attempt: Attempt, *, has_route: bool = False) -> "Record":
         """Returns the record once an attempt has been applied."""
         confirmed = {receipt[:CALL_CHARS] for receipt in attempt.confirmed}
         kept = [receipt for receipt in self.receipts if receipt[:CALL_CHARS] not in confirmed]
-        return Record(attempt.serial if len(kept) < len(self.receipts) else self.mark, (*kept, attempt.receipt))
+        added = [attempt.receipt] * (2 if has_route else 1)
+        return Record(attempt.serial if len(kept) < len(self.receipts) else self.mark, (*kept, *added))
 
     def listing(self, attempt: Attempt) -> str:
         """Returns the mark and some receipts, for a refusal. Different attempts get different receipts."""

@@ -7,7 +7,7 @@ resolved, because a target may have no host for a while. If the calls cannot be 
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import Protocol
+from typing import Final, Protocol
 
 from crdtmesh.common.call_metadata import (
     CALL_ID_METADATA,
@@ -52,6 +52,9 @@ from crdtmesh.runtime.turns import replays
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
+
+EVENT_ROUTE_BYTES_MAX: Final = 65_536
+"""The largest argument of a projection's route that is stored. Larger ones could fill its state, and so stall it."""
 
 
 class Publisher(Protocol):
@@ -175,9 +178,12 @@ class OutboxCalls:
         """Sets the result that is stored with a turn's operation id, so that a retry gets the same reply.
 
         If the result is too large, only the marker `STATE_REPEATED` is stored. If another actor is to reply, the route
-        is stored. Nothing is set if the turn delivers an event to a projection.
+        is stored. A projection's turn stores no result, and its route becomes an outbox call.
         """
-        if not turn.operation_id or delivery_in(turn.operation_id) is not None:
+        if not turn.operation_id:
+            return
+        if delivery_in(turn.operation_id) is not None:
+            self._take_route(turn, type_url, payload)
             return
         workflow = changes.workflow if isinstance(changes, TurnEffects) else None
         if workflow is not None and workflow.route is not None:
@@ -186,6 +192,26 @@ class OutboxCalls:
             turn.answer = Answer(type_url, payload)
         else:
             turn.answer = Answer(STATE_REPEATED)
+
+    def _take_route(self, turn: Turn, type_url: str, payload: bytes) -> None:
+        """Moves a projection's route to its outbox, because an applied event is not retried and needs no reply."""
+        workflow = turn.workflow
+        if workflow is None or workflow.route is None:
+            return
+        turn.type_url, turn.payload = type_url, payload
+        route = self.pending_routes.first_call(turn, workflow.route)
+        if len(route.payload) > EVENT_ROUTE_BYTES_MAX:
+            return
+        replica, aliases, now_ms = self._kernel.replica, self._instances.aliases, self._kernel.agreed_ms
+        # The calls of one millisecond run in the order of their names, which must be the order of the events.
+        name = f"{turn.number:016x}{self.turn_name(turn)}"
+        metadata = {**inherited(turn.metadata, is_route=True), OPERATION_METADATA: name}
+        actor = aliases.actor(route.actor)
+        action = aliases.action(actor, route.action)
+        call = stored_call(actor, action, route.type_url, route.payload, metadata, turn.actor)
+        replica.mark_outbox_calls()
+        turn.outbox_calls += (DurableCall(now_ms, mark_if_immediate(name, now_ms, now_ms=now_ms), call),)
+        turn.workflow = workflow._replace(route=None)
 
     def _cancelling(
         self, turn: Turn, number: int, effect: Invocation, calls: list[DurableCall], state: EntryKey

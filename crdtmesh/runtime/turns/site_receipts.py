@@ -13,6 +13,7 @@ from crdtmesh.common.sites import caller_of, short_hash, site_in
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state.operation_ids import PENDING_ROUTE
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
@@ -81,7 +82,8 @@ def receipts_after(replica: Replica, turn: Turn, stored: str) -> str:
     if call is None:
         return stored
     generation = generations.get(caller_of(call.site), 0)
-    return receipts.with_record(stored, call.site, call.record.after(call.attempt), generation)
+    record = call.record.after(call.attempt, has_route=turn.answer.type_url == PENDING_ROUTE)
+    return receipts.with_record(stored, call.site, record, generation)
 
 
 def forget_site(replica: Replica, name: str, *, wall_ms: int) -> None:

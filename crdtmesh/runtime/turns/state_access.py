@@ -261,6 +261,8 @@ class StateAccess:
         now_ms, jobs_ms = self._replica.ids_now_ms(wall_ms), self._replica.jobs_ms()
         lineage = self._lineage(key) if activation.claim.has_ballot else opaque.NO_LINEAGE
         remote = site_call(self._replica, turn, lineage.receipts) if activation.claim.has_ballot else None
+        if remote is not None and remote.is_applied and remote.record.has_route(remote.attempt):
+            turn.workflow = REPEAT_ROUTE  # a receipt outlives the route's record, and does not prove its success
         for known in replays.known_ids(turn):
             if lineage.has_done(known, wall_ms=now_ms, jobs_ms=jobs_ms) or (remote is not None and remote.is_applied):
                 self._results.show(

@@ -101,6 +101,7 @@ class Office(Mesh):
 
     Attributes:
         error: the message with which the handler fails; empty if it works.
+        workflow: the further calls that each turn requests.
         runs: the arguments of all turns.
         runner: the node that has run the latest turn.
     """
@@ -108,6 +109,7 @@ class Office(Mesh):
     def __init__(self, names: str = "a", **changes: Any) -> None:
         self.definition = definition(LEDGER, is_stateful=True, state_type="office.Ledger", **changes)
         self.error = ""
+        self.workflow = None
         self.runs: list[bytes] = []
         self.runner = ""
         self._hosts = {}
@@ -127,7 +129,7 @@ class Office(Mesh):
                     continue
                 after = opaque.OpaqueState("t", host.updates[-1].opaque.data + turn.payload + b" ")
                 host.updates.append(host.updates[-1]._replace(opaque=after))
-                host.answer([(turn.number, TYPE_URL, b"", TurnEffects(state=after))], [])
+                host.answer([(turn.number, TYPE_URL, b"", TurnEffects(state=after, workflow=self.workflow))], [])
             super().deliver()
 
     def booked(self) -> list[str]:

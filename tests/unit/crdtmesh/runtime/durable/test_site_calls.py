@@ -16,6 +16,7 @@ from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.refusals import as_final, with_refusal
 from crdtmesh.runtime.state import receipts
+from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.sites import LEDGER, LEDGER_KEY, Office, Shop
 from tests.unit.crdtmesh.runtime.mesh import CALLER
 
@@ -396,3 +397,14 @@ def test_quick_read_of_a_packed_call_agrees_with_the_full_read() -> None:
     quick, full = (dict(CallIndex(find, calls.stored()).items()) for find in (calls.find_target, calls.find))
     assert 3 == len(quick)
     assert full == quick
+
+
+def test_call_whose_route_failed_becomes_a_dead_letter_after_its_operation_id_has_expired() -> None:
+    shop = Shop(Office())
+    shop.office.workflow = Workflow((), None, Route(RouteKind.FORWARD, "absent", "echo", ()))
+    sales = lose_replies(shop, 1)
+
+    shop.work(70)
+
+    assert sales == shop.office.booked()
+    assert 1 == shop.dead_letters()

@@ -6,15 +6,17 @@ from crdtmesh.common.call_metadata import ATTEMPT_METADATA, HEIRS, JOB_METADATA,
 from crdtmesh.common.levels import OPERATION_METADATA, WRITE_LEVEL_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import Follow
+from crdtmesh.runtime.definition import Channel, Follow
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TurnEffects
 from crdtmesh.runtime.origins import Origin, origin_of
 from crdtmesh.runtime.state.history.recording import Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from crdtmesh.runtime.workflow import Invocation, Route, RouteKind, Workflow
+from crdtmesh.runtime.turns import outbox_calls
+from crdtmesh.runtime.workflow import Broadcast, Invocation, Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
-from tests.unit.crdtmesh.runtime.mesh import SYSTEM, TYPE_URL, definition
+from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, definition
 
 SOURCE, FIRST, TARGET = (ActorAddress(SYSTEM, name) for name in ("source", "first", "target"))
 RETRIES = (("echo", RetryPolicy(3, 100, 100)),)
@@ -112,9 +114,10 @@ def test_further_call_has_its_own_identity_and_is_applied_once_after_a_failure(o
 
     is_route = FURTHER[further] is Origin.ROUTE
     assert {origin} == {origin_of(extra) for extra in chain.at_first}
-    assert {FURTHER[further]} == {origin_of(extra) for extra in chain.at_target}
-    # Nobody retries a plain effect, and a projection's offset has advanced before its route runs.
-    is_lost = further == "effect" or (is_route and origin is Origin.EVENT)
+    expected = Origin.TASK if is_route and origin is Origin.EVENT else FURTHER[further]
+    assert {expected} == {origin_of(extra) for extra in chain.at_target}
+    # Nobody retries a plain effect.
+    is_lost = further == "effect"
     assert (0 if is_lost else 1) == len(chain.at_target[1:])
     runs_again = further == "nested" or (is_route and origin is Origin.JOB)
     assert (2 if runs_again else 1) == len(chain.at_first)
@@ -132,3 +135,50 @@ def test_further_call_has_its_own_identity_and_is_applied_once_after_a_failure(o
         assert USERS == {key: text for key, text in metadata.items() if key not in HEIRS}
         assert ("all" if is_route else "majority") == metadata[WRITE_LEVEL_METADATA]
         assert is_route == (TICK_METADATA in metadata)
+
+
+def test_projections_routes_start_in_the_order_of_its_events():
+    chain = Chain(Origin.EVENT, "forward", "a")
+    chain.node.call(SOURCE, "echo")
+    (turn,) = chain.host.take()
+    end(chain.host, turn, TurnEffects(state=OpaqueState("t", b"0"), events=[Emitted("Put", TYPE_URL, b"")] * 8))
+    chain.run()
+
+    places = [int(extra.metadata["crdtmesh.event.place"]) for extra in chain.at_target]
+    assert 2 == places.count(1)
+    assert list(range(1, 10)) == list(dict.fromkeys(places))
+
+
+def test_failure_of_a_projections_route_that_is_too_large_to_store_is_reported(monkeypatch):
+    monkeypatch.setattr(outbox_calls, "EVENT_ROUTE_BYTES_MAX", -1)
+    chain = Chain(Origin.EVENT, "pipe", "a")
+    chain.run()
+
+    assert [FIRST] == [event.actor for event in chain.node.events if isinstance(event, OneWayCallFailed)]
+
+
+@pytest.mark.parametrize("nodes", ["a", pytest.param("ab", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("publisher", ["client", "stateless", "opaque", "crdt"])
+def test_trace_reaches_the_subscriber_of_a_durable_message_in_every_attempt(publisher, nodes):
+    cluster, trace = Cluster(nodes), f"00-{'a' * 32}-{'b' * 16}-01"
+    node, message = cluster["a"], Broadcast("orders", "", TYPE_URL, b"", is_kept=True)
+    source = (
+        definition(SOURCE, "ORSet") if publisher == "crdt" else definition(SOURCE, is_stateful=publisher == "opaque")
+    )
+    host = node.connect(source)
+    subscriber = cluster[nodes[-1]].connect(definition(TARGET, channels=(Channel("orders", "echo"),)))
+    cluster.run(500)
+    if publisher == "client":
+        node.runtime.publishing.send(CALLER, 99, SYSTEM, message, traceparent=trace)
+    else:
+        node.call(SOURCE, "echo", extra=CallExtra({"traceparent": trace}, None))
+    seen = []
+    for _ in range(20):
+        cluster.run(250)
+        for turn in host.take():
+            end(host, turn, TurnEffects(workflow=Workflow((), message, None)))
+        for turn in subscriber.take():
+            end(subscriber, turn, fails=not seen)
+            seen.append(turn.extra.metadata.get("traceparent"))
+
+    assert [trace, trace] == seen
