@@ -162,7 +162,7 @@ export class Cell {
       const left = state instanceof Opaque ? state.left() : undefined
       this.answers.add(task.turn, encodePayload(result), operations, left, task.context.workflow, task.context.kept)
       if (!(state instanceof Replicated) && !(state instanceof Opaque)) return
-      if (left || operations.length) state.commit()
+      if (left || state instanceof Replicated) state.commit() // also forgets the objects that the handler has read
       if (operations.length && this.hosted) warnOfInitWrite(this.actor.system, this.hosted, task.action)
     } catch (reason) {
       this.#fail(task, reason)

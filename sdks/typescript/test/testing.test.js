@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { actor, opaque, Stateless, TestActor } from 'crdtmesh'
+import { actor, LWWMap, opaque, Stateless, TestActor } from 'crdtmesh'
 import { CallIds } from '../dist/call-ids.js'
 
 const handlers = {
@@ -62,4 +62,13 @@ test('renames do not change the ids of nested calls', () => {
   }
   const renames = { 'shop\x1f\x1fdesk': 'till', 'shop\x1f\x1fshelf': 'stock', 'shop\x1fstock\x1fsell': 'take' }
   assert.deepEqual(idOf('desk', 'shelf', 'sell', renames), idOf('till', 'stock', 'take', {}))
+})
+
+test('a turn without operations leaves no change in the objects that it has read', async () => {
+  const quote = (state) => state.get('tea').push('discount')
+  const prices = actor('prices', LWWMap, { quote })
+  const shop = new TestActor('shop', prices)
+  shop.state.put('tea', ['price'])
+  await shop.call('quote')
+  assert.deepEqual(shop.state.value, { tea: ['price'] })
 })
