@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, ClassVar, Self, cast
+from typing import Any, ClassVar, Self, cast
 
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.live.base import normal
 from crdtmesh.sdk.live.json_view import (
+    Document,
     Item,
     Path,
     View,
@@ -17,9 +18,6 @@ from crdtmesh.sdk.live.json_view import (
     warn_of_replacement,
 )
 from crdtmesh.sdk.live.keyed import Keyed, require_text
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.live.json_document import JsonDocument
 
 
 class JsonObject(View, Keyed[Item]):
@@ -34,7 +32,7 @@ class JsonObject(View, Keyed[Item]):
 
     _update_keyword: ClassVar[str] = "fields"
 
-    def __init__(self, document: JsonDocument, path: Path, held: Any, removed: Any = None) -> None:
+    def __init__(self, document: Document, path: Path, held: Any, removed: Any = None) -> None:
         super().__init__(document, path, held, removed)
         self._is_operator_result = False
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping
-from typing import TYPE_CHECKING, Any, Self, TypeAlias
+from typing import Any, Protocol, Self, TypeAlias
 
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
@@ -11,10 +11,7 @@ from crdtmesh.crdts.json.json_edits import SCALARS, require_room
 from crdtmesh.sdk.errors import as_sdk_error, invalid_operation
 from crdtmesh.sdk.live import pitfalls
 from crdtmesh.sdk.live.base import FixedDict, Readable, normal
-from crdtmesh.sdk.live.undo import UndoDict
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.live.json_document import JsonDocument
+from crdtmesh.sdk.live.undo import UndoDict, UndoLog
 
 Item: TypeAlias = Any
 """An item of a document: a scalar, a `JsonObject` or a `JsonList`. Its type is not known statically."""
@@ -58,12 +55,27 @@ class Shift:
         return index + 1 if self.target is not None and index >= self.target else index
 
 
+class Document(Protocol):
+    """What views need of their `JsonDocument`."""
+
+    _shift: Shift
+    _undo: UndoLog
+    _value: Any
+
+    def _view(self, path: Path, held: Any, removed: Any) -> Item: ...
+    def _editable(self, value: PlainValue) -> Any: ...
+    def _record(self, name: str, /, *arguments: Any) -> Any: ...
+    def _record_set(self, path: Path, before: Any, value: Any) -> PlainValue: ...
+    def _note_replacement(self, path: Path, before: Any) -> None: ...
+    def _replaced_at(self, path: Path) -> str: ...
+
+
 class View(Readable):
     """A view of an object or list in a document. It is identified by its path, whose indices follow list edits."""
 
     __slots__ = ("_document", "_original", "_removed", "_seen", "_steps")
 
-    def __init__(self, document: JsonDocument, path: Path, held: Any, removed: Any = None) -> None:
+    def __init__(self, document: Document, path: Path, held: Any, removed: Any = None) -> None:
         self._original = held
         self._document = document
         self._steps = path
