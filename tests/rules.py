@@ -164,7 +164,8 @@ ROWS: Final = (
         "What if a call cannot meet its deadline?",
         "It is refused as `not_applied` while it is still in the mailbox. Durable work and one-way calls wait.",
         "crdtmesh/runtime/turns/backlogs.py",
-        "tests/unit/crdtmesh/runtime/turns/test_backlogs.py::test_calls_are_refused_long_before_their_deadline",
+        "tests/unit/crdtmesh/runtime/turns/test_backlogs.py"
+        "::test_lasting_overload_is_served_at_capacity_and_the_rest_refused",
     ),
     Row(
         "Which waiting call does a host get next?",

@@ -26,7 +26,7 @@ GROUPS: Final = {
         "job": ("actors.job", "Show a job's progress or result; cancel or retry it."),
         "publish": ("actors.publish", "Publish a message to the subscribers of a topic."),
         "subscriptions": ("actors.subscriptions", "Create, read and delete named subscriptions."),
-        "calls": ("actors.calls", "List, cancel, retry or drop durable calls, schedules and dead letters."),
+        "calls": ("actors.calls", "List, pause, cancel, retry or drop durable calls, schedules and dead letters."),
         "history": ("actors.history", "Show an actor's event history."),
     },
     "State": {
@@ -56,7 +56,7 @@ GROUPS: Final = {
         "join": ("security.join", "Fetch this machine's certificate and keys with an invitation token."),
     },
     "Generate code": {
-        "new": ("actors.new", "Create a Python project with an actor, a test and deployment files."),
+        "new": ("actors.new", "Create a project with an actor and a test."),
         "types": ("actors.types", "Print TypeScript types for a Python actor system."),
         "openapi": ("actors.openapi", "Print an OpenAPI document for your .proto services."),
     },

@@ -77,7 +77,7 @@ async def test_one_operation_needs_no_list_among_several_entries() -> None:
         raise ConnectionError
 
     client = Client("127.0.0.1:1")
-    client.state._unary = unary
+    client.unary = unary
     with pytest.raises(ConnectionError):
         await client.state.update_together("shops", [EntryUpdate("milk", "ORSet", ADD)])
 
