@@ -1,7 +1,7 @@
 /** The connection to one address, and unary calls over it. */
 
 import type { ClientHttp2Stream } from 'node:http2'
-import { connect as connectTcp, isIP } from 'node:net'
+import { connect as connectTcp, isIP, type Socket } from 'node:net'
 import { connect as connectTls, type TLSSocket } from 'node:tls'
 import {
   create,
@@ -38,6 +38,8 @@ const IN_FLIGHT_MAX = 256
  * a watch may wait for the node's store forever.
  */
 const DISMISSED_WAIT_MS = 1_000
+
+const DIAL_TIMEOUT_MS = 10_000
 
 /** Reports each piece of a response, so that a node whose large reply is still arriving does not count as silent. */
 class Session extends Http2SessionManager {
@@ -85,7 +87,8 @@ export class Connection implements Channel {
     const baseUrl = `${isSecure ? 'https' : 'http'}://${SERVER_NAME}`
     // Pings detect a node that vanished without closing its connection. Nodes allow one every five seconds.
     const pings = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 }
-    const createConnection = () => (isSecure ? connectSecurely(address, this.credentials) : connectTcp(target))
+    const createConnection = () =>
+      withDialTimeout(isSecure ? connectSecurely(address, this.credentials) : connectTcp(target))
     this.#open = () => new Session(() => this.activity.responses++, baseUrl, pings, { createConnection })
     this.renew()
   }
@@ -209,6 +212,15 @@ export class Connection implements Channel {
       throw notApplied('old_node', `the node at ${this.address} is older than this SDK (${VERSION}); ${advice}`)
     }
   }
+}
+
+/** Without this, the system would dial a name's former address for two minutes before the name is resolved again. */
+function withDialTimeout(socket: Socket): Socket {
+  return socket.once('lookup', () => {
+    setTimeout(() => {
+      if (socket.connecting) socket.destroy(new Error('connect ETIMEDOUT'))
+    }, DIAL_TIMEOUT_MS).unref()
+  })
 }
 
 /** Opens a TLS connection. If the node's certificate is rejected, the calls on it fail with `Untrusted`. */
