@@ -6,8 +6,8 @@ that its name is free. To avoid that wait, the node registers in the background,
 Packets are sent over both IPv4 and IPv6. Interfaces that are added, removed or reconnected are tracked.
 
 The library's browser asks four times with growing pauses, and then stops. After that, a node asks whenever nobody has
-asked for `QUERY_INTERVAL_S`. All nodes hear all responses, so a network carries one query in each interval, and one
-response from each node.
+asked for `QUERY_INTERVAL_S`. All nodes hear all responses, so a network carries about one query in each interval, and
+one response from each node.
 
 Multicast responses can be forged. Records are therefore ignored if they belong to another cluster, exceed the limit on
 the number of names, or have addresses outside the networks of our interfaces.
@@ -47,7 +47,7 @@ RESOLVE_TIMEOUT_MS = 3_000
 FOLLOW_INTERVAL_S = 3.0
 """Time between two checks of the interfaces; each costs about a millisecond."""
 
-QUERY_INTERVAL_S = (20.0, 28.0)
+QUERY_INTERVAL_S = (15.0, 30.0)
 """Bounds of the pause between two queries. It is random, so that one node's query spares the others theirs."""
 
 ALIASES_MAX = 6
@@ -211,8 +211,7 @@ class MdnsDiscovery:
         pointer = own.dns_pointer()
         asked_ms = current_time_millis()
         while True:
-            pause_s = random.SystemRandom().uniform(*QUERY_INTERVAL_S)
-            await asyncio.sleep(pause_s - (current_time_millis() - asked_ms) / 1_000)
+            await asyncio.sleep(_query_pause_s() - (current_time_millis() - asked_ms) / 1_000)
             response = zeroconf.cache.get(pointer)
             if response is not None and response.created > asked_ms:
                 asked_ms = response.created
@@ -306,6 +305,13 @@ class MdnsDiscovery:
     def _is_local(self, host: str) -> bool:
         address = ipaddress.ip_address(host)
         return any(address in network for network in self._used.networks)
+
+
+def _query_pause_s() -> float:
+    """Draws a pause. Short ones are rare, so that even among hundreds of nodes the first to ask is seconds ahead."""
+    shortest_s, longest_s = QUERY_INTERVAL_S
+    mean_lead_s = (longest_s - shortest_s) / 7
+    return max(shortest_s, longest_s - random.SystemRandom().expovariate(1 / mean_lead_s))
 
 
 def _is_of(info: "AsyncServiceInfo", cluster: str) -> bool:
