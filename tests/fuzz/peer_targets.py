@@ -7,6 +7,8 @@ from dataclasses import replace
 from random import Random
 from typing import Final
 
+from zeroconf.asyncio import AsyncServiceInfo
+
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.links.errors import CloseReason
 from crdtmesh.links.frames import Channel, FrameEncoder
@@ -28,6 +30,8 @@ from crdtmesh.runtime.routing.peer_codec import decode as decode_peer
 from crdtmesh.runtime.state.counter_shares import Demand
 from gossip.codec import encode
 from gossip.config import LAN
+from gossip.discovery.base import Announcement
+from gossip.discovery.mdns import SERVICE_TYPE, MdnsDiscovery
 from gossip.identity import Endpoint, NodeName, address_of
 from gossip.messages import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, User
 from gossip.packets import compound, wrap_compressed
@@ -166,6 +170,14 @@ def _peer_calls(data: bytes) -> None:
         decode_peer(data)
 
 
+def _mdns_aliases(data: bytes) -> None:
+    discovery = MdnsDiscovery(uses_aliases=True)
+    discovery._announcement = Announcement(cluster="c", node="a", endpoint=Endpoint("10.0.0.1", 7946))
+    properties = {"cluster": "c", "aliases": data[:240]}
+    with suppress(ValueError):
+        discovery._aliases_in(AsyncServiceInfo(SERVICE_TYPE, f"b.{SERVICE_TYPE}", port=1, properties=properties))
+
+
 def _silences(data: bytes) -> None:
     silent_ms = decode_silences(data)
     assert silent_ms == decode_silences(encode_silences(silent_ms))
@@ -225,6 +237,7 @@ TARGETS: Final = (
         lambda: [encode_silences({"n1": 2_250, "n2": 0})],
         _silences,
     ),
+    Target("mdns_aliases", ("gossip.discovery.mdns",), lambda: [b"10.0.0.2,fd00::2"], _mdns_aliases),
     Target("peer_calls", ("crdtmesh.runtime.routing.peer_codec",), _peer_call_seeds, _peer_calls),
     Target(
         "mesh_tag",
