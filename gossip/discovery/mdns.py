@@ -206,7 +206,7 @@ class MdnsDiscovery:
 
     async def _keep_asking(self, zeroconf: "Zeroconf", own: "AsyncServiceInfo") -> None:
         """Repeats the query, unless this node has just heard its own response to another node's query."""
-        from zeroconf import DNSOutgoing, DNSQuestion, current_time_millis
+        from zeroconf import DNSOutgoing, DNSQuestion, current_time_millis  # type: ignore[attr-defined]  # not in __all__
 
         pointer = own.dns_pointer()
         asked_ms = current_time_millis()
@@ -254,7 +254,7 @@ class MdnsDiscovery:
 
     def _offer_cached(self, zeroconf: "Zeroconf") -> None:
         """Checks the known records again, because one that was ignored may be on a local network now."""
-        from zeroconf import DNSPointer, ServiceStateChange
+        from zeroconf import DNSPointer, ServiceStateChange  # type: ignore[attr-defined]  # not in __all__
 
         for record in zeroconf.cache.entries_with_name(self._type):
             if isinstance(record, DNSPointer):
