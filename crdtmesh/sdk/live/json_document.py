@@ -96,13 +96,13 @@ class JsonDocument(KeyedEntries[Any], Keyed[Item]):
 
     @property
     def _root(self) -> JsonObject:
-        return JsonObject(self, (), self._value)
+        return JsonObject(self, (), held=self._value)
 
     def _view(self, path: Path, held: Any, removed: Any) -> Item:
         """Returns a view of a container, or a scalar as it is."""
         if type(held) is UndoDict:
-            return JsonObject(self, path, held, removed)
-        return JsonList(self, path, held, removed) if type(held) is list else held
+            return JsonObject(self, path, removed, held)
+        return JsonList(self, path, removed, held) if type(held) is list else held
 
     def _parse_part(self, key: str, part: PlainValue) -> Any:
         return self._editable(part)

@@ -32,8 +32,8 @@ class JsonObject(View, Keyed[Item]):
 
     _update_keyword: ClassVar[str] = "fields"
 
-    def __init__(self, document: Document, path: Path, held: Any, removed: Any = None) -> None:
-        super().__init__(document, path, held, removed)
+    def __init__(self, document: Document, path: Path, removed: Any = None, held: Any = None) -> None:
+        super().__init__(document, path, removed, held)
         self._is_operator_result = False
 
     def clear(self) -> None:

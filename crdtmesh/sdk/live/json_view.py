@@ -75,7 +75,7 @@ class View(Readable):
 
     __slots__ = ("_document", "_original", "_removed", "_seen", "_steps")
 
-    def __init__(self, document: Document, path: Path, held: Any, removed: Any = None) -> None:
+    def __init__(self, document: Document, path: Path, removed: Any = None, held: Any = None) -> None:
         self._original = held
         self._document = document
         self._steps = path
@@ -111,7 +111,7 @@ class View(Readable):
         """The value at this view's path now, shared with the document."""
         self._follow()
         held = _value_at(self._document._value if self._removed is None else self._removed, self._steps)
-        if held is not self._original:
+        if held is not self._original and self._original is not None:
             pitfalls.warn(
                 f"this view shows a new value, because its key was replaced{self._document._replaced_at(self._steps)}; "
                 "to keep the old value, take `old = doc[key].copy()` first; for the new one, read `doc[key]` again"
@@ -134,7 +134,7 @@ class View(Readable):
     def __copy__(self) -> Self:
         pitfalls.warn("copy.copy of a view is another view, which changes with the document; use `view.copy()`")
         self._follow()
-        return type(self)(self._document, self._steps, self._original, self._removed)
+        return type(self)(self._document, self._steps, self._removed, self._original)
 
     def __len__(self) -> int:
         return len(self._held)
