@@ -20,6 +20,9 @@ NODE_METADATA: Final = "crdtmesh.node"
 OPERATION_METADATA: Final = "crdtmesh.operation"
 """The key of a call's operation id. An operation that was already applied under this id is not applied again."""
 
+ROUTE_ID_PREFIX: Final = "crdtmesh.route."
+"""Begins the operation id that a node gives a pipe or forward. Such an id is ignored in any other call."""
+
 # A level counts nodes of one cluster, and the largest memberlist clusters have a few thousand.
 LEVEL_COUNT_MAX: Final = 9999
 

@@ -1,10 +1,11 @@
 """What a call is. On the wire this is spread over marker keys and flags, which only `origin_of` interprets."""
 
 import enum
+from collections.abc import Mapping
 from typing import Final
 
 from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA, WAITING_METADATA
-from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX
 from crdtmesh.replication.state.operation_ids import IdSource
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.history.offsets import delivery_in
@@ -33,7 +34,11 @@ ATTEMPTS: Final = (Origin.TASK, Origin.JOB)
 QUEUED: Final = (Origin.TASK, Origin.JOB, Origin.EVENT)
 """The origins of calls that are stored. No caller waits for them, so they can wait for another release."""
 
-ROUTE_ID_PREFIXES: Final = {IdSource.TASK: "task-route-", IdSource.JOB: "job-route-", IdSource.NESTED: "route-"}
+ROUTE_ID_PREFIXES: Final = {
+    IdSource.TASK: f"{ROUTE_ID_PREFIX}task-",
+    IdSource.JOB: f"{ROUTE_ID_PREFIX}job-",
+    IdSource.NESTED: f"{ROUTE_ID_PREFIX}call-",
+}
 """A route's operation id names the window in which the target keeps it. That is never the window of clients' ids."""
 
 
@@ -43,6 +48,16 @@ def route_id_source(operation_id: str) -> IdSource:
         if operation_id.startswith(prefix):
             return source
     return IdSource.NESTED
+
+
+def without_route_id(metadata: Mapping[str, str]) -> Mapping[str, str]:
+    """Returns the metadata of a client's call or of an effect, without an operation id that was copied from a route.
+
+    Routes had no id in version 0.4.0, so its hosts pass this one on to all their calls without meaning to.
+    """
+    if not metadata.get(OPERATION_METADATA, "").startswith(ROUTE_ID_PREFIX):
+        return metadata
+    return {key: text for key, text in metadata.items() if key != OPERATION_METADATA}
 
 
 def origin_of(extra: CallExtra) -> Origin:

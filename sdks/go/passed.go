@@ -3,18 +3,17 @@ package crdtmesh
 import (
 	"context"
 	"maps"
-	"regexp"
 	"slices"
+	"strings"
 )
 
 const callIDMetadata = "crdtmesh.call-id"
 
-// A copy never keeps the id that a node gives a pipe or forward. Routes had none in version 0.4.0, so programs pass
-// their metadata on to stateless actors, which refuse a client's id.
-var routeID = regexp.MustCompile(`^(task-|job-)?route-[0-9a-f]{24}$`)
+// Nodes ignore a copy of the id of a pipe or forward, so no further ids may be derived from it.
+const routeIDPrefix = "crdtmesh.route."
 
 func hasUsableID(metadata map[string]string) bool {
-	return metadata[operationMetadata] != "" && !routeID.MatchString(metadata[operationMetadata])
+	return metadata[operationMetadata] != "" && !strings.HasPrefix(metadata[operationMetadata], routeIDPrefix)
 }
 
 // withIdentity sets an ID that stays even if the other options copy the metadata of the running turn.

@@ -84,16 +84,15 @@ def has_held(kept: EntryView | None, *, wall_ms: int, jobs_ms: int) -> bool:
 
 
 def _is_overdue(encoded: bytes, until_ms: int, wall_ms: int) -> bool:
-    """Whether an id outlasts its expiry time, because a CRDT state has applied a task whose route is still pending.
+    """Whether an id outlasts its expiry time, because a state has applied a task whose route is still pending.
 
-    The task is retried for the sake of its route, and must not be applied again. An opaque state has a pin for that.
+    The retry needs the route that is stored with the id, and must not apply the task again.
     """
     remainder: int = IdSource.TASK.value
     is_of_task = until_ms % SOURCE_MODULUS == remainder
     if not (is_of_task and wall_ms < until_ms + OVERDUE_MS_MAX and _PENDING_TEXT in encoded):
         return False
-    answer = _answer(encoded)
-    return answer.type_url == PENDING_ROUTE and not answer.stamp
+    return _answer(encoded).type_url == PENDING_ROUTE
 
 
 def with_source(until: int, source: IdSource) -> int:

@@ -48,11 +48,13 @@ class _InFlight(NamedTuple):
         turn: the first actor's turn.
         attempt: the turn of the route's call; None if it was refused at once.
         is_stored: the route is stored with the operation id of `turn`.
+        may_be_duplicate: the target may have applied an earlier attempt.
     """
 
     turn: Turn
     attempt: Turn | None
     is_stored: bool
+    may_be_duplicate: bool
 
 
 class RouteRunner:
@@ -103,7 +105,8 @@ class RouteRunner:
         extra = CallExtra(metadata, turn.actor, hops=hops)
         request = (-turn.number, call.actor, call.action, call.type_url, call.payload, timeout_ms, extra)
         self._router.take(self._caller, (request,), now_ns=now_ns)
-        self._in_flight[-turn.number] = _InFlight(turn, self._caller.calls.get(-turn.number), is_stored)
+        attempt = self._caller.calls.get(-turn.number)
+        self._in_flight[-turn.number] = _InFlight(turn, attempt, is_stored, call.may_be_duplicate)
 
     def succeeded(self, call_id: int, type_url: str, payload: bytes) -> None:
         """Passes a route's reply on to the first caller. Ignores the replies of other calls."""
@@ -115,6 +118,8 @@ class RouteRunner:
         route = self._end(failure.id, has_succeeded=False)
         if route is None:
             return
+        if route.is_stored and failure.outcome is Outcome.NOT_APPLIED and not route.may_be_duplicate:
+            self._pending.not_applied(route.turn)
         code, message = failure.code, failure.message
         if _ROUTE_FAILED not in message:  # in a chain, only the last actor that ran is named
             message = f"actor {route.turn.actor}{_ROUTE_FAILED}{message}"

@@ -33,7 +33,7 @@ from crdtmesh.runtime.definition import (
 )
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import COMMANDS, CONFIRM, DURABLE_TIMEOUT_BIT, ONE_WAY_TIMEOUT_MS, CallExtra
-from crdtmesh.runtime.origins import Origin
+from crdtmesh.runtime.origins import Origin, without_route_id
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
@@ -136,6 +136,11 @@ class Router:
         if self.store_refusal and not caller.is_node and not self._serves_without_store(call):
             self._replies.refuse(caller, call_id, store_refusal_code(caller), self.store_refusal)
             return None
+        if extra is not None and caller.id is not None:
+            metadata = without_route_id(extra.metadata)
+            if metadata is not extra.metadata:
+                extra = extra._replace(metadata=metadata)
+                call = (call_id, actor, action, type_url, payload, timeout_ms, extra)
         terms = None if extra is None or TERMS.isdisjoint(extra.metadata) else extra
         if terms is not None and (problem := terms_problem(terms)) is not None:
             self._replies.refuse(caller, call_id, ErrorCode.INVALID_REQUEST, problem)

@@ -20,7 +20,7 @@ from crdtmesh.common.call_metadata import (
     TRACEPARENT,
     inherited,
 )
-from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX
 from crdtmesh.crdts.core.values import encode
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE
@@ -30,7 +30,7 @@ from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
-from crdtmesh.runtime.origins import Origin
+from crdtmesh.runtime.origins import without_route_id
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
@@ -205,7 +205,7 @@ class OutboxCalls:
         replica, aliases, now_ms = self._kernel.replica, self._instances.aliases, self._kernel.agreed_ms
         # The calls of one millisecond run in the order of their names, which must be the order of the events.
         name = f"{turn.number:016x}{self.turn_name(turn)}"
-        metadata = {**inherited(turn.metadata, is_route=True), OPERATION_METADATA: name}
+        metadata = {**inherited(turn.metadata, is_route=True), OPERATION_METADATA: ROUTE_ID_PREFIX + name}
         actor = aliases.actor(route.actor)
         action = aliases.action(actor, route.action)
         call = stored_call(actor, action, route.type_url, route.payload, metadata, turn.actor)
@@ -272,10 +272,7 @@ class OutboxCalls:
             # No host declares the target's template now, but one may by the time that the call is due.
             actor = actor._replace(parent=effect.templates[0])
         metadata = inherited(turn.metadata, is_route=False, voters=len(self._kernel.lease.voters))
-        metadata.update(effect.metadata)
-        if turn.origin is Origin.ROUTE and metadata.get(OPERATION_METADATA) == turn.operation_id:
-            # Routes had no id in version 0.4.0, so its hosts copy this one into all effects without meaning to.
-            del metadata[OPERATION_METADATA]
+        metadata.update(without_route_id(effect.metadata))
         if effect.scheduled_ms and OPERATION_METADATA not in metadata:
             metadata[OPERATION_METADATA] = name or self._name(turn, number, effect)
         return actor, CallExtra(metadata, effect.caller or source, scheduled_ms=effect.scheduled_ms)

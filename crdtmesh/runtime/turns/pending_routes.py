@@ -10,6 +10,9 @@ may repeat it depends on whether the target can deduplicate that id:
 | CRDT state | Repeated | Repeated at the node that got the first attempt |
 | Stateless | Repeated: tasks run at least once | Fails as `unknown` |
 
+A task's record outlasts the deduplication window, for example during a pause, but the target's id does not. An opaque
+state's route to another is therefore repeated that late only if no earlier attempt may have been applied.
+
 A record expires with its operation id, and may reach a node later than an opaque state does. Such a state therefore
 also notes that the turn had a route (`marker_of`, `task_pins`), so that a missing record is not taken for a success.
 """
@@ -46,6 +49,7 @@ class RouteCall(NamedTuple):
 
     Attributes:
         node: the node that must run it; empty for any.
+        may_be_duplicate: the target may have applied an earlier attempt.
     """
 
     actor: ActorAddress
@@ -53,6 +57,7 @@ class RouteCall(NamedTuple):
     type_url: str
     payload: bytes
     node: str = ""
+    may_be_duplicate: bool = False
 
 
 class _Record(NamedTuple):
@@ -62,6 +67,7 @@ class _Record(NamedTuple):
         name, parent, action: the target, in the system of the first actor.
         node: the node that got the first attempt; empty if that is not known.
         is_pipe: the argument is the stored result. A forward takes the argument of the retry.
+        until_ms: when the target may forget the earliest attempt whose outcome is unknown; 0 if there is none.
         type_url, payload: a pipe's result. The payload is None if it was too large.
     """
 
@@ -70,6 +76,7 @@ class _Record(NamedTuple):
     action: str
     node: str
     is_pipe: bool
+    until_ms: int
     type_url: str = ""
     payload: bytes | None = b""
 
@@ -94,9 +101,8 @@ class PendingRoutes:
         if turn.activation is None or turn.activation.key is None or not self._kernel.gate_0_5.is_open:
             return _SUCCEEDED
         actor = self._target(turn, route)
-        record = _Record(
-            actor.name, actor.parent, route.action, self._expected_node(actor), route.kind is RouteKind.PIPE
-        )
+        is_pipe, until_ms = route.kind is RouteKind.PIPE, self._replica.ids_until_ms(self._kernel.wall_ms)
+        record = _Record(actor.name, actor.parent, route.action, self._expected_node(actor), is_pipe, until_ms)
         if record.is_pipe:
             ids, size_bytes = self._replica.read(ids_key(_key_of(turn))), len(payload)
             fits = size_bytes <= ANSWER_BYTES_MAX or (
@@ -107,7 +113,7 @@ class PendingRoutes:
 
     def repeated_call(self, turn: Turn) -> RouteCall | CallFailure | None:
         """Returns the call that a deduplicated turn must repeat, or why it cannot. None if the route has succeeded."""
-        answer = self._replica.answer_to(_key_of(turn), turn.operation_id, wall_ms=self._kernel.wall_ms)
+        answer = self._stored(turn)
         if answer.type_url == STATE_REPEATED:
             return None
         record = _record_in(answer)
@@ -117,13 +123,19 @@ class PendingRoutes:
         if record.payload is None:
             cause = f"the result for {actor} was too large to be stored (at most {RESULT_BYTES_MAX} bytes)"
             return _failure(turn, ErrorCode.INVALID_REQUEST, as_final(cause))
-        call = RouteCall(actor, record.action, turn.argument_type, turn.argument)
+        call = RouteCall(actor, record.action, turn.argument_type, turn.argument, may_be_duplicate=record.until_ms > 0)
         if record.is_pipe:
             call = call._replace(type_url=record.type_url, payload=record.payload)
-        if _is_of_task(turn):
-            return call
         offer = self._instances.described(self._resolved(actor))
         state = StateKind.NONE if offer is None or offer.kind is Kind.POOLED else offer.state
+        if _is_of_task(turn):
+            wall_ms = self._kernel.wall_ms
+            is_exactly_once = bool(answer.stamp) and (offer is None or state is StateKind.OPAQUE)
+            if not record.until_ms:
+                self._replace(turn, _encoded(record._replace(until_ms=self._replica.ids_until_ms(wall_ms))))
+            elif is_exactly_once and record.until_ms <= self._replica.ids_now_ms(wall_ms):
+                return _failure(turn, ErrorCode.TIMEOUT, f"{actor} may have applied it under an id that has expired")
+            return call
         if state is StateKind.OPAQUE:
             return call
         if state is StateKind.MERGED and record.node:
@@ -141,6 +153,16 @@ class PendingRoutes:
             node = self._kernel.placement.node if attempt.peer is None else attempt.peer.name
             if node != record.node:
                 self._replace(turn, _encoded(record._replace(node=node)))
+
+    def not_applied(self, turn: Turn) -> None:
+        """Records that no attempt of a route was applied, so that a task may repeat it however long it waits."""
+        answer = self._stored(turn)
+        record = _record_in(answer)
+        if record is not None and answer.stamp and _is_of_task(turn):
+            self._replace(turn, _encoded(record._replace(until_ms=0)))
+
+    def _stored(self, turn: Turn) -> Answer:
+        return self._replica.answer_to(_key_of(turn), turn.operation_id, wall_ms=self._kernel.wall_ms)
 
     def _replace(self, turn: Turn, answer: Answer) -> None:
         key = ids_key(_key_of(turn))
@@ -206,10 +228,9 @@ def _record_in(answer: Answer) -> _Record | None:
     except CrdtError:  # a host may return any type URL
         return None
     match fields:
-        case (str(name), str(parent), str(action), str(node), is_pipe, str(type_url), payload):
-            return _Record(
-                name, parent, action, node, bool(is_pipe), type_url, payload if isinstance(payload, bytes) else None
-            )
+        case (str(name), str(parent), str(action), str(node), is_pipe, int(until_ms), str(type_url), payload):
+            result = payload if isinstance(payload, bytes) else None
+            return _Record(name, parent, action, node, bool(is_pipe), until_ms, type_url, result)
     return None
 
 

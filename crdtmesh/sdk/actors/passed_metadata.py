@@ -9,20 +9,15 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import itertools
-import re
 from collections.abc import Hashable, Iterator, Mapping
 from contextvars import ContextVar
 from typing import Final
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA, JOB_METADATA, SCOPE_METADATA, TRACEPARENT, trace_context
-from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX
 from crdtmesh.sdk.transport.refs import ActorRef
 
 _IDENTITY: Final = frozenset({OPERATION_METADATA, CALL_ID_METADATA, JOB_METADATA, SCOPE_METADATA})
-
-# A copy never keeps the id that a node gives a pipe or forward. Routes had none in version 0.4.0, so programs pass
-# their metadata on to stateless actors, which refuse a client's id.
-_ROUTE_ID: Final = re.compile("(task-|job-)?route-[0-9a-f]{24}")
 
 
 def without_identity(given: Mapping[str, str], running: Mapping[str, str]) -> Mapping[str, str]:
@@ -36,7 +31,8 @@ def without_identity(given: Mapping[str, str], running: Mapping[str, str]) -> Ma
 
 
 def _has_usable_id(metadata: Mapping[str, str]) -> bool:
-    return OPERATION_METADATA in metadata and not _ROUTE_ID.fullmatch(metadata[OPERATION_METADATA])
+    # Nodes ignore a copy of the id of a pipe or forward, so no further ids may be derived from it.
+    return OPERATION_METADATA in metadata and not metadata[OPERATION_METADATA].startswith(ROUTE_ID_PREFIX)
 
 
 class ClientCalls:

@@ -9,12 +9,11 @@ type Metadata = Readonly<Record<string, string>>
 export const OPERATION_METADATA = 'crdtmesh.operation'
 const IDENTITY = new Set([OPERATION_METADATA, 'crdtmesh.call-id', 'crdtmesh.job', 'crdtmesh.scope'])
 
-// A copy never keeps the id that a node gives a pipe or forward. Routes had none in version 0.4.0, so programs pass
-// their metadata on to stateless actors, which refuse a client's id.
-const ROUTE_ID = /^(task-|job-)?route-[0-9a-f]{24}$/
+// Nodes ignore a copy of the id of a pipe or forward, so no further ids may be derived from it.
+const ROUTE_ID_PREFIX = 'crdtmesh.route.'
 
 function usableId({ [OPERATION_METADATA]: id = '' }: Metadata): string {
-  return ROUTE_ID.test(id) ? '' : id
+  return id.startsWith(ROUTE_ID_PREFIX) ? '' : id
 }
 
 /** Removes the copied ids from metadata that has all keys of the running call's. A sole operation id stays. */

@@ -198,7 +198,7 @@ def test_an_id_is_not_passed_on_to_effects_messages_and_routes() -> None:
     node.call(STOCK, "echo", extra=CallExtra({OPERATION_METADATA: "order-8", "trace": "2"}, None))
     answer(host, one(host), after=route(RouteKind.PIPE, NEXT))
     (routed,) = _metadata(node)
-    assert routed.pop(OPERATION_METADATA).startswith("route-")
+    assert routed.pop(OPERATION_METADATA).startswith("crdtmesh.route.")
     assert {"trace": "2"} == routed
 
 

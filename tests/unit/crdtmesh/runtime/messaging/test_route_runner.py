@@ -20,10 +20,12 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, TurnEffects
 from crdtmesh.runtime.origins import route_id_source
+from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.turns import task_pins
 from crdtmesh.runtime.workflow import Invocation, Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.helpers import later
 from tests.unit.crdtmesh.runtime.mesh import (
+    CALLER,
     ECHO,
     LIST,
     STOCK,
@@ -61,9 +63,9 @@ def pipe(host, target, result=b"piped"):
     return turn
 
 
-def fail(host):
+def fail(host, code=ErrorCode.HANDLER_ERROR):
     (turn,) = host.take()
-    host.answer([], [(turn.number, "it broke", ErrorCode.HANDLER_ERROR)])
+    host.answer([], [(turn.number, "it broke", code)])
 
 
 def succeed(host):
@@ -189,9 +191,34 @@ def test_task_whose_result_was_too_large_becomes_a_dead_letter(node, host):
     assert [] == host.take()
 
 
-def test_task_that_is_retried_after_the_window_becomes_a_dead_letter(node, host):
+@pytest.mark.parametrize(
+    ("target", "code"), [(VAULT, ErrorCode.HANDLER_ERROR), (STOCK, ErrorCode.HANDLER_ERROR), (ECHO, ErrorCode.TIMEOUT)]
+)
+def test_pending_route_outlasts_long_pauses(node, host, target, code):
+    queue = Selector(SYSTEM, DESK.name, "")
+    node.enlist(node.name)
+    start_task(node)
+    pipe(host, target)
+    for call_id in (1_000, 2_000):
+        fail(host, code)
+        node.runtime.queues.set_paused(CALLER, call_id, queue, True)
+        for _ in range(6):
+            node.advance(OPERATION_ID_MS)
+        assert [] == host.take()
+        node.runtime.queues.set_paused(CALLER, call_id + 1, queue, False)
+        node.advance(1_000)
+    assert target == succeed(host).actor
+    assert [] == list(node.runtime.dead_letters)
+
+
+@pytest.mark.parametrize("earlier_failures", [0, 1])
+def test_route_that_a_single_writer_may_have_applied_is_not_repeated_after_the_window(node, host, earlier_failures):
     start_task(node)
     pipe(host, VAULT)
+    for _ in range(earlier_failures):
+        fail(host)
+        node.advance(1_000)
+    pipe(host, ECHO)
     fail(host)
     node.advance(OPERATION_ID_MS + 10_000)
     for _ in range(12):
@@ -244,6 +271,16 @@ def test_effects_that_copy_the_id_of_a_route_are_all_applied(node, host):
     effect = Invocation(VAULT, "echo", TYPE_URL, b"", True, None, turn.extra.metadata, 0, ())
     host.answer([(turn.number, TYPE_URL, b"", TurnEffects((), None, Workflow((effect, effect), None, None)))], [])
     assert [VAULT, VAULT] == [succeed(host).actor, succeed(host).actor]
+
+
+@pytest.mark.parametrize("target", [VAULT, STOCK, ECHO])
+def test_client_calls_that_copy_the_id_of_a_route_are_all_applied(node, host, target):
+    node.call(DESK, "echo", extra=ONCE)
+    pipe(host, ECHO)
+    copied = CallExtra(succeed(host).extra.metadata, None)
+    for _ in range(2):
+        node.call(target, "echo", extra=copied)
+        assert target == succeed(host).actor
 
 
 def test_crdt_actor_applies_a_task_once_although_its_route_fails_for_hours(node, host):
