@@ -70,10 +70,13 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.system }}/{{ $labels.actor }} {{ $labels.action }} has {{ $value }} dead letters. crdtmesh calls lists the reasons. They are deleted after a week."
+      # Paused work is not stuck. CrdtmeshWorkBacklog and CrdtmeshConsumerLag reveal a forgotten pause.
       - alert: CrdtmeshWorkStuck
         expr: >-
           max without (instance, pod) (crdtmesh_work_oldest_waiting_seconds) > 300
           and max without (instance, pod) (max_over_time(crdtmesh_work_running[5m])) == 0
+          unless ignoring (instance, pod, kind) crdtmesh_work_paused_since_seconds > 0
+          unless ignoring (instance, pod, kind, action) crdtmesh_work_paused_since_seconds{action=""} > 0
         for: 1m
         annotations:
           summary: "Work for {{ $labels.system }}/{{ $labels.actor }} {{ $labels.action }} has waited for {{ $value | humanizeDuration }}, and none of it is running. Check its hosts."
@@ -86,7 +89,7 @@ groups:
         expr: max without (instance, pod) (crdtmesh_work_oldest_waiting_seconds{kind!="message"}) > 3600
         for: 5m
         annotations:
-          summary: "Work for {{ $labels.system }}/{{ $labels.actor }} {{ $labels.action }} has waited for {{ $value | humanizeDuration }}. Add hosts, or raise the action's limit."
+          summary: "Work for {{ $labels.system }}/{{ $labels.actor }} {{ $labels.action }} has waited for {{ $value | humanizeDuration }}. Resume it if it is paused. Otherwise add hosts, or raise the action's limit."
       - alert: CrdtmeshConsumerLag
         expr: max without (instance, pod) (crdtmesh_consumer_lag_seconds) > 300
         for: 5m
