@@ -140,4 +140,4 @@ def test_applied_call_keeps_its_pin_while_it_is_paused(node):
     node.advance(1)
     assert ["add"] == answer_all(host)
     set_paused(node, False, STOCK, "echo")
-    assert [] == answer_all(host)
+    assert [ECHO] == [turn.actor for turn in host.take()]  # only the route is repeated
