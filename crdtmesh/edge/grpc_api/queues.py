@@ -16,8 +16,8 @@ from crdtmesh.runtime.durable.task import ScheduledCall
 from crdtmesh.runtime.messages import STATE_CHANGED
 from crdtmesh.runtime.registry.pauses import Selector
 
-BATCH: Final = 128
-"""The tasks that one step examines. Cancelling as many jobs takes up to 0.1 s, and they share the voters' commits."""
+BATCH: Final = 32
+"""The tasks that one step examines. Cancelling as many jobs takes about 70 ms, and they share the voters' commits."""
 
 BATCH_BYTES: Final = 4 << 20
 

@@ -94,6 +94,32 @@ async def test_requested_retries_use_no_attempt_and_end_after_a_day(kit, kind):
     assert [] == await kit.dead_letters()
 
 
+@pytest.mark.slow
+async def test_target_of_a_forward_may_postpone_a_single_writers_task_for_hours():
+    system, turns = System("post"), []
+
+    @system.actor("desk", state=dict)
+    class Desk:
+        @action
+        async def take(self, ctx: Context) -> None:
+            turns.append("desk")
+            ctx.forward("ledger", "book")
+
+    @system.actor("ledger", state=dict)
+    class Ledger:
+        @action
+        async def book(self, ctx: Context) -> None:
+            turns.append("ledger")
+            if len(turns) < 4:
+                raise RetryAfter("1h")
+
+    async with ActorTestKit.running(system) as kit:
+        await kit.send("post", "desk", "take", delay=0)
+        await kit.advance("3h")
+        assert ["desk", "ledger", "ledger", "ledger"] == turns
+        assert [] == await kit.dead_letters()
+
+
 async def test_drop_takes_due_work_and_retries_but_no_delayed_work_or_schedule(kit, monkeypatch):
     monkeypatch.setattr(queues, "RECALL_S", 0)
     job, *_ = [await submit(kit, 3_600) for submit in SUBMIT.values()]
@@ -110,6 +136,16 @@ async def test_drop_takes_due_work_and_retries_but_no_delayed_work_or_schedule(k
         await job.result()
     assert ["call", "job"] == await drop(kit, "delayed")
     assert ["schedule"] * 2 == [call.kind for call in await kit.kept_calls()]  # itself, and one occurrence
+
+
+async def test_drop_cancels_few_jobs_in_one_loop_iteration(kit, monkeypatch):
+    monkeypatch.setattr(queues, "RECALL_S", 0)
+    await kit.pause_calls("post", "mail")
+    await asyncio.gather(*[SUBMIT["job"](kit, 0) for _ in range(40)])
+    request = WorkRequest(selector=WorkSelector(actor="mail"), phase="waiting")
+    steps = [len(page.calls) async for page in work_pages(kit, request, drops=True)]
+    assert 40 == sum(steps)
+    assert max(steps) <= 32
 
 
 @pytest.mark.slow
