@@ -51,6 +51,8 @@ class SelectedWork:
 
     async def drop(self) -> None:
         """Drops the work, unless this is a dry run. Also after an error or Ctrl-C, it prints how far it got."""
+        from asyncio import CancelledError
+
         is_json, dry_run = self._output == "json", self._selection.dry_run
         if is_json:  # the ids are printed as they arrive, so that memory does not grow with their number
             click.echo('{"dropped": [', nl=False)
@@ -59,6 +61,10 @@ class SelectedWork:
                 if is_json and calls:
                     separator = ", " if self.count > len(calls) else ""
                     click.echo(separator + ", ".join(json.dumps(call.id) for call in calls), nl=False)
+        except CancelledError:
+            if not dry_run:
+                echo("interrupted; the node may have dropped more than it has reported", err=True)
+            raise
         finally:
             if is_json:
                 click.echo(f'], "dry_run": {json.dumps(dry_run)}, "others": {json.dumps(self.others)}}}')

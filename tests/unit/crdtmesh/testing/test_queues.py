@@ -7,6 +7,8 @@ from email.utils import formatdate
 
 import pytest
 
+from crdtmesh.cli.actors.dead_letters import Selection
+from crdtmesh.cli.actors.queues import SelectedWork
 from crdtmesh.common.rates import parse_rate
 from crdtmesh.edge.grpc_api import queues
 from crdtmesh.sdk import (
@@ -136,6 +138,13 @@ async def test_drop_takes_due_work_and_retries_but_no_delayed_work_or_schedule(k
         await job.result()
     assert ["call", "job"] == await drop(kit, "delayed")
     assert ["schedule"] * 2 == [call.kind for call in await kit.kept_calls()]  # itself, and one occurrence
+
+
+async def test_interrupted_drop_says_that_its_count_may_be_low(kit, capsys):
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0):
+            await SelectedWork(kit, Selection(actor="post/mail", phase="waiting"), "text").drop()
+    assert "may have dropped more" in capsys.readouterr().err
 
 
 async def test_drop_cancels_few_jobs_in_one_loop_iteration(kit, monkeypatch):
