@@ -203,8 +203,10 @@ def warnings_of(
 
 def _init_warnings(engine: Engine, bootstrapper: Bootstrapper) -> Iterator[str]:
     for failure in engine.runtime.failed_inits()[:_FAILED_INITS_SHOWN_MAX]:
-        condition = Condition.INIT_NOT_RETRIED if failure.is_final else Condition.INIT_FAILED
-        yield condition.says(actor=str(failure.actor), reason=failure.message)
+        if failure.is_final:
+            yield Condition.INIT_NOT_RETRIED.says(actor=str(failure.actor), reason=failure.message)
+        else:
+            yield Condition.INIT_FAILED.says(actor=str(failure.actor), reason=failure.message)
     if (actors := engine.runtime.actors_awaiting_state()) and bootstrapper.is_joining:
         yield Condition.ACTORS_AWAIT_STATE.says(actors=", ".join(map(str, actors)))
 

@@ -213,18 +213,20 @@ for _path in ("/health", "/health/liveness", "/health/readiness", "/health/live"
     _healthy(_path)
 
 
-@case("http", "GET /metrics is text for Prometheus, and names no actor")
+@case("http", "GET /metrics is text for Prometheus, and has no name that a caller invents")
 async def metrics(test: Run) -> None:
-    await test.register(ActorSpec(name="very-secret-name", actions=["say"]))
-    succeeded(await test.invoke("very-secret-name", "say", PAYLOAD))
+    await test.register(ActorSpec(name="declared", actions=["say"]))
+    succeeded(await test.invoke("declared", "say", PAYLOAD))
+    await test.invoke("declared", "invented-action", PAYLOAD)
+    await test.invoke("invented-actor", "say", PAYLOAD)
     response = await send(test.node, get("/metrics"))
     text = response.body.decode()
 
     expect(200, response.status)
     expect(True, response.headers["content-type"].startswith("text/plain"))
     expect(True, "# TYPE " in text)
-    if "very-secret-name" in text or test.system in text:
-        raise Failed("an actor's name stands in the metrics")
+    if "invented-" in text:
+        raise Failed("a name that a caller has invented is in the metrics")
 
 
 @case("bad input", "what is no HTTP closes the connection and nothing else")
