@@ -50,11 +50,22 @@ def _lookup_of(name: str) -> Future[list[str]]:
 
 def _look_up(name: str) -> None:
     try:
-        found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+        hosts = _hosts_of(name)
     except Exception as error:  # raised in the waiters
         _LOOKUPS.pop(name).set_exception(error)
     else:
-        _LOOKUPS.pop(name).set_result([_host_of(*address) for *_, address in found])
+        _LOOKUPS.pop(name).set_result(hosts)
+
+
+def _hosts_of(name: str) -> list[str]:
+    try:
+        found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    except socket.gaierror:
+        # These names mean loopback (RFC 6761). gRPC's resolver knows that, but not every system's does.
+        if name.lower().removesuffix(".").rpartition(".")[2] == "localhost":
+            return ["127.0.0.1", "::1"]
+        raise
+    return [_host_of(*address) for *_, address in found]
 
 
 def _host_of(host: object, _port: object, _flow: object = 0, scope: object = 0) -> str:
