@@ -139,7 +139,7 @@ class Router:
         if extra is not None and caller.id is not None:
             metadata = without_route_id(extra.metadata)
             if metadata is not extra.metadata:
-                extra = extra._replace(metadata=metadata)
+                extra = extra._replace(metadata=dict(metadata))
                 call = (call_id, actor, action, type_url, payload, timeout_ms, extra)
         terms = None if extra is None or TERMS.isdisjoint(extra.metadata) else extra
         if terms is not None and (problem := terms_problem(terms)) is not None:
