@@ -45,7 +45,7 @@ class TwoPhaseSet(AddRemoveType):
     - `remove(element)`: removes it permanently, even if it is absent
     - `reset()`: forgets the adds and removals it has seen; those concurrent with it survive
 
-    Its value is the list of elements that were added and not removed. A removed element still takes up space, until
+    It reads as the list of elements that were added and not removed. A removed element still takes up space, until
     `reset` or until the key is removed. After either, elements may be added again.
     """
 

@@ -23,10 +23,14 @@ from crdtmesh.sdk.live.json_view import (
 )
 from crdtmesh.sdk.live.undo import splice
 
+
+def _add_in_place(items: list[Any]) -> None:
+    """Provides the instruction for `+=`, whose encoding depends on the version of Python."""
+    items += ()
+
+
 _IN_PLACE_ADD: Final = next(
-    bytes([each.opcode, each.arg or 0])
-    for each in dis.get_instructions(compile("a += b", "", "exec"))
-    if each.argrepr == "+="
+    bytes([each.opcode, each.arg or 0]) for each in dis.get_instructions(_add_in_place) if each.argrepr == "+="
 )
 """The bytecode instruction of `+=`."""
 
