@@ -26,7 +26,10 @@ class Elements(Entries[bytes, PlainValue], Generic[T]):
 
     def __init__(self, elements: Iterable[T] = ()) -> None:
         """Creates a state that holds `elements`, for tests of handlers."""
-        super().__init__(dict(map(identify, elements)))
+        by_key = dict(map(identify, elements))
+        if isinstance(elements, set | frozenset):  # their order differs between processes, so take a node's order
+            by_key = dict(sorted(by_key.items()))
+        super().__init__(by_key)
 
     @property
     def value(self) -> tuple[T, ...]:

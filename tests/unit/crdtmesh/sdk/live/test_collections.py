@@ -161,3 +161,7 @@ def test_what_is_read_from_a_state_cannot_be_changed_but_copied(read: Callable[[
         assert {"a": 2} == ordinary
     assert '{"a": 1}' == json.dumps(value)
     assert payloads.encode({"a": 1}) == payloads.encode(value)
+
+
+def test_state_from_a_python_set_has_the_same_order_in_every_process() -> None:
+    assert tuple("abcdefghij") == ORSet(set("abcdefghij")).value
