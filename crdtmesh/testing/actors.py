@@ -8,6 +8,8 @@
 Each kit starts empty. It has no timers, consistency levels, policies or other nodes.
 A call returns after the one-way calls that it caused have ended.
 Projections get the events of a call before that call returns, or with concurrent calls, when the last turn has ended.
+
+The module is long because calls, routes, effects and projections all share the kit's tables of open turns.
 """
 
 from __future__ import annotations

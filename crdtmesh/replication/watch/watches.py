@@ -9,6 +9,8 @@ time, so that a large snapshot does not block the engine.
 
 `crdtmesh.engine.watch_streams` does the streaming and waiting. Consistency levels do not apply: a watch shows the state
 on this node's disk, and with `is_early` also changes that are on a peer's disk.
+
+The module is long because opening, filling, parking and ending a watch maintain the same indexes and memory count.
 """
 
 from collections import OrderedDict

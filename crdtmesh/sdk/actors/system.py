@@ -22,15 +22,15 @@ import re
 import warnings
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field  # noqa: F401 - kept importable
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple, TypeAlias, TypeVar, get_origin
 
-from crdtmesh.common.cron_times import CronTimes
+from crdtmesh.common.cron_times import CronTimes  # noqa: F401 - kept importable
 from crdtmesh.common.durations import duration_ms
 from crdtmesh.common.levels import LevelInvalid, parse_level
 from crdtmesh.sdk.actors.advice import warn_once
-from crdtmesh.sdk.actors.applies import NO_APPLIERS, Appliers, appliers_of
+from crdtmesh.sdk.actors.applies import NO_APPLIERS, Appliers, appliers_of  # noqa: F401 - kept importable
 from crdtmesh.sdk.actors.binding import MISSING, Signature
 from crdtmesh.sdk.actors.context_hints import contradiction
 from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, marks_of
@@ -39,7 +39,9 @@ from crdtmesh.sdk.actors.folding import folding_methods
 from crdtmesh.sdk.actors.follows import checking_methods, taking_events
 from crdtmesh.sdk.actors.object_states import holds_objects, object_state
 from crdtmesh.sdk.actors.opaque import OpaqueType, unstored_fields
-from crdtmesh.sdk.actors.retry import Retry
+from crdtmesh.sdk.actors.retry import Retry  # noqa: F401 - kept importable
+from crdtmesh.sdk.actors.specs import ActionSpec as ActionSpec  # noqa: PLC0414 - exported for type checkers
+from crdtmesh.sdk.actors.specs import ActorSpec as ActorSpec  # noqa: PLC0414 - exported for type checkers
 from crdtmesh.sdk.actors.type_aliases import without_aliases
 from crdtmesh.sdk.actors.type_hints import excluded_fields
 from crdtmesh.sdk.errors import DefinitionError
@@ -52,106 +54,6 @@ C = TypeVar("C", bound=type)
 Placement: TypeAlias = Literal["owner", "available"]
 
 _NAME: Final = re.compile(r"[^\s/\x00-\x1f\x7f][^/\x00-\x1f\x7f]{0,254}")
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ActionSpec:
-    """One action of an actor class.
-
-    Attributes:
-        name: the name that callers use.
-        signature: its parameters.
-        call: takes the object, the context and the bound arguments in the signature's order.
-        is_async: whether `call` returns a coroutine.
-        wraps_async: an `async` method lies under the method's decorators, so a synchronous `call` may return a
-            coroutine too.
-        is_stream: whether `call` returns a generator, which yields the responses.
-        reads_requests: whether its argument is a stream of requests.
-        timer_ms: the period of its timer; None if it has no timer.
-        limit: how many jobs of the action one host runs at once; None for the node's default.
-        rate: how often its jobs may start in the whole cluster; None for no limit.
-        retry: the retry policy; None for the default.
-        crons: its cron schedules. Each occurrence runs once in the mesh.
-        topics: the topics to which it subscribes.
-        follows: the actors or templates whose events it consumes as a projection, each with its `from_start` flag.
-        events: the names of the event classes that the projection accepts; empty for all.
-        followed_as: the projection's earlier names.
-        is_event_only: `@follows` is its only decorator.
-        is_in_order: durable messages are delivered one at a time, in order.
-        prefetch: the most messages that a host holds; 0 for the default.
-        was: its earlier names.
-    """
-
-    name: str
-    signature: Signature
-    call: Callable[..., Any]
-    is_async: bool
-    wraps_async: bool = False
-    is_stream: bool = False
-    reads_requests: bool = False
-    timer_ms: int | None = None
-    limit: int | None = None
-    rate: str | None = None
-    retry: Retry | None = None
-    crons: tuple[CronTimes, ...] = ()
-    topics: tuple[str, ...] = ()
-    follows: tuple[tuple[str, bool], ...] = ()
-    events: tuple[str, ...] = ()
-    followed_as: tuple[str, ...] = ()
-    is_event_only: bool = False
-    is_in_order: bool = False
-    prefetch: int = 0
-    was: tuple[str, ...] = ()
-
-    @property
-    def is_timed(self) -> bool:
-        """Whether the action has a timer or a cron schedule."""
-        return self.timer_ms is not None or bool(self.crons)
-
-    @property
-    def takes_steps(self) -> bool:
-        """Whether the action streams requests or responses, so that one call runs as several turns."""
-        return self.is_stream or self.reads_requests
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ActorSpec:
-    """One declared actor; several may share a class.
-
-    Attributes:
-        name: unique in its system.
-        actor_class: instantiated in each host process, without arguments.
-        state: the class of its CRDT state, or the type of its opaque (single-writer) state; None for a stateless actor.
-        actions: by name.
-        is_template: instances are spawned from it.
-        initial: the type URL and bytes of the initial opaque state.
-        tags: the initial tags of an opaque state.
-        settings: tags that tell the node how to run it.
-        channels: topics whose messages run the action `receive`.
-        idle_timeout_ms: the idle time after which the actor is passivated; 0 for the node's default.
-        appliers: the `@applies` methods; empty if the actor has none.
-        folding: the actions that rebuild the state from the events.
-        was: its earlier names.
-    """
-
-    name: str
-    actor_class: type
-    state: type[LiveState] | OpaqueType | None
-    actions: Mapping[str, ActionSpec]
-    is_template: bool = False
-    initial: tuple[str, bytes] = ("", b"")
-    tags: Mapping[str, str] = field(default_factory=dict)
-    settings: Mapping[str, str] = field(default_factory=dict)
-    channels: tuple[str, ...] = ()
-    idle_timeout_ms: int = 0
-    appliers: Appliers = field(default_factory=lambda: NO_APPLIERS)
-    folding: Mapping[str, ActionSpec] = field(default_factory=dict)
-    was: tuple[str, ...] = ()
-
-    @property
-    def has_history(self) -> bool:
-        """Whether the actor has an event history."""
-        return HISTORY_TAG in self.settings
 
 
 class System:
