@@ -10,7 +10,7 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from crdtmesh.sdk import CallError
+from crdtmesh.sdk import CallError, RightsUnreachable
 from tests.e2e.disks import HANGS_MS, is_ready
 from tests.together.features import OUTAGE, SLOWNESS, TIMEOUT_S, Clients
 from tests.together.findings import Finding, until
@@ -20,6 +20,7 @@ from tests.together.nursery import REPLACE_AFTER_S
 from tests.together.world import MACHINES_MAX, MACHINES_MIN, VOTERS_MAX, Backup, World, voters_at
 
 BURST_CALLS = 300
+KEPT_STOCK = 100
 MISTAKEN_CALLS = 10
 PATIENT = ("--timeout", "60")
 
@@ -133,6 +134,33 @@ async def trade(world: World, machine: Machine, clients: Clients, amount: int) -
     change = counter.increment if amount > 0 else counter.decrement
     await until("stock of a majority", lambda: change(abs(amount), operation_id=name))
     clients.model.counts["stock"].record(amount, "applied")
+
+
+async def keep_stock(world: World, _: Clients) -> None:
+    """A till stops with `keep_stock`. A peer cannot sell its share meanwhile, and the till sells it when it is back."""
+    till, peer = world.random.sample(world.machines, 2)
+    name = f"kept-{next(world.numbers)}"  # a counter of its own, because the clients could use up the till's share
+    at_till, at_peer = (each.client.counter("shop", name, kind="BoundedCounter") for each in (till, peer))
+
+    async def is_delivered() -> None:
+        await at_till.increment(KEPT_STOCK, operation_id=f"{name}-delivery")
+        assert KEPT_STOCK == await at_peer.get()
+
+    async def is_refused() -> None:
+        try:
+            await at_peer.decrement(KEPT_STOCK, operation_id=f"{name}-refused")
+        except RightsUnreachable:
+            return
+        raise AssertionError(f"{peer.name} sold the share of {till.name}")
+
+    await till.stop()
+    await world.start(till, "--keep-stock")
+    await world.agree_on_voters()
+    await until("delivery", is_delivered)
+    await till.stop()
+    await until("kept stock", is_refused)
+    await world.start(till)
+    await until("sale of kept stock", lambda: at_till.decrement(KEPT_STOCK, operation_id=f"{name}-sale"))
 
 
 async def serve_without(world: World, missing: Machine) -> None:
@@ -346,6 +374,7 @@ EVENTS: dict[str, Event] = {
     "stop": Event(functools.partial(restart, end=Machine.stop)),
     "crash": Event(functools.partial(restart, end=Machine.kill)),
     "night": Event(night),
+    "keep_stock": Event(keep_stock, OUTAGE, lambda world: world.has_new_commands),
     "partition": Event(partition),
     "runaway_queue": Event(runaway_queue, OUTAGE, lambda world: world.has_new_commands),
     "burst": Event(burst, SLOWNESS),

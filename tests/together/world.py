@@ -92,14 +92,14 @@ class World:
             await machine.kill()
             await machine.client.close()
 
-    async def start(self, machine: Machine) -> None:
+    async def start(self, machine: Machine, *flags: str) -> None:
         arguments = []
         if machine is not self.office:
             arguments = [f"--remote=office={self.office.grpc}"]
             arguments += [f"--join={other.gossip}" for other in self.others(machine)]
             if self.is_limited:
                 arguments += [f"--voters-max={VOTERS_MAX}", *["--voter-preferred"] * (machine is self.first)]
-        await machine.start(self.model.release, arguments)
+        await machine.start(self.model.release, [*arguments, *flags])
 
     async def add(self) -> None:
         machine = self._new_machine()
