@@ -69,7 +69,8 @@ async def test_registers_of_the_latest_release_survive_lone_and_new_nodes(tmp_pa
     alone = LocalNode("b", tmp_path, cluster="mixed", arguments=("--discovery", "none"))
     added = LocalNode("c", tmp_path, cluster="mixed", arguments=join)
     try:
-        await asyncio.gather(older.start(), alone.start())
+        await older.start()  # first, because the single node that has run longer keeps its values
+        await alone.start()
         assert "anna" == await take(older, "anna")
         assert "bert" == await take(alone, "bert")
         await alone.stop()
