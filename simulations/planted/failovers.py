@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
+from crdtmesh.replication.agreement.registers import is_still_base
 from crdtmesh.runtime.abilities import FeatureGate
 from crdtmesh.runtime.durable.handoffs import Handoffs
 from crdtmesh.runtime.durable.jobs.failover import Failover
@@ -87,7 +88,12 @@ def preempt_a_slow_task(patch: Patch) -> None:
 
 def preempt_by_a_losing_write(patch: Patch) -> None:
     """Violates: the old write of a node that returns from a partition does not undo a running turn."""
-    patch.setattr(records, "have_same_winner", lambda one, other: False)
+    patch.setattr(records, "is_still_base", lambda loaded, latest, ballot: False)
+
+
+def preempt_a_first_turn_by_an_older_ballot(patch: Patch) -> None:
+    """Violates: the same holds before the actor's new node has written."""
+    patch.setattr(records, "is_still_base", lambda loaded, latest, ballot: is_still_base(loaded, latest, b""))
 
 
 def outbid_after_a_partition(patch: Patch) -> None:
@@ -111,6 +117,7 @@ PLANTED: Sequence[Planted] = (
     Planted(outbid_after_a_partition, history=failovers.actor_returns_after_a_short_partition, first=3),
     Planted(preempt_by_a_losing_write, history=failovers.actor_returns_after_a_short_partition, first=6),
     Planted(trust_an_old_poll, history=failovers.actor_returns_after_a_short_partition, first=34),
+    Planted(preempt_a_first_turn_by_an_older_ballot, history=failovers.old_write_arrives_during_a_first_call),
     Planted(preempt_a_slow_task, history=failovers.actor_returns_during_a_slow_call),
     Planted(start_the_tasks_of_a_moved_actor_at_once, history=failovers.firewall_hides_a_single_writer),
     Planted(take_over_suspect_jobs_early, history=failovers.job_kills_each_node_that_runs_it),

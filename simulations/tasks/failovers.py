@@ -109,6 +109,17 @@ def actor_returns_after_a_short_partition(seed: int) -> list[str]:
         return _check_return(story, tasks)
 
 
+def old_write_arrives_during_a_first_call(seed: int) -> list[str]:
+    """A node writes just after it loses its cable, and returns while another node runs the actor's next call."""
+    with open_story(seed, VAULT) as story:
+        with story.isolating(story.owner):
+            story.submit(story.owner)
+            slow = story.submit(story.others[0], work_ms=9_000)
+            story.wait_for(lambda: slow.runs, 10)
+        story.advance(25)
+        return story.verdict(slow)
+
+
 def job_restarts_after_a_crash(seed: int) -> list[str]:
     """A job's node is killed. The job runs on another node within three seconds."""
     with open_job_story(seed, 3) as (run, work):

@@ -100,12 +100,19 @@ def by_rank(store: RegisterStore) -> list[Cell]:
     return sorted(store.values(), key=lambda cell: (_stamp(decoded(cell)), cell), reverse=True)
 
 
-def have_same_winner(one: RegisterStore, other: RegisterStore) -> bool:
-    """Returns whether the same write wins in two stores of a register, and has a ballot."""
-    if not (one and other):
+def is_still_base(loaded: RegisterStore, latest: RegisterStore, ballot: bytes) -> bool:
+    """Returns whether a writer may build on the value that it read under `ballot`, although the register has changed.
+
+    It may if that value still wins, or if the winner has a lower ballot. No majority has confirmed such a write, or the
+    writer would have loaded it, and none can since it promised `ballot`.
+    """
+    if not latest:
         return False
-    winner = by_rank(one)[0]
-    return winner == by_rank(other)[0] and bool(_stamp(decoded(winner)))
+    winner = by_rank(latest)[0]
+    stamp = _stamp(decoded(winner))
+    if loaded and winner == by_rank(loaded)[0]:
+        return bool(stamp)
+    return _stamp(current(loaded)) < stamp < ballot
 
 
 def write_without_ballot(store: RegisterStore) -> Cell | None:

@@ -62,18 +62,20 @@ class _Wait:
     Attributes:
         since_ns: when it began to wait, or when a peer was last busy.
         until_ns: when it fails without a majority at the latest, if it continues a load that was withdrawn.
+        busy: the peers that have reported a running task.
         is_unanswered: it has stopped waiting for a peer that did not respond.
         idle_ns: when each peer responded that it is idle.
         is_last_round: the peers with old responses have been polled again.
     """
 
-    __slots__ = ("activation", "idle_ns", "is_last_round", "is_unanswered", "peers", "since_ns", "until_ns")
+    __slots__ = ("activation", "busy", "idle_ns", "is_last_round", "is_unanswered", "peers", "since_ns", "until_ns")
 
     def __init__(self, activation: Activation, peers: set[str], since_ns: int, until_ns: int) -> None:
         self.activation = activation
         self.peers = peers
         self.since_ns = since_ns
         self.until_ns = until_ns
+        self.busy: set[str] = set()
         self.is_unanswered = False
         self.idle_ns: dict[str, int] = {}
         self.is_last_round = False
@@ -192,6 +194,7 @@ class Handoffs:
     def _answered(self, wait: _Wait, peer: str, response: Response) -> None:
         now_ns = self._kernel.now_ns
         if response.type_url == _BUSY:
+            wait.busy.add(peer)
             wait.since_ns = now_ns
             wait.until_ns = NEVER_NS
             # The activation may be replaced during a long task, and its successor must wait too.
@@ -216,6 +219,8 @@ class Handoffs:
             return False
         if now_ns < self._linking_until_ns:
             return True
+        if peer in wait.busy and code is ErrorCode.PEER_LOST:
+            return True  # a suspicion from the partition may have expired, and closed a healthy link
         may_be_delayed = self._offers.is_live(peer) and code is not ErrorCode.DRAINING
         patience_ns = _RETRANSMIT_WAIT_NS if may_be_delayed else LINK_WAIT_NS
         if lease.is_current and now_ns >= lease.since_ns + patience_ns:

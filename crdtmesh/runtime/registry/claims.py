@@ -34,6 +34,7 @@ class Claim:
     Attributes:
         ballot: the ballot that a majority has promised; `NO_BALLOT` until all voters support ballots.
         ballot_bytes: the encoded ballot. A write's *stamp* is this prefix, followed by the number of the write.
+        snapshot_ballot: the encoded ballot under which the turns in flight read the state.
         has_ballot: writes use a ballot, so they are totally ordered with the writes of other activations.
         stamp: identifies the latest write under this ballot; empty if there was none.
         write_count: number of writes under this ballot.
@@ -60,6 +61,7 @@ class Claim:
         "needs_reload",
         "preemptions",
         "seen_until_ns",
+        "snapshot_ballot",
         "stamp",
         "write_count",
         "write_sent_ns",
@@ -68,7 +70,7 @@ class Claim:
     def __init__(self, *, asks_majority: bool) -> None:
         self.fresh_until_ns = self.seen_until_ns = 0 if asks_majority else _FOREVER
         self.ballot, self.has_ballot = NO_BALLOT, False
-        self.ballot_bytes = b""
+        self.ballot_bytes = self.snapshot_ballot = b""
         self.stamp = NO_STAMP
         self.write_count = 0
         self.needs_reload = False

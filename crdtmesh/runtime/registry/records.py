@@ -17,7 +17,7 @@ from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nest
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.parts import DIVISIBLE
 from crdtmesh.replication.agreement.ballots import Ballot
-from crdtmesh.replication.agreement.registers import have_same_winner
+from crdtmesh.replication.agreement.registers import is_still_base
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.entry import Snapshot
@@ -430,12 +430,12 @@ class Activation:
     def is_preempted(self) -> bool:
         """Whether another writer has changed the opaque state since the turns in flight started.
 
-        A write that loses to the turns' state is no change. It comes from a node that returns with an older ballot.
+        The unconfirmed write of a node that returns with an older ballot is no change, because it will lose.
         """
         view = self.view
         if view is None or not (self.claim.has_ballot and view.is_detached):
             return False
-        return not have_same_winner(view.store, view.entry.store)
+        return not is_still_base(view.store, view.entry.store, self.claim.snapshot_ballot)
 
     def is_ready(self, now_ns: int) -> bool:
         """Whether the activation has loaded its state and can start a turn without asking a majority first."""

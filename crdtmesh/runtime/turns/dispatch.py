@@ -401,6 +401,7 @@ class Turns:
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return False
         view.spare = activation.spare
+        activation.claim.snapshot_ballot = activation.claim.ballot_bytes
         if activation.copy_version != view.version:
             update = bring_up_to_date(activation, view, self._replica)
             if update is not None:

@@ -120,6 +120,26 @@ def test_in_doubt_write_that_the_next_activation_adopts_takes_effect() -> None:
     assert b"1x" == mesh.nodes["a"].reply(refused).payload
 
 
+def test_write_under_an_older_ballot_does_not_undo_the_first_turn_of_the_next_activation() -> None:
+    mesh = Cluster()
+    mesh.add("a", "1")
+    mesh.cut("ab")
+    running = mesh.call("b")  # c promises the ballot of b
+    late = mesh.add("a", "x")
+    mesh.join("ab")
+    answer(mesh.hosts["b"], "2")
+    mesh.advance(1_000)
+    assert b"12" == mesh.nodes["b"].reply(running).payload
+    assert Outcome.NOT_APPLIED == mesh.nodes["a"].failure(late).outcome
+    assert ["12", "12", "12"] == [mesh.seen(name) for name in "abc"]
+
+
+def time_out(mesh: Cluster, name: str) -> None:
+    """Ends a node's running turn without a write, so that its next turn adopts the latest state."""
+    (turn,) = mesh.hosts[name].take()
+    mesh.hosts[name].answer([], [(turn.number, "too slow", ErrorCode.TIMEOUT)])
+
+
 def test_reply_that_shows_an_in_doubt_write_shares_its_outcome_after_an_oversized_state() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
@@ -131,7 +151,7 @@ def test_reply_that_shows_an_in_doubt_write_shares_its_outcome_after_an_oversize
     shown = mesh.call("a")
     answer(mesh.hosts["a"], "", ())
     mesh.join("ab")
-    answer(mesh.hosts["b"], "z")
+    time_out(mesh, "b")
     mesh.add("b", "2")
     mesh.advance(1_000)
     assert "1x2" == mesh.seen("a")
@@ -152,7 +172,7 @@ def test_in_doubt_write_is_not_resolved_by_an_earlier_value_of_its_own_activatio
     mesh.release("ca")
     assert mesh.nodes["a"].outcome(refused) is None
     mesh.join("bc")
-    answer(mesh.hosts["b"], "z")
+    time_out(mesh, "b")
     mesh.add("b", "2")
     assert "1xy2" == mesh.seen("c")
     assert b"1xy" == mesh.nodes["a"].reply(refused).payload
