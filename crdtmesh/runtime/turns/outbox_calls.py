@@ -21,7 +21,7 @@ from crdtmesh.common.call_metadata import (
     inherited,
 )
 from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX
-from crdtmesh.crdts.core.values import encode
+from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX, encode
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE
 from crdtmesh.replication.state.operation_ids import Answer
@@ -49,12 +49,13 @@ from crdtmesh.runtime.state.durable_calls import (
 from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.turns import replays
+from crdtmesh.runtime.turns.host_copies import opaque_state
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 
-EVENT_ROUTE_BYTES_MAX: Final = 65_536
-"""The largest argument of a projection's route that is stored. Larger ones could fill its state, and so stall it."""
+EVENT_ROUTE_BYTES_MAX: Final = VALUE_SIZE_BYTES_MAX - 256 * 1024
+"""The limit for a projection's state plus the argument of its stored route. Ids, events and rows need the rest."""
 
 
 class Publisher(Protocol):
@@ -183,7 +184,7 @@ class OutboxCalls:
         if not turn.operation_id:
             return
         if delivery_in(turn.operation_id) is not None:
-            self._take_route(turn, type_url, payload)
+            self._take_route(turn, type_url, payload, changes)
             return
         workflow = changes.workflow if isinstance(changes, TurnEffects) else None
         if workflow is not None and workflow.route is not None:
@@ -193,15 +194,15 @@ class OutboxCalls:
         else:
             turn.answer = Answer(STATE_REPEATED)
 
-    def _take_route(self, turn: Turn, type_url: str, payload: bytes) -> None:
+    def _take_route(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
         """Moves a projection's route to its outbox, because an applied event is not retried and needs no reply."""
         workflow = turn.workflow
         if workflow is None or workflow.route is None:
             return
         turn.type_url, turn.payload = type_url, payload
         route = self.pending_routes.first_call(turn, workflow.route)
-        if len(route.payload) > EVENT_ROUTE_BYTES_MAX:
-            return
+        if _state_bytes(turn, changes) + len(route.payload) > EVENT_ROUTE_BYTES_MAX:
+            return  # it runs once, because a refusal would stop the projection at this event
         replica, aliases, now_ms = self._kernel.replica, self._instances.aliases, self._kernel.agreed_ms
         # The calls of one millisecond run in the order of their names, which must be the order of the events.
         name = f"{turn.number:016x}{self.turn_name(turn)}"
@@ -290,6 +291,15 @@ class OutboxCalls:
         if extra is not None and (scope := extra.metadata.get(SCOPE_METADATA)):
             operation = f"{operation}\0{scope}"
         return turn_name(turn.actor, operation)
+
+
+def _state_bytes(turn: Turn, changes: Operations) -> int:
+    """Returns the size of an opaque state after a turn."""
+    if isinstance(changes, TurnEffects) and changes.state is not None and changes.state.type_url:
+        return len(changes.state.data)
+    assert turn.activation is not None
+    assert turn.activation.view is not None
+    return len(opaque_state(turn.activation.definition, turn.activation.view).data)
 
 
 def _anchor(turn: Turn, workflow: Workflow | None) -> EntryKey:

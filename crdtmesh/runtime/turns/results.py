@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.crdts.errors import CrdtError, InsufficientRights, InvalidOperation
-from crdtmesh.replication.errors import ReplicaIdLost, ReplicationError, StorageFailed
+from crdtmesh.crdts.errors import CrdtError, InsufficientRights, InvalidOperation, InvalidValue
+from crdtmesh.replication.errors import LimitExceeded, ReplicaIdLost, ReplicationError, StorageFailed
 from crdtmesh.replication.state.entry import Snapshot
 from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, IdSource
 from crdtmesh.replication.update import Update
@@ -238,22 +238,33 @@ class Results:
                 id_source=turn.id_source,
                 wall_ms=wall_ms,
             )
-        except TailFull as full:
-            # Earlier events fill the state's value. They can be moved out once a majority has confirmed that value.
-            # Hold the error until then, so that the caller's retry finds free space.
-            self.show_failure(
-                activation, turn, ErrorCode.MAILBOX_FULL, str(full), now_ns=self._kernel.now_ns, wall_ms=wall_ms
-            )
-            self._void_later(activation)
-            return False
-        except (CrdtError, ReplicationError) as error:
-            self.refuse(activation, turn, *refusal(error))
+        except (TailFull, CrdtError, ReplicationError) as error:
+            self._refuse_write(activation, turn, error, lineage)
             return False
         turn.has_written = True
         activation.has_changed_state |= bool(emitted) or (after != before and not is_rewrite)
         if activation.archive is not None:
             check_retention(self._kernel, activation)
         return True
+
+    def _refuse_write(
+        self, activation: Activation, turn: Turn, error: TailFull | CrdtError | ReplicationError, lineage: Lineage
+    ) -> None:
+        """Fails a turn whose opaque state could not be written.
+
+        Earlier events or outbox calls may fill the state's value. They can be moved out once a majority has confirmed
+        that value. The error is held until then, so that the caller's retry finds free space.
+        """
+        if isinstance(error, TailFull):
+            message = str(error)
+        elif isinstance(error, InvalidValue | LimitExceeded) and lineage.calls:
+            message = f"the earlier durable calls of actor {turn.actor} are still being stored; call again"
+        else:
+            self.refuse(activation, turn, *refusal(error))
+            return
+        now_ns, wall_ms = self._kernel.now_ns, self._kernel.wall_ms
+        self.show_failure(activation, turn, ErrorCode.MAILBOX_FULL, message, now_ns=now_ns, wall_ms=wall_ms)
+        self._void_later(activation)
 
     def _with_tasks(self, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
         """Adds a turn's outbox calls to the metadata that is written with the state.

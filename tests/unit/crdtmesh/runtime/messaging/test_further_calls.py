@@ -150,6 +150,27 @@ def test_projections_routes_start_in_the_order_of_its_events():
     assert list(range(1, 10)) == list(dict.fromkeys(places))
 
 
+@pytest.mark.slow
+def test_projections_large_pipes_are_all_retried_although_they_do_not_fit_into_its_state_together():
+    chain = Chain(Origin.EVENT, "pipe", "abc")
+    chain.node.call(SOURCE, "echo")
+    chain.cluster.run(250)
+    (turn,) = chain.host.take()
+    end(chain.host, turn, TurnEffects(state=OpaqueState("t", b"0"), events=[Emitted("Put", TYPE_URL, b"")] * 4))
+    places = []
+    for _ in range(20):
+        chain.cluster.run(250)
+        while turns := chain.host.take():  # no majority confirms a write in between
+            results = [(each.number, TYPE_URL, bytes(1_200_000), routing(RouteKind.PIPE, TARGET)) for each in turns]
+            chain.host.answer(results, [])
+        for turn in chain.target_host.take():
+            places.append(int(turn.extra.metadata["crdtmesh.event.place"]))
+            end(chain.target_host, turn, fails=len(places) == 1)
+
+    assert [1, 1, 2, 3, 4] == sorted(places)
+    assert FIRST not in [event.actor for event in chain.node.events if isinstance(event, OneWayCallFailed)]
+
+
 def test_failure_of_a_projections_route_that_is_too_large_to_store_is_reported(monkeypatch):
     monkeypatch.setattr(outbox_calls, "EVENT_ROUTE_BYTES_MAX", -1)
     chain = Chain(Origin.EVENT, "pipe", "a")
