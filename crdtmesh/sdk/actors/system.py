@@ -22,15 +22,13 @@ import re
 import warnings
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass, field  # noqa: F401 - kept importable
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple, TypeAlias, TypeVar, get_origin
 
-from crdtmesh.common.cron_times import CronTimes  # noqa: F401 - kept importable
 from crdtmesh.common.durations import duration_ms
 from crdtmesh.common.levels import LevelInvalid, parse_level
 from crdtmesh.sdk.actors.advice import warn_once
-from crdtmesh.sdk.actors.applies import NO_APPLIERS, Appliers, appliers_of  # noqa: F401 - kept importable
+from crdtmesh.sdk.actors.applies import appliers_of
 from crdtmesh.sdk.actors.binding import MISSING, Signature
 from crdtmesh.sdk.actors.context_hints import contradiction
 from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, marks_of
@@ -39,7 +37,6 @@ from crdtmesh.sdk.actors.folding import folding_methods
 from crdtmesh.sdk.actors.follows import checking_methods, taking_events
 from crdtmesh.sdk.actors.object_states import holds_objects, object_state
 from crdtmesh.sdk.actors.opaque import OpaqueType, unstored_fields
-from crdtmesh.sdk.actors.retry import Retry  # noqa: F401 - kept importable
 from crdtmesh.sdk.actors.specs import ActionSpec as ActionSpec  # noqa: PLC0414 - exported for type checkers
 from crdtmesh.sdk.actors.specs import ActorSpec as ActorSpec  # noqa: PLC0414 - exported for type checkers
 from crdtmesh.sdk.actors.type_aliases import without_aliases
