@@ -29,6 +29,7 @@ from crdtmesh.runtime.durable.call_list import (
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.scheduler import Scheduler
+from crdtmesh.runtime.durable.task import due_time_of
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallerId, CallFailure
 from crdtmesh.runtime.messaging.publishing import Publishing
@@ -275,11 +276,12 @@ class CallCommands:
         if any(reasons):
             self._replies.fail(turn, ErrorCode.FORBIDDEN, Outcome.NOT_APPLIED, max(reasons))
             return
-        if self._kernel.is_uninformed and not (rows and all(map(self._scheduler.cancellation.is_unshared, waiting))):
+        if self._is_in_doubt(waiting, is_found=bool(rows)):
             with suppress(ReplicationError):
                 self._remove(waiting)
             message = (
-                "this node has not reached a majority since it started, so the call may still run; cancel it again"
+                "this node has not reached a majority since it started or woke, so the call may still run; "
+                "cancel it again"
             )
             self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
             return
@@ -288,6 +290,20 @@ class CallCommands:
             self._change(turn, change)
         else:  # this node lacks a call, so the nodes that have it must remove it
             self._ask_all(RequestKind.REMOVE_CALLS, " ".join(waiting), lambda rows, peers: self._change(turn, change))
+
+    def _is_in_doubt(self, waiting: Iterable[str], *, is_found: bool) -> bool:
+        """Whether this node has missed too much to report the outcome of cancelling the `waiting` calls.
+
+        After a sleep, that is so only for shared calls that came due meanwhile. Other calls are cancelled as in any
+        partition, so that a laptop keeps working offline.
+        """
+        kernel, scheduler = self._kernel, self._scheduler
+        if not kernel.is_uninformed:
+            return False
+        shared = [name for name in waiting if not scheduler.cancellation.is_unshared(name)]
+        if not kernel.lease.was_current_before_sleep:
+            return bool(shared) or not is_found
+        return any(kernel.came_due_unseen(due_time_of(key)) for name in shared for key in scheduler.index.keys(name))
 
     def _remove(self, names: Iterable[str]) -> None:
         self._scheduler.cancellation.remove([key for name in names for key in self._scheduler.index.keys(name)])

@@ -26,6 +26,7 @@ class LeaseView:
     Attributes:
         listeners: called when `state` has changed, or this node has made progress in fetching its peers' writes.
         has_been_current: this node has caught up with a majority since it started or last slept.
+        was_current_before_sleep: it had done so at some time between its start and its last sleep.
     """
 
     def __init__(self, lease: Lease, node: str, now_ns: Callable[[], int]) -> None:
@@ -34,6 +35,7 @@ class LeaseView:
         self._now_ns: Final = now_ns
         self._version = lease.version
         self.has_been_current = False
+        self.was_current_before_sleep = False
         self.listeners: Final[list[Callable[[], None]]] = []
 
     @property
@@ -111,6 +113,7 @@ class LeaseView:
 
     def slept(self, suspended_ns: int) -> None:
         """Ends the lease after a sleep, unless this node is a majority by itself."""
+        self.was_current_before_sleep |= self.has_been_current
         self._lease.slept(suspended_ns, now_ns=self._now_ns())
         self.has_been_current = self._lease.state is LeaseState.CURRENT
 

@@ -51,6 +51,24 @@ def test_cancel_has_an_unknown_outcome_if_the_node_finds_no_majority():
     assert Outcome.UNKNOWN == cluster["a"].failure(CANCEL).outcome
 
 
+@pytest.mark.parametrize("has_come_due", [False, True])
+def test_cancel_after_waking_offline_is_unknown_only_if_the_call_has_come_due(has_come_due):
+    cluster = Cluster("abc")
+    extra = later(cluster["a"], 5_000 if has_come_due else 600_000)
+    cluster["a"].call(ECHO, "echo", extra=extra._replace(metadata={CALL_ID_METADATA: "r"}))
+    cluster.run(1_500)  # until the node knows that a majority has the call
+    cluster.isolate("a")
+    cluster.run(5_000)
+    cluster.runtime("a").slept(0)
+    cluster.runtime("a").calls.cancel(CALLER, CANCEL, SYSTEM, "r", lambda *_: "")
+    cluster.run(6_000)
+    if has_come_due:
+        assert Outcome.UNKNOWN == cluster["a"].failure(CANCEL).outcome
+    else:
+        assert cluster["a"].reply(CANCEL)
+    assert 0 == stored_calls(cluster["a"])
+
+
 def test_postponing_replaces_the_call_that_the_node_had_missed():
     cluster = missed_a_reminder()
     call = remind(cluster["a"])
