@@ -175,9 +175,17 @@ class ActorClient(ThinkingClient):
         call.had_unknown_outcome = call.had_unknown_outcome or call.outcome is Outcome.UNKNOWN
         if call.operation_id and call.had_unknown_outcome and call.outcome is not Outcome.OK:
             call.outcome, call.node = Outcome.OPEN, self._rng.choice(self._endpoints.names)
+            call.actor = self._named_for_retry(call.actor)
             self._scheduler.after(AGAIN_NS, partial(self._endpoints.submit, call, self._answered))
         else:
             self._think()
+
+    def _named_for_retry(self, actor: ActorAddress) -> ActorAddress:
+        """Names the template again if no call has succeeded, because an instance may not exist until one has."""
+        calls = self._actor_history.calls
+        if any(each.actor.name == actor.name and each.outcome is Outcome.OK and not each.delay_ms for each in calls):
+            return actor
+        return next(each for each in self._actors if each.name == actor.name)
 
     def _named(self, actor: ActorAddress) -> ActorAddress:
         is_known = any(run.name == actor.name for run in reversed(self._actor_history.runs))
