@@ -51,6 +51,10 @@ func (c credentials) completed() (*credentials, error) {
 	if c.authority == nil {
 		// A program with its own token may rely on the system's authorities to reach another cluster than the environment's.
 		err = c.readAuthority(hasIdentity)
+		if err != nil && c.token != "" {
+			warnOnce(fmt.Sprintf("%v; using the system's authorities", err))
+			err = nil
+		}
 	}
 	if !hasIdentity {
 		err = cmp.Or(err, c.readToken(), c.readCertificate())

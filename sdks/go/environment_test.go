@@ -41,6 +41,14 @@ func TestUnusableCredentialsAreRefusedWithTheNameOfTheirVariable(t *testing.T) {
 	}
 }
 
+func TestUnusableAuthorityOnlyWarnsAProgramWithItsOwnToken(t *testing.T) {
+	logged := capturedLog(t)
+	t.Setenv("CRDTMESH_AUTHORITY", filepath.Join(t.TempDir(), "absent"))
+	_, err := credentials{token: "own"}.completed()
+	expectEqual(t, nil, err)
+	expectEqual(t, 1, strings.Count(logged.String(), "CRDTMESH_AUTHORITY"))
+}
+
 func TestClosedConnectionWithoutATokenNamesTheClientCertificate(t *testing.T) {
 	closed := maybeApplied("connection_lost", "EOF")
 	expectEqual(t, true, strings.Contains(messageOf((&credentials{}).explain(closed)), "client certificate"))

@@ -25,11 +25,22 @@ export function defaultAddress(fromEnvironment = false): string {
  */
 export function credentialsFor(address: string, given: Credentials): Credentials {
   if (!address.startsWith('tls:')) return given
-  const authority = given.authority || readFileOf('CRDTMESH_AUTHORITY', authorityIn)
+  const authority = given.authority || readAuthority(given)
   if (given.token || given.certificate) return { ...given, ...(authority && { authority }) }
   const token = readVariable('CRDTMESH_TOKEN', tokenIn) || readFileOf('CRDTMESH_TOKEN_FILE', tokenIn)
   const certificate = readFileOf('CRDTMESH_CLIENT_CERTIFICATE', certificateIn)
   return { token, ...(authority && { authority }), ...(certificate && { certificate }) }
+}
+
+/** A program with its own token may rely on the default authorities, so an unusable variable does not stop it. */
+function readAuthority({ token }: Credentials): string {
+  try {
+    return readFileOf('CRDTMESH_AUTHORITY', authorityIn)
+  } catch (reason) {
+    if (!token) throw reason
+    warnOnce(`${(reason as Error).message}; using the default authorities`)
+    return ''
+  }
 }
 
 /** Node.js ignores its extra authorities once a connection names one, but the program may rely on them. */

@@ -35,3 +35,11 @@ test('unusable credentials are refused with the name of their variable', () => {
     }
   }
 })
+
+test('an unusable authority only warns a program with its own token', () => {
+  const warnings = []
+  setLogger({ warn: (_, message) => warnings.push(message) })
+  process.env = { CRDTMESH_AUTHORITY: 'absent' }
+  assert.deepEqual(credentialsFor('tls:127.0.0.1:7', { token: 'own' }), { token: 'own' })
+  assert.match(warnings[0], /CRDTMESH_AUTHORITY/)
+})
