@@ -45,6 +45,7 @@ class Claim:
         fresh_until_ns: until when turns may run without a new majority confirmation.
         seen_until_ns: until when read-only calls are answered without a new majority confirmation.
         asked_ns: when the state was last requested from a majority.
+        expired_ns: confirmations that were requested before this time do not count.
         write_sent_ns: when the activation's latest write was sent to a majority.
         lists_recent_ballots: writes may list more than four ballots in their lineage. A node of version 0.2.0 would
             take such a list to be complete, and repeat an older write that had taken effect.
@@ -54,6 +55,7 @@ class Claim:
         "asked_ns",
         "ballot",
         "ballot_bytes",
+        "expired_ns",
         "fresh_until_ns",
         "has_ballot",
         "is_refused",
@@ -76,7 +78,7 @@ class Claim:
         self.needs_reload = False
         self.preemptions = 0
         self.is_refused = False
-        self.asked_ns = self.write_sent_ns = 0
+        self.asked_ns = self.write_sent_ns = self.expired_ns = 0
         self.lists_recent_ballots = False
 
     def is_fresh(self, now_ns: int) -> bool:
@@ -120,6 +122,11 @@ class Claim:
         self.preemptions += not self.is_refused
         self.is_refused = self.needs_reload = True
 
+    def expire(self, now_ns: int) -> None:
+        """Discards all confirmations, including those that are still in flight."""
+        self.fresh_until_ns = self.seen_until_ns = 0
+        self.expired_ns = now_ns
+
     def confirm(self, asked_ns: int, at_ns: int = 0) -> None:
         """Records that a majority had this state, and no newer one, at some time after `asked_ns`.
 
@@ -127,5 +134,7 @@ class Claim:
         may run for `REVALIDATE_NS` from `at_ns`. Read-only calls may be answered for `READ_STALENESS_NS` from
         `asked_ns`.
         """
+        if asked_ns < self.expired_ns:
+            return
         self.fresh_until_ns = max(self.fresh_until_ns, (at_ns or asked_ns) + REVALIDATE_NS)
         self.seen_until_ns = max(self.seen_until_ns, asked_ns + READ_STALENESS_NS)

@@ -331,7 +331,7 @@ class Lifecycle:
         """
         for activation in self.by_key.values():
             if activation.asks_majority:
-                activation.claim.fresh_until_ns = activation.claim.seen_until_ns = 0
+                activation.claim.expire(self._kernel.now_ns)
 
     def move(self, *, now_ns: int) -> None:
         """Checks the next batch of `SLICE` activations, and drains each one that should now run on another node."""

@@ -371,6 +371,8 @@ class Turns:
             return activation.claim.fresh_until_ns > now_ns and not activation.claim.needs_reload
         if activation.archive is not None and activation.archive.is_large and activation.in_flight:
             return False
+        if not activation.claim.fresh_until_ns:  # discarded, as after a sleep
+            return False
         return not view.is_detached and activation.copy_version != STALE
 
     def _is_full(self, host: Host) -> bool:

@@ -103,6 +103,37 @@ def test_read_only_call_needs_no_round_trip_right_after_a_confirmation() -> None
     assert b"1" == mesh.nodes["a"].reply(late).payload
 
 
+@pytest.mark.parametrize("in_flight", [(), ("ba", "ca")])
+def test_confirmation_from_before_a_suspend_does_not_let_a_turn_run(in_flight) -> None:
+    mesh = Cluster()
+    mesh.add("a", "1")
+    mesh.hold(*in_flight)
+    mesh.add("a", "2")
+    mesh.advance(10)
+    node = mesh.nodes["a"]
+    node.runtime.at(node.now_ns, node.wall_ms).slept(3_600 * 10**9)
+    mesh.hold("ab", "ac")
+    for way in in_flight:
+        mesh.release(way)
+    call = mesh.call("a")
+    assert [] == mesh.hosts["a"].take()
+    mesh.release("ab")
+    mesh.advance(500)
+    answer(mesh.hosts["a"], "3")
+    mesh.deliver()
+    assert b"123" == node.reply(call).payload
+
+
+def test_no_turn_is_pipelined_behind_one_that_ran_through_a_suspend() -> None:
+    mesh = Cluster()
+    mesh.add("a", "1")
+    mesh.call("a")
+    node = mesh.nodes["a"]
+    node.runtime.at(node.now_ns, node.wall_ms).slept(3_600 * 10**9)
+    mesh.call("a")
+    assert 1 == len(mesh.hosts["a"].take())
+
+
 def test_in_doubt_write_that_the_next_activation_adopts_takes_effect() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
