@@ -165,7 +165,8 @@ class Polls:
             self._release(held, [key for key, since_ms in held.entries.items() if since_ms <= held.confirmed_ms])
             if not held.entries:
                 held.waits_ns = None
-            most_ms = self._voters_ms(poll.system, poll.began_ms)
+            # From the end of the poll, because a slow response makes its voter's clock seem slow by as much.
+            most_ms = self._voters_ms(poll.system, self._kernel.wall_ms)
             for key, since_ms in held.entries.items():
                 if most_ms < since_ms <= poll.began_ms:
                     self._expiry.unhide(key)

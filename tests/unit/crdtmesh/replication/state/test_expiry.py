@@ -167,6 +167,21 @@ def test_one_fast_clock_does_not_cause_a_removal(ahead_s: int) -> None:
     assert all(entry.is_bottom for name in "abc" for entry in mesh.shard(name, LIST).entries)
 
 
+def test_slow_responses_to_a_poll_do_not_show_an_expired_entry_again() -> None:
+    mesh = connected("a", "b", "c")
+    first = next(name for name in "abc" if mesh[name].replica._quorum.voters.rank(LIST) == 0)
+    put(mesh, "a", "milk", 10)
+    mesh.drain()
+    mesh.advance(10 + GRACE_S)
+    mesh.advance(0)
+    mesh[first].sync()
+    for message in mesh.take_sent(first):
+        mesh.deliver(first, message)
+    mesh.now_ns += (GRACE_MS + 1_000) * 1_000_000  # without a tick, which would repeat the requests
+    mesh.drain()
+    assert [None] * 3 == mesh.values(LIST)
+
+
 def test_slow_clock_delays_a_removal_up_to_the_configured_limit() -> None:
     mesh = connected("a", "b", "c", options=ReplicationOptions(expiry_wait_ms_max=60_000))
     mesh["c"].ahead_ms = -mesh.wall_ms
