@@ -23,6 +23,7 @@ class MachineClock:
         "_own_ns",
         "_scheduler",
         "_since_ns",
+        "_suspended_at_ns",
         "_suspended_ns",
     )
 
@@ -34,7 +35,7 @@ class MachineClock:
         self._offset_ms = 0
         self._frozen_ms: int | None = None
         self._latest_ms = 0
-        self._suspended_ns = 0
+        self._suspended_ns = self._suspended_at_ns = 0
 
     def monotonic_ns(self) -> int:
         """Returns the monotonic time, which never decreases."""
@@ -48,6 +49,11 @@ class MachineClock:
     def uptime_ns(self) -> int:
         """Returns the monotonic time plus the time for which the machine has been suspended."""
         return self.monotonic_ns() + self._suspended_ns - self._suspend_left_ns()
+
+    def with_suspend_ns(self, duration_ns: int) -> int:
+        """Adds the run's suspend to a monotonic duration that ends now, if it began before the suspend."""
+        spans_suspend = self.monotonic_ns() - duration_ns <= self._suspended_at_ns
+        return duration_ns + self._suspended_ns if spans_suspend else duration_ns
 
     def wall_ms(self) -> int:
         """Returns Unix milliseconds by this machine's wall clock."""
@@ -79,7 +85,7 @@ class MachineClock:
 
     def suspend(self, duration_ns: int) -> None:
         """Stops the monotonic clock for a while."""
-        self._own_ns = self.monotonic_ns()
+        self._own_ns = self._suspended_at_ns = self.monotonic_ns()
         self._since_ns = self._scheduler.now_ns + duration_ns
         self._suspended_ns += duration_ns
 

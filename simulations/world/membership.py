@@ -244,7 +244,8 @@ class SimulatedGossip:
         history = self._world.history
         if isinstance(event, ProbeFinished) and event.outcome is ProbeOutcome.ACKED:
             now_ns = self._world.scheduler.now_ns
-            history.answers.append(ProbeAnswer(self.name, event.target, event.duration_ns, now_ns))
+            took_ns = self._clock.with_suspend_ns(event.duration_ns)
+            history.answers.append(ProbeAnswer(self.name, event.target, took_ns, now_ns))
         if isinstance(event, MemberEvent):
             before = None if event.previous is None else event.previous.incarnation
             conclusion = Conclusion(self.name, event.member.name, event.change, event.member.incarnation, before)
