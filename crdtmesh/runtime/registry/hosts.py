@@ -25,6 +25,8 @@ class Hosts:
         self._by_id: dict[HostId, Host] = {}
         self._definitions: dict[ActorAddress, ActorDefinition] = {}
         self._definitions_max = definitions_max
+        # The templates among the definitions.
+        self.templates: set[ActorAddress] = set()
         self._are_finishing = False
         # The hosts of each actor, in the order of their latest registration.
         self._hosts_of: dict[ActorAddress, list[Host]] = {}
@@ -46,12 +48,15 @@ class Hosts:
         if len(known) + len(new) > self._definitions_max:
             for address in [address for address in known if address not in self._hosts_of and address not in new]:
                 del known[address]
+                self.templates.discard(address)
         if len(known) + len(new) > self._definitions_max:
             raise RegistrationRefused(
                 f"{len(new)} more actors would exceed definitions_max={self._definitions_max}; raise it on this node"
             )
         for definition in definitions:
             known[definition.address] = definition
+            if definition.is_template:
+                self.templates.add(definition.address)
 
     def connect(self, host_id: HostId, definitions: Sequence[ActorDefinition], *, keeps_state: bool) -> Host:
         """Adds a host, or adds definitions to a known host. Call `declare` with the definitions first."""

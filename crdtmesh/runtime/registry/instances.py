@@ -13,14 +13,15 @@ instance has no timers and no stored subscriptions.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, NAMESAKE_PREFIX, SPAWNED_PREFIX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.definition import MESH_SYSTEM, ActorDefinition, Kind, StateKind, check_name
+from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
+from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, Kind, StateKind, check_name
 from crdtmesh.runtime.errors import SpawnRefused
 from crdtmesh.runtime.messages import ActorOffer
 from crdtmesh.runtime.registry.aliases import Aliases
@@ -78,7 +79,9 @@ class Instances:
             return ActorAddress(system, f"{name}-{self._pooled_count % POOL_SIZE + 1}", name)
         if kind is not None:
             return bare
-        template = None if parent else self._template(system, name) or self._pending_template(system, name)
+        if parent:
+            return address
+        template = self._template(system, name) or self._pending_template(system, name) or self._template_by_state(bare)
         return self.aliases.actor(ActorAddress(system, name, template)) if template else address
 
     def _pending_template(self, system: str, name: str) -> str | None:
@@ -92,6 +95,20 @@ class Instances:
         )
         return address.parent if is_called else None
 
+    def _template_by_state(self, bare: ActorAddress) -> str | None:
+        """Returns the template of an instance that has an opaque state but no record. Complexity: O(templates).
+
+        A reply waits until a majority has the state. The record may come later, or be lost with its node.
+        """
+        for template in sorted(self.hosts.templates | self.remote_offers.templates):
+            if template.system != bare.system:
+                continue
+            instance = bare._replace(parent=template.name)
+            with suppress(UnicodeEncodeError):  # no entry can have such a name
+                if self._is_stored(EntryKey(bare.system, state_key(instance), OPAQUE_TYPE), StateKind.OPAQUE):
+                    return None if self.is_recorded(instance) else template.name
+        return None
+
     def provisional_subscribers(self) -> list[ActorDefinition]:
         """Returns the definitions of the activations in `subscribing`, after removing those whose turn has ended."""
         unfinished = (TurnPhase.QUEUED, TurnPhase.DISPATCHED)
@@ -103,10 +120,13 @@ class Instances:
         address = activation.definition.address
         if not address.parent or activation.definition.kind is Kind.POOLED or self.is_recorded(address):
             return True
-        entry = None if activation.key is None else self._replica.read(activation.key)
+        return activation.key is not None and self._is_stored(activation.key, activation.state)
+
+    def _is_stored(self, key: EntryKey, state: StateKind) -> bool:
+        entry = self._replica.read(key)
         if entry is None or entry.is_hidden:
             return False
-        return activation.state is not StateKind.OPAQUE or not is_nothing(opaque.current(entry.store))
+        return state is not StateKind.OPAQUE or not is_nothing(opaque.current(entry.store))
 
     def is_pool(self, address: ActorAddress) -> bool:
         """Whether an address names a whole pool, so that `resolve` would choose a member."""

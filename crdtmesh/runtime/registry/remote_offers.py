@@ -29,6 +29,7 @@ class RemoteOffers:
     def __init__(self) -> None:
         self._nodes: dict[ActorAddress, tuple[str, ...]] = {}
         self._offers: dict[ActorAddress, ActorOffer] = {}
+        self.templates: set[ActorAddress] = set()
         self._last_with_retries: dict[ActorAddress, ActorOffer] = {}
         self._by_actor: dict[ActorAddress, dict[str, ActorOffer]] = {}
         self._consumers: dict[tuple[ActorAddress, str], list[tuple[str, int]]] = {}
@@ -61,6 +62,7 @@ class RemoteOffers:
                 for action, host in offer.consumers:
                     self._consumers.setdefault((offer.address, action), []).append((node, host))
         self._nodes = {address: tuple(names) for address, names in nodes.items()}
+        self.templates = {address for address, offer in self._offers.items() if offer.kind is Kind.UNNAMED}
         for address, offer in self._offers.items():
             if offer.retries:
                 self._last_with_retries[address] = offer

@@ -2,6 +2,7 @@
 
 import pytest
 
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
@@ -53,6 +54,19 @@ def test_instance_that_was_called_with_its_parent_needs_no_spawn() -> None:
     for address in (EVE, BARE):
         node.call(address, "echo")
         assert EVE == answer(host, b"x")
+
+
+def test_instance_whose_record_was_lost_is_found_by_its_state() -> None:
+    node = alone()
+    host = node.connect(TEMPLATE)
+    node.call(EVE, "echo")
+    answer(host, b"x")
+    assert node.runtime.instances.forget(EVE, wall_ms=node.wall_ms)
+    node.lose(host)
+    host = node.connect(TEMPLATE)
+    node.call(BARE, "echo")
+    assert EVE == answer(host, b"y")
+    assert node.runtime.instances.is_recorded(EVE)
 
 
 @pytest.mark.parametrize("name", ["a\0b", "a\nb", "customer\x1feve", "x" * 10_000])
@@ -150,6 +164,7 @@ def test_forgotten_instance_is_passivated_and_its_name_no_longer_resolves() -> N
     node.flush()
     assert 1 == node.runtime.active
 
+    node.update(KEY, Operation("clear"))  # a deletion removes the state first
     assert EVE == node.runtime.instances.resolve(BARE)
     assert node.runtime.at(node.now_ns, node.wall_ms).forget(EVE)
     node.flush()
