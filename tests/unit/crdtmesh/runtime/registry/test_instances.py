@@ -2,7 +2,6 @@
 
 import pytest
 
-from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
@@ -164,7 +163,7 @@ def test_forgotten_instance_is_passivated_and_its_name_no_longer_resolves() -> N
     node.flush()
     assert 1 == node.runtime.active
 
-    node.update(KEY, Operation("clear"))  # a deletion removes the state first
+    node.update(KEY, "clear")  # a deletion removes the state first
     assert EVE == node.runtime.instances.resolve(BARE)
     assert node.runtime.at(node.now_ns, node.wall_ms).forget(EVE)
     node.flush()
