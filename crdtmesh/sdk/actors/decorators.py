@@ -275,6 +275,8 @@ class ActionOwner(NamedTuple):
 
 def mark_declared(actor_class: type, declaration: Declaration) -> None:
     """Records a declaration on a class and its actions, so that callers can refer to the actor by either."""
+    if declaration in declarations_of(actor_class):
+        return
     setattr(actor_class, _DECLARATIONS, (*declarations_of(actor_class), declaration))
     for attribute in dir(actor_class):
         if (marks := marks_of(inspect.getattr_static(actor_class, attribute))) is not None:

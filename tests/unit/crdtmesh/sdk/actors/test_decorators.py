@@ -10,6 +10,7 @@ import pytest
 from crdtmesh.common.cron_times import parse_cron
 from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.sdk import Context, ORSet, System, action, listens, timer
+from crdtmesh.sdk.actors.decorators import declarations_of, marks_of
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.host.host_session import registration
 
@@ -107,3 +108,14 @@ def test_second_period_of_one_method_gets_a_warning() -> None:
     once = timer(every=2)(lambda self, ctx: None)
     with pytest.warns(UserWarning, match="only one period; every=6 replaces"):
         timer(every=6)(once)
+
+
+def test_class_that_is_declared_again_records_its_actor_once() -> None:
+    class Till:
+        @action
+        def sell(self, ctx: Context) -> None: ...
+
+    for _ in range(3):
+        System("shop").actor("till")(Till)
+
+    assert 1 == len(declarations_of(Till)) == len(marks_of(Till.sell).owners)
