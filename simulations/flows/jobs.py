@@ -273,7 +273,8 @@ class JobWork(Workload):
             self._current_samples[node.name] = self._current_samples[node.name] + 1 if is_current else 0
             for name in self._hosts:
                 if name == node.name:
-                    is_missed = node.engine.replica.is_read_only or name not in self._mesh.names
+                    lacks_disk = node.engine.replica.is_read_only or (node.store.is_stuck and node.fitness.is_out)
+                    is_missed = lacks_disk or name not in self._mesh.names
                 else:
                     is_missed = self._current_samples[node.name] > 3 and not node.engine.runtime.reaches(name)
                 if is_missed:
