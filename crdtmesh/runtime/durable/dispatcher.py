@@ -218,6 +218,11 @@ class Dispatcher:
         """Whether a task of an actor's queue has started here, and its completion is not written yet."""
         return self._ownership.queue_of(TaskList(CallKind.CALL, actor)).name in self._busy
 
+    def only_awaits_routes(self, actor: ActorAddress) -> bool:
+        """Whether all tasks of an actor's queue that have started here wait for their pipe or forward."""
+        name = self._ownership.queue_of(TaskList(CallKind.CALL, actor)).name
+        return all(self._workflows.awaits_route(run.number) for run in self._runs.values() if run.queue.name == name)
+
     def has_due_tasks(self, actor: ActorAddress) -> bool:
         """Whether an actor's queue has tasks that have started here, or that this node may not start."""
         if not (self._busy or self._parking.has_parked):

@@ -22,6 +22,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.dispatcher import Dispatcher
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.liveness.liveness import Liveness
+from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TimedTask
 from crdtmesh.runtime.registry.records import Activation
@@ -54,6 +55,10 @@ _TIMEOUT_MS: Final = FRESH_NS // MS_NS
 _BALLOT_NS_MIN: Final = 1_000_000_000
 
 _BUSY: Final = "busy"
+
+# Marks the poll of an activation for which a route or a nested call waits. That call may be part of the route of the
+# peer's task, and each node would then wait for the other.
+_BLOCKS_CALLS: Final = "blocks"
 
 
 class _Wait:
@@ -168,7 +173,10 @@ class Handoffs:
             return Response()
         # Until this node notices that the peer is back, it may start the actor's next task at any time.
         stands_in = self._liveness.is_lost(request.peer.name) and self._router.owns(actor)
-        return Response(type_url=_BUSY if stands_in or self._dispatcher.runs_tasks(actor) else "")
+        is_busy = self._dispatcher.runs_tasks(actor)
+        if is_busy and request.type_url == _BLOCKS_CALLS:
+            is_busy = not self._dispatcher.only_awaits_routes(actor)
+        return Response(type_url=_BUSY if stands_in or is_busy else "")
 
     def tick(self, *, now_ns: int) -> None:
         """Polls the peers again that were busy or not linked."""
@@ -187,7 +195,9 @@ class Handoffs:
         return self._liveness.is_lost(peer) or peer in self._offers.read_only
 
     def _poll(self, wait: _Wait, peer: str) -> None:
-        request = Request(RequestKind.HANDOFF, actor=wait.activation.definition.address)
+        actor, mailbox = wait.activation.definition.address, wait.activation.mailbox
+        blocks_calls = any(turn.origin in (Origin.ROUTE, Origin.NESTED) for turn in mailbox)
+        request = Request(RequestKind.HANDOFF, actor=actor, type_url=_BLOCKS_CALLS if blocks_calls else "")
         timeout_ms = min(_TIMEOUT_MS, max(POLL_NS, self._time_left_ns(wait)) // MS_NS)
         self._requests.ask(peer, request, partial(self._answered, wait, peer), timeout_ms)
 

@@ -129,6 +129,10 @@ class RouteRunner:
             code = ErrorCode.HANDLER_ERROR
         self._replies.fail(route.turn, code, Outcome.UNKNOWN, message)
 
+    def awaits(self, turn: Turn) -> bool:
+        """Whether a turn waits for the reply to its route, or to the route of an earlier attempt."""
+        return -turn.number in self._in_flight or route_id(turn) in self._retries
+
     def cancel(self, turn: Turn) -> None:
         """Cancels a turn's route, if it has one in flight."""
         if self._end(-turn.number, has_succeeded=False) is not None:

@@ -146,6 +146,11 @@ class WorkflowRunner:
         """Whether one of the node's own calls has no reply yet."""
         return number in self._caller.calls
 
+    def awaits_route(self, number: int) -> bool:
+        """Whether one of the node's own calls has been applied, and only waits for its pipe or forward."""
+        turn = self.turn_of(number)
+        return turn is not None and self._routes.awaits(turn)
+
     def _run(self, turn: Turn, now_ns: int) -> None:
         workflow, turn.workflow = turn.workflow, None
         assert workflow is not None

@@ -8,6 +8,7 @@ from crdtmesh.runtime.durable.handoffs import MOVING_NS
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
+from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import STEP_MS, Cluster
 from tests.unit.crdtmesh.runtime.mesh import ECHO, MS_NS, TYPE_URL
 
@@ -49,10 +50,10 @@ class Stall:
         for name in self.others:
             self.cluster.runtime(name).peer_silent(self.owner, None)
 
-    def finish(self, name):
+    def finish(self, name, workflow=None):
         host, number = self.cluster.turns[name][-1]
         state = OpaqueState(TYPE_URL, f"{name}{number}".encode())
-        host.answer([(number, TYPE_URL, b"", TurnEffects(state=state))], [])
+        host.answer([(number, TYPE_URL, b"", TurnEffects(state=state, workflow=workflow))], [])
 
     def started(self):
         """Returns how many turns the owner and the stand-in have started."""
@@ -118,6 +119,21 @@ def test_resumed_node_does_not_wait_for_a_task_whose_write_it_has_preempted(monk
     for _ in range(3):
         stall.finish(stall.owner)
         stall.cluster.run(5_000)
+    assert [] == list(stall.cluster[stall.owner].runtime.pending_work())
+
+
+@pytest.mark.slow
+def test_resumed_node_does_not_wait_for_a_task_whose_route_it_holds():
+    stall = Stall()
+    stall.finish(stall.owner)
+    stall.notice_the_return()
+    stall.cluster.run(1_000)
+    stall.finish(stall.stand_in, Workflow((), None, Route(RouteKind.FORWARD, ECHO.name, "echo", ())))
+    for _ in range(3):
+        stall.cluster.run(3_000)
+        stall.finish(stall.owner)
+    stall.cluster.run(3_000)
+    assert (3, 2) == stall.started()
     assert [] == list(stall.cluster[stall.owner].runtime.pending_work())
 
 
