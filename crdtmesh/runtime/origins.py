@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA, WAITING_METADATA
-from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX, TASK_ROUTE_ID_PREFIX
+from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX
 from crdtmesh.replication.state.operation_ids import IdSource
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.history.offsets import delivery_in
@@ -35,7 +35,7 @@ QUEUED: Final = (Origin.TASK, Origin.JOB, Origin.EVENT)
 """The origins of calls that are stored. No caller waits for them, so they can wait for another release."""
 
 ROUTE_ID_PREFIXES: Final = {
-    IdSource.TASK: TASK_ROUTE_ID_PREFIX,
+    IdSource.TASK: f"{ROUTE_ID_PREFIX}task-",
     IdSource.JOB: f"{ROUTE_ID_PREFIX}job-",
     IdSource.NESTED: f"{ROUTE_ID_PREFIX}call-",
 }

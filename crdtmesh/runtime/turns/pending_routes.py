@@ -10,8 +10,8 @@ may repeat it depends on whether the target can deduplicate that id:
 | CRDT state | Repeated | Repeated at the node that got the first attempt |
 | Stateless | Repeated: tasks run at least once | Fails as `unknown` |
 
-A task's record outlasts the deduplication window, for example during a pause, and so does the derived id in an opaque
-state. If that state may have applied the route and has since displaced the id, another opaque state does not repeat it.
+A task's record outlasts the deduplication window, for example during a pause, but the target's id does not. An opaque
+state's route to another is therefore repeated that late only if no earlier attempt may have been applied.
 
 A record expires with its operation id, and may reach a node later than an opaque state does. Such a state therefore
 also notes that the turn had a route (`marker_of`, `task_pins`), so that a missing record is not taken for a success.
@@ -27,17 +27,10 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state import operation_ids
-from crdtmesh.replication.state.operation_ids import (
-    ANSWER_BYTES_MAX,
-    OPERATION_ID_MS,
-    PENDING_ROUTE,
-    Answer,
-    IdSource,
-    ids_key,
-)
+from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, PENDING_ROUTE, Answer, IdSource, ids_key
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.address import ActorAddress, state_key
-from crdtmesh.runtime.definition import OPAQUE_TYPE, Kind, StateKind
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import Kind, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallFailure
 from crdtmesh.runtime.origins import ROUTE_ID_PREFIXES, Origin
@@ -46,7 +39,6 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.state.durable_calls import turn_name
-from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.workflow import Route, RouteKind
 
 _SUCCEEDED: Final = Answer(STATE_REPEATED)
@@ -75,7 +67,7 @@ class _Record(NamedTuple):
         name, parent, action: the target, in the system of the first actor.
         node: the node that got the first attempt; empty if that is not known.
         is_pipe: the argument is the stored result. A forward takes the argument of the retry.
-        until_ms: the end of the deduplication window of the earliest attempt whose outcome is unknown; 0 for none.
+        until_ms: when the target may forget the earliest attempt whose outcome is unknown; 0 if there is none.
         type_url, payload: a pipe's result. The payload is None if it was too large.
     """
 
@@ -134,15 +126,16 @@ class PendingRoutes:
         call = RouteCall(actor, record.action, turn.argument_type, turn.argument, may_be_duplicate=record.until_ms > 0)
         if record.is_pipe:
             call = call._replace(type_url=record.type_url, payload=record.payload)
-        if _is_of_task(turn):
-            if not record.until_ms:
-                until_ms = self._replica.ids_until_ms(self._kernel.wall_ms)
-                self._replace(turn, _encoded(record._replace(until_ms=until_ms)))
-            elif answer.stamp and self._may_have_forgotten(actor, route_id(turn), record.until_ms):
-                return _failure(turn, ErrorCode.TIMEOUT, f"{actor} may have applied it, and no longer has its id")
-            return call
         offer = self._instances.described(self._resolved(actor))
         state = StateKind.NONE if offer is None or offer.kind is Kind.POOLED else offer.state
+        if _is_of_task(turn):
+            wall_ms = self._kernel.wall_ms
+            is_exactly_once = bool(answer.stamp) and (offer is None or state is StateKind.OPAQUE)
+            if not record.until_ms:
+                self._replace(turn, _encoded(record._replace(until_ms=self._replica.ids_until_ms(wall_ms))))
+            elif is_exactly_once and record.until_ms <= self._replica.ids_now_ms(wall_ms):
+                return _failure(turn, ErrorCode.TIMEOUT, f"{actor} may have applied it under an id that has expired")
+            return call
         if state is StateKind.OPAQUE:
             return call
         if state is StateKind.MERGED and record.node:
@@ -167,16 +160,6 @@ class PendingRoutes:
         record = _record_in(answer)
         if record is not None and answer.stamp and _is_of_task(turn):
             self._replace(turn, _encoded(record._replace(until_ms=0)))
-
-    def _may_have_forgotten(self, target: ActorAddress, operation_id: str, until_ms: int) -> bool:
-        """Whether an attempt's deduplication window has ended, and an opaque target may have displaced its id."""
-        now_ms = self._replica.ids_now_ms(self._kernel.wall_ms)
-        entry = self._replica.written(EntryKey(target.system, state_key(self._resolved(target)), OPAQUE_TYPE))
-        if entry is None or now_ms < until_ms:
-            return False
-        lineage = lineage_in(entry.store)
-        since_ms = until_ms - OPERATION_ID_MS  # a margin, because the target's node dated the id by its own clock
-        return not (lineage.has_done(operation_id, wall_ms=now_ms) or lineage.remembers_routes_since(since_ms))
 
     def _stored(self, turn: Turn) -> Answer:
         return self._replica.answer_to(_key_of(turn), turn.operation_id, wall_ms=self._kernel.wall_ms)
