@@ -117,6 +117,9 @@ CANCEL_ACTION: Final = "crdtmesh.cancel-call"
 ATTEMPT_METADATA: Final = "crdtmesh.attempt"
 """The key of the number of a task's attempt, from the second attempt on."""
 
+ROUTED_METADATA: Final = "crdtmesh.routed"
+"""Sent when a task repeats its pipe or forward: the time of the first attempt, in Unix milliseconds."""
+
 RAISED_METADATA: Final = "crdtmesh.raised"
 """The key of a value that changes whenever a task's handler has raised, but not after a crash. Absent before that."""
 
@@ -230,6 +233,7 @@ HEIRS: Final[Mapping[str, Heirs]] = {
     MESSAGE_METADATA: Heirs.ROUTES,
     NO_ARGUMENT_METADATA: Heirs.ROUTES,
     OMITTED_METADATA: Heirs.ROUTES,
+    ROUTED_METADATA: Heirs.ROUTES,
     SKIP_METADATA: Heirs.ROUTES,
     STREAM_METADATA: Heirs.ROUTES,
     TICK_METADATA: Heirs.ROUTES,

@@ -23,6 +23,8 @@ OPERATION_METADATA: Final = "crdtmesh.operation"
 ROUTE_ID_PREFIX: Final = "crdtmesh.route."
 """Begins the operation id that a node gives a pipe or forward. Such an id is ignored in any other call."""
 
+TASK_ROUTE_ID_PREFIX: Final = f"{ROUTE_ID_PREFIX}task-"
+
 # A level counts nodes of one cluster, and the largest memberlist clusters have a few thousand.
 LEVEL_COUNT_MAX: Final = 9999
 

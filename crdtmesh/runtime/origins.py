@@ -4,8 +4,8 @@ import enum
 from collections.abc import Mapping
 from typing import Final
 
-from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA, WAITING_METADATA
-from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX
+from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA, ROUTED_METADATA, WAITING_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX, TASK_ROUTE_ID_PREFIX
 from crdtmesh.replication.state.operation_ids import IdSource
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.history.offsets import delivery_in
@@ -35,7 +35,7 @@ QUEUED: Final = (Origin.TASK, Origin.JOB, Origin.EVENT)
 """The origins of calls that are stored. No caller waits for them, so they can wait for another release."""
 
 ROUTE_ID_PREFIXES: Final = {
-    IdSource.TASK: f"{ROUTE_ID_PREFIX}task-",
+    IdSource.TASK: TASK_ROUTE_ID_PREFIX,
     IdSource.JOB: f"{ROUTE_ID_PREFIX}job-",
     IdSource.NESTED: f"{ROUTE_ID_PREFIX}call-",
 }
@@ -57,7 +57,7 @@ def without_route_id(metadata: Mapping[str, str]) -> Mapping[str, str]:
     """
     if not metadata.get(OPERATION_METADATA, "").startswith(ROUTE_ID_PREFIX):
         return metadata
-    return {key: text for key, text in metadata.items() if key != OPERATION_METADATA}
+    return {key: text for key, text in metadata.items() if key not in (OPERATION_METADATA, ROUTED_METADATA)}
 
 
 def origin_of(extra: CallExtra) -> Origin:

@@ -7,7 +7,7 @@ retry repeats it.
 
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import inherited
+from crdtmesh.common.call_metadata import ROUTED_METADATA, inherited
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
 from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, Answer
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -99,6 +99,8 @@ class RouteRunner:
             metadata[OPERATION_METADATA] = route_id(turn)
         if is_stored:
             self._retries.setdefault(metadata[OPERATION_METADATA], [])
+        if call.first_ms:
+            metadata[ROUTED_METADATA] = str(call.first_ms)
         if call.node:
             metadata[NODE_METADATA] = call.node
         timeout_ms = max(1, (turn.deadline_ns - now_ns) // MS_NS)

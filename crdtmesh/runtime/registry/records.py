@@ -96,6 +96,7 @@ class Turn:
         type_url, payload, failure: the reply, while it waits for the commit.
         update: the update of an UPDATE turn; None otherwise.
         operation_id: the id by which retries are deduplicated; empty if there is none.
+        ids_ms: the time as of which that id was looked up. An id that had expired by then was another operation's.
         node: the node that the caller chose; empty if any node may run it.
         write_level: the consistency level that the call requests; None for the actor's default.
         run: the replication events that its reply waits for; None if there are none.
@@ -134,6 +135,7 @@ class Turn:
     failure: CallFailure | None = None
     update: "Update | None" = None
     operation_id = ""
+    ids_ms = 0
     node = ""
     write_level: "Level | None" = None
     run: "EventRun | None" = None

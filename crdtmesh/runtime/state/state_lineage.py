@@ -14,10 +14,12 @@ from collections import Counter
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
+from crdtmesh.common.levels import TASK_ROUTE_ID_PREFIX
 from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ballot, ballot_of
 from crdtmesh.replication.state.operation_ids import (
     NO_JOBS_MS,
     OPERATION_IDS_PER_KEY_MAX,
+    OVERDUE_MS_MAX,
     SOURCE_MODULUS,
     IdSource,
     is_held,
@@ -65,6 +67,10 @@ _OPERATION_BYTES: Final = 12
 # Translates the last byte of an expiry time to the value of its `IdSource`.
 _SOURCES: Final = bytes(byte % SOURCE_MODULUS for byte in range(256))
 
+# Precedes the ids of tasks' routes, which stay after their expiry for as long as a task may repeat its route
+# (`turns.pending_routes`). To an older node the divider is an expired id.
+_ROUTES_DIVIDER: Final = bytes(_SECOND_BYTES) + b"<routes>"
+
 NO_STAMP: Final = b""
 
 
@@ -81,7 +87,7 @@ class Lineage(NamedTuple):
     Attributes:
         stamps: the ballot and number of the last write under each recent ballot, latest first; empty for a value that
             was written without a ballot.
-        operations: the expiry times and hashes of applied operation ids, oldest first.
+        operations: the expiry times and hashes of applied operation ids, oldest first; then those of tasks' routes.
         until_ms: when the value expires, in Unix milliseconds; 0 for never.
         calls: the outbox calls that have not been moved to entries of their own yet.
         events: the latest events of the actor's history.
@@ -183,6 +189,13 @@ class Lineage(NamedTuple):
             place = operations.find(wanted, place + 1)
         return False
 
+    def remembers_routes_since(self, since_ms: int) -> bool:
+        """Whether no id of a task's route has been displaced whose deduplication window ended after `since_ms`."""
+        _, _, routes = self.operations.partition(_ROUTES_DIVIDER)
+        if len(routes) < OPERATION_IDS_PER_KEY_MAX * _OPERATION_BYTES:
+            return True
+        return int.from_bytes(routes[:_SECOND_BYTES], "big") * 1_000 < since_ms
+
     def restarted(self) -> "Lineage":
         """Returns a copy for a state that is recreated after a removal: no expiry, events, offsets or view rows."""
         return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None)
@@ -206,22 +219,16 @@ class Lineage(NamedTuple):
         """
         if (delivery := delivery_in(operation_id)) is not None:
             return self._replace(places=with_delivery(self.places, delivery, life=self.ballot.counter))
-        kept, now_s = self.operations, wall_ms // 1_000
-        start = 0
-        held: list[bytes] = []
-        while start < len(kept) and (until_s := int.from_bytes(kept[start : start + _SECOND_BYTES], "big")) <= now_s:
-            if is_held(until_s, jobs_ms // 1_000):
-                held.append(kept[start : start + _OPERATION_BYTES])
-            start += _OPERATION_BYTES
-        kept = b"".join(held) + kept[start:]
-        sources = kept[_SECOND_BYTES - 1 :: _OPERATION_BYTES].translate(_SOURCES)
-        if sources.count(source.value) >= OPERATION_IDS_PER_KEY_MAX:
-            oldest = sources.index(source.value) * _OPERATION_BYTES
-            kept = kept[:oldest] + kept[oldest + _OPERATION_BYTES :]
-            if evicted is not None:
-                evicted[source] += 1
-        until = with_source(until_ms // 1_000, source).to_bytes(_SECOND_BYTES, "big")
-        return self._replace(operations=kept + until + _hash(operation_id))
+        others, _, routes = self.operations.partition(_ROUTES_DIVIDER)
+        others = _unexpired(others, wall_ms, jobs_ms)
+        routes = _unexpired(routes, wall_ms - OVERDUE_MS_MAX, jobs_ms)
+        if operation_id.startswith(TASK_ROUTE_ID_PREFIX):
+            # A week's ids overflow at any ordinary rate, so only an eviction within the window counts.
+            counted = None if self.remembers_routes_since(wall_ms) else evicted
+            routes = _with_id(routes, operation_id, until_ms, source, counted)
+        else:
+            others = _with_id(others, operation_id, until_ms, source, evicted)
+        return self._replace(operations=others + _ROUTES_DIVIDER + routes if routes else others)
 
 
 NO_LINEAGE: Final = Lineage()
@@ -240,6 +247,29 @@ def _stamps_to_keep(stamps: bytes, wall_ms: int | None) -> int:
             break
         count -= 1
     return count
+
+
+def _unexpired(ids: bytes, wall_ms: int, jobs_ms: int) -> bytes:
+    """Drops the expired ids at the start of a list, except those that a job may still need."""
+    now_s = wall_ms // 1_000
+    start = 0
+    held: list[bytes] = []
+    while start < len(ids) and (until_s := int.from_bytes(ids[start : start + _SECOND_BYTES], "big")) <= now_s:
+        if is_held(until_s, jobs_ms // 1_000):
+            held.append(ids[start : start + _OPERATION_BYTES])
+        start += _OPERATION_BYTES
+    return b"".join(held) + ids[start:]
+
+
+def _with_id(ids: bytes, new: str, until_ms: int, source: IdSource, evicted: Counter[IdSource] | None) -> bytes:
+    """Appends an id to a list. If the source's window is full, drops its oldest id."""
+    sources = ids[_SECOND_BYTES - 1 :: _OPERATION_BYTES].translate(_SOURCES)
+    if sources.count(source.value) >= OPERATION_IDS_PER_KEY_MAX:
+        oldest = sources.index(source.value) * _OPERATION_BYTES
+        ids = ids[:oldest] + ids[oldest + _OPERATION_BYTES :]
+        if evicted is not None:
+            evicted[source] += 1
+    return ids + with_source(until_ms // 1_000, source).to_bytes(_SECOND_BYTES, "big") + _hash(new)
 
 
 def _hash(operation_id: str) -> bytes:

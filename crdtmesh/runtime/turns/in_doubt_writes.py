@@ -187,7 +187,7 @@ class InDoubtWrites:
             self._replies.end_held(turn)
             return True
         is_update = turn.kind is TurnKind.UPDATE
-        if turn.operation_id and not is_update and lineage.has_done(turn.operation_id, wall_ms=0):
+        if turn.operation_id and not is_update and lineage.has_done(turn.operation_id, wall_ms=turn.ids_ms):
             if any(call.name.startswith(self._outbox.turn_name(turn)) for call in lineage.calls):
                 return False
             turn.workflow = None

@@ -10,8 +10,9 @@ may repeat it depends on whether the target can deduplicate that id:
 | CRDT state | Repeated | Repeated at the node that got the first attempt |
 | Stateless | Repeated: tasks run at least once | Fails as `unknown` |
 
-A task's record outlasts the deduplication window, for example during a pause, but the target's id does not. An opaque
-state's route to another is therefore repeated that late only if no earlier attempt may have been applied.
+A task's record outlasts the deduplication window, for example during a pause, and so does the derived id in an opaque
+state. An expired id counts only for a repetition (`deduplication_ms`), because a later task may reuse an operation id.
+If the state may have applied the route and has since displaced the id, another opaque state does not repeat the route.
 
 A record expires with its operation id, and may reach a node later than an opaque state does. Such a state therefore
 also notes that the turn had a route (`marker_of`, `task_pins`), so that a missing record is not taken for a success.
@@ -20,17 +21,24 @@ also notes that the turn had a route (`marker_of`, `task_pins`), so that a missi
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import RECEIPT_METADATA
+from crdtmesh.common.call_metadata import RECEIPT_METADATA, ROUTED_METADATA
 from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
 from crdtmesh.crdts.core.values import decode, encode
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state import operation_ids
-from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, PENDING_ROUTE, Answer, IdSource, ids_key
+from crdtmesh.replication.state.operation_ids import (
+    ANSWER_BYTES_MAX,
+    OPERATION_ID_MS,
+    PENDING_ROUTE,
+    Answer,
+    IdSource,
+    ids_key,
+)
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import Kind, StateKind
+from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.definition import OPAQUE_TYPE, Kind, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallFailure
 from crdtmesh.runtime.origins import ROUTE_ID_PREFIXES, Origin
@@ -39,6 +47,7 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.state.durable_calls import turn_name
+from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.workflow import Route, RouteKind
 
 _SUCCEEDED: Final = Answer(STATE_REPEATED)
@@ -50,6 +59,7 @@ class RouteCall(NamedTuple):
     Attributes:
         node: the node that must run it; empty for any.
         may_be_duplicate: the target may have applied an earlier attempt.
+        first_ms: the time of the first attempt, if a task repeats the route; otherwise 0.
     """
 
     actor: ActorAddress
@@ -58,6 +68,7 @@ class RouteCall(NamedTuple):
     payload: bytes
     node: str = ""
     may_be_duplicate: bool = False
+    first_ms: int = 0
 
 
 class _Record(NamedTuple):
@@ -67,7 +78,8 @@ class _Record(NamedTuple):
         name, parent, action: the target, in the system of the first actor.
         node: the node that got the first attempt; empty if that is not known.
         is_pipe: the argument is the stored result. A forward takes the argument of the retry.
-        until_ms: when the target may forget the earliest attempt whose outcome is unknown; 0 if there is none.
+        first_ms: the time of the first attempt, on the clock by which operation ids expire.
+        until_ms: the end of the deduplication window of the earliest attempt whose outcome is unknown; 0 for none.
         type_url, payload: a pipe's result. The payload is None if it was too large.
     """
 
@@ -76,6 +88,7 @@ class _Record(NamedTuple):
     action: str
     node: str
     is_pipe: bool
+    first_ms: int
     until_ms: int
     type_url: str = ""
     payload: bytes | None = b""
@@ -101,8 +114,15 @@ class PendingRoutes:
         if turn.activation is None or turn.activation.key is None or not self._kernel.gate_0_5.is_open:
             return _SUCCEEDED
         actor = self._target(turn, route)
-        is_pipe, until_ms = route.kind is RouteKind.PIPE, self._replica.ids_until_ms(self._kernel.wall_ms)
-        record = _Record(actor.name, actor.parent, route.action, self._expected_node(actor), is_pipe, until_ms)
+        record = _Record(
+            actor.name,
+            actor.parent,
+            route.action,
+            self._expected_node(actor),
+            is_pipe=route.kind is RouteKind.PIPE,
+            first_ms=self._replica.ids_now_ms(self._kernel.wall_ms),
+            until_ms=self._replica.ids_until_ms(self._kernel.wall_ms),
+        )
         if record.is_pipe:
             ids, size_bytes = self._replica.read(ids_key(_key_of(turn))), len(payload)
             fits = size_bytes <= ANSWER_BYTES_MAX or (
@@ -126,16 +146,15 @@ class PendingRoutes:
         call = RouteCall(actor, record.action, turn.argument_type, turn.argument, may_be_duplicate=record.until_ms > 0)
         if record.is_pipe:
             call = call._replace(type_url=record.type_url, payload=record.payload)
+        if _is_of_task(turn):
+            if not record.until_ms:
+                until_ms = self._replica.ids_until_ms(self._kernel.wall_ms)
+                self._replace(turn, _encoded(record._replace(until_ms=until_ms)))
+            elif answer.stamp and self._may_have_forgotten(actor, route_id(turn), record):
+                return _failure(turn, ErrorCode.TIMEOUT, f"{actor} may have applied it, and no longer has its id")
+            return call._replace(first_ms=record.first_ms)
         offer = self._instances.described(self._resolved(actor))
         state = StateKind.NONE if offer is None or offer.kind is Kind.POOLED else offer.state
-        if _is_of_task(turn):
-            wall_ms = self._kernel.wall_ms
-            is_exactly_once = bool(answer.stamp) and (offer is None or state is StateKind.OPAQUE)
-            if not record.until_ms:
-                self._replace(turn, _encoded(record._replace(until_ms=self._replica.ids_until_ms(wall_ms))))
-            elif is_exactly_once and record.until_ms <= self._replica.ids_now_ms(wall_ms):
-                return _failure(turn, ErrorCode.TIMEOUT, f"{actor} may have applied it under an id that has expired")
-            return call
         if state is StateKind.OPAQUE:
             return call
         if state is StateKind.MERGED and record.node:
@@ -160,6 +179,16 @@ class PendingRoutes:
         record = _record_in(answer)
         if record is not None and answer.stamp and _is_of_task(turn):
             self._replace(turn, _encoded(record._replace(until_ms=0)))
+
+    def _may_have_forgotten(self, target: ActorAddress, operation_id: str, record: _Record) -> bool:
+        """Whether an attempt's deduplication window has ended, and an opaque target may have displaced its id."""
+        now_ms = self._replica.ids_now_ms(self._kernel.wall_ms)
+        entry = self._replica.written(EntryKey(target.system, state_key(self._resolved(target)), OPAQUE_TYPE))
+        if entry is None or now_ms < record.until_ms:
+            return False
+        lineage = lineage_in(entry.store)
+        since_ms = record.until_ms - OPERATION_ID_MS  # a margin, because the target's node has its own clock
+        return not (lineage.has_done(operation_id, wall_ms=record.first_ms) or lineage.remembers_routes_since(since_ms))
 
     def _stored(self, turn: Turn) -> Answer:
         return self._replica.answer_to(_key_of(turn), turn.operation_id, wall_ms=self._kernel.wall_ms)
@@ -198,6 +227,14 @@ def route_id(turn: Turn) -> str:
     return ROUTE_ID_PREFIXES[source] + turn_name(turn.actor, turn.operation_id)
 
 
+def deduplication_ms(turn: Turn, now_ms: int) -> int:
+    """Returns the time as of which an opaque state looks up a turn's id: now, or a repeated route's first attempt."""
+    if turn.origin is Origin.ROUTE and ROUTED_METADATA in turn.metadata:
+        with suppress(ValueError):
+            return min(now_ms, int(turn.metadata[ROUTED_METADATA]))
+    return now_ms
+
+
 def marker_of(operation_id: str) -> str:
     """Returns the further id by which an opaque state notes that an operation had a route."""
     return f"{operation_id}\0route"
@@ -228,9 +265,9 @@ def _record_in(answer: Answer) -> _Record | None:
     except CrdtError:  # a host may return any type URL
         return None
     match fields:
-        case (str(name), str(parent), str(action), str(node), is_pipe, int(until_ms), str(type_url), payload):
+        case (str(name), str(parent), str(action), str(node), is_pipe, int(first_ms), int(until_ms), str(url), payload):
             result = payload if isinstance(payload, bytes) else None
-            return _Record(name, parent, action, node, bool(is_pipe), until_ms, type_url, result)
+            return _Record(name, parent, action, node, bool(is_pipe), first_ms, until_ms, url, result)
     return None
 
 

@@ -31,6 +31,7 @@ from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
 from crdtmesh.runtime.turns.ballot_writes import write_state
 from crdtmesh.runtime.turns.history_writes import skip_event
 from crdtmesh.runtime.turns.host_copies import opaque_state
+from crdtmesh.runtime.turns.pending_routes import deduplication_ms
 from crdtmesh.runtime.turns.register_updates import RegisterUpdates, StateEncoder, has_swap
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, cause_of, refusal
@@ -258,13 +259,14 @@ class StateAccess:
                 return False  # calls from actors or nodes run without deduplication
             self.refuse_id(turn)
             return True
-        now_ms, jobs_ms = self._replica.ids_now_ms(wall_ms), self._replica.jobs_ms()
+        turn.ids_ms = ids_ms = deduplication_ms(turn, self._replica.ids_now_ms(wall_ms))
+        jobs_ms = self._replica.jobs_ms()
         lineage = self._lineage(key) if activation.claim.has_ballot else opaque.NO_LINEAGE
         remote = site_call(self._replica, turn, lineage.receipts) if activation.claim.has_ballot else None
         if remote is not None and remote.is_applied and remote.record.has_route(remote.attempt):
             turn.workflow = REPEAT_ROUTE  # a receipt outlives the route's record, and does not prove its success
         for known in replays.known_ids(turn):
-            if lineage.has_done(known, wall_ms=now_ms, jobs_ms=jobs_ms) or (remote is not None and remote.is_applied):
+            if lineage.has_done(known, wall_ms=ids_ms, jobs_ms=jobs_ms) or (remote is not None and remote.is_applied):
                 self._results.show(
                     activation, turn, *self._answer(turn, key, known, lineage), now_ns=now_ns, wall_ms=wall_ms
                 )

@@ -21,7 +21,9 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, TurnEffects
 from crdtmesh.runtime.origins import route_id_source
 from crdtmesh.runtime.registry.pauses import Selector
+from crdtmesh.runtime.state import state_lineage
 from crdtmesh.runtime.turns import task_pins
+from crdtmesh.runtime.turns.pending_routes import PendingRoutes
 from crdtmesh.runtime.workflow import Invocation, Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.helpers import later
 from tests.unit.crdtmesh.runtime.mesh import (
@@ -192,7 +194,13 @@ def test_task_whose_result_was_too_large_becomes_a_dead_letter(node, host):
 
 
 @pytest.mark.parametrize(
-    ("target", "code"), [(VAULT, ErrorCode.HANDLER_ERROR), (STOCK, ErrorCode.HANDLER_ERROR), (ECHO, ErrorCode.TIMEOUT)]
+    ("target", "code"),
+    [
+        (VAULT, ErrorCode.HANDLER_ERROR),
+        (VAULT, ErrorCode.TIMEOUT),
+        (STOCK, ErrorCode.HANDLER_ERROR),
+        (ECHO, ErrorCode.TIMEOUT),
+    ],
 )
 def test_pending_route_outlasts_long_pauses(node, host, target, code):
     queue = Selector(SYSTEM, DESK.name, "")
@@ -211,8 +219,20 @@ def test_pending_route_outlasts_long_pauses(node, host, target, code):
     assert [] == list(node.runtime.dead_letters)
 
 
+def pause(node, is_paused):
+    node.runtime.queues.set_paused(CALLER, 1_000 + is_paused, Selector(SYSTEM, DESK.name, ""), is_paused)
+
+
+def resume_after_an_hour(node):
+    for _ in range(6):
+        node.advance(OPERATION_ID_MS)
+    pause(node, False)
+    node.advance(1_000)
+
+
 @pytest.mark.parametrize("earlier_failures", [0, 1])
-def test_route_that_a_single_writer_may_have_applied_is_not_repeated_after_the_window(node, host, earlier_failures):
+def test_single_writer_in_a_chain_applies_a_route_once_across_a_long_pause(node, host, earlier_failures):
+    node.enlist(node.name)
     start_task(node)
     pipe(host, VAULT)
     for _ in range(earlier_failures):
@@ -220,11 +240,32 @@ def test_route_that_a_single_writer_may_have_applied_is_not_repeated_after_the_w
         node.advance(1_000)
     pipe(host, ECHO)
     fail(host)
-    node.advance(OPERATION_ID_MS + 10_000)
+    pause(node, True)
+    node.advance(2 * OPERATION_ID_MS)
+    node.call(VAULT, "echo", extra=ONCE)  # prunes expired ids
+    succeed(host)
+    resume_after_an_hour(node)
+    assert ECHO == succeed(host).actor
+    assert [] == list(node.runtime.dead_letters)
+
+
+def test_route_is_not_repeated_late_if_a_single_writer_has_displaced_its_id(node, host, monkeypatch):
+    monkeypatch.setattr(state_lineage, "OPERATION_IDS_PER_KEY_MAX", 2)
+    node.enlist(node.name)
+    start_task(node)
+    pipe(host, VAULT)
+    pipe(host, ECHO)
+    fail(host)
+    pause(node, True)
+    for _ in range(2):
+        start_task(node, LIST)
+        pipe(host, VAULT)
+        succeed(host)
+    resume_after_an_hour(node)
     for _ in range(12):
         node.advance(1_000)
     (letter,) = node.runtime.dead_letters
-    assert "expired" in letter.reason
+    assert "no longer has its id" in letter.reason
     assert [] == host.take()
 
 
@@ -309,12 +350,44 @@ def test_route_that_never_succeeds_is_removed_after_a_week(node, host):
     assert node.replica.read(ids) is None
 
 
-def test_task_that_reuses_an_operation_id_after_the_window_is_routed_again(node, host):
+@pytest.mark.parametrize("failures", [0, 1])
+def test_task_that_reuses_an_operation_id_after_the_window_is_routed_again(node, host, failures):
     node.enlist(node.name)
     for _ in range(2):
         node.call(DESK, "echo", extra=ONCE._replace(scheduled_ms=node.wall_ms))
         node.advance(1)
         pipe(host, VAULT)
+        for _ in range(failures):
+            fail(host)
+            node.advance(1_000)
         assert VAULT == succeed(host).actor
         for _ in range(6):
             node.advance(OPERATION_ID_MS)
+
+
+def test_late_retry_is_deduplicated_although_a_crash_lost_the_record_of_an_attempt(node, host, monkeypatch):
+    node.enlist(node.name)
+    start_task(node)
+    pipe(host, VAULT)
+    fail(host)
+    with monkeypatch.context() as lost_writes:
+        lost_writes.setattr(PendingRoutes, "_replace", lambda *_: None)
+        node.advance(1_000)
+    pipe(host, ECHO)
+    fail(host)
+    pause(node, True)
+    resume_after_an_hour(node)
+    assert ECHO == succeed(host).actor
+
+
+def test_late_retry_is_deduplicated_behind_a_stateless_actor(node, host):
+    node.enlist(node.name)
+    start_task(node)
+    pipe(host, ECHO)
+    pipe(host, VAULT)
+    pipe(host, STOCK)
+    fail(host)
+    pause(node, True)
+    resume_after_an_hour(node)
+    pipe(host, VAULT)
+    assert STOCK == succeed(host).actor

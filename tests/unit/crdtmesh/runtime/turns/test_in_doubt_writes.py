@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import TurnEffects
@@ -116,3 +117,17 @@ def test_outbox_calls_are_relayed_after_a_partition_that_outlasted_the_caller():
     wait(mesh, 8)
     assert "1x" == mesh.seen("b")
     assert (0, 1) == (len(writer.history(TILL_KEY).calls), len(list(writer.replica.kept_calls())))
+
+
+def test_lost_write_is_not_acknowledged_because_of_an_expired_use_of_its_id():
+    mesh = Cluster()
+    mesh.add("a", "1", operation="daily")
+    mesh.advance(2 * OPERATION_ID_MS)
+    mesh.add("a", "2")
+    mesh.cut("ab", "ac")
+    call = mesh.add("a", "x", operation="daily")
+    mesh.add("b", "y")
+    mesh.join("ab", "ac")
+    wait(mesh, 8)
+    assert "12y" == mesh.seen("a")
+    assert "without this call's write" in mesh.nodes["a"].failure(call).message
