@@ -113,7 +113,7 @@ class Coordinator:
         ballot = ballot or NO_BALLOT
         self.read(ticket, key, level=MAJORITY, timeout_ns=timeout_ns, now_ns=now_ns, ballot=ballot)
 
-    def read(
+    def read(  # noqa: PLR0913 - options by name
         self,
         ticket: Hashable,
         key: EntryKey,
@@ -124,12 +124,13 @@ class Coordinator:
         shows_value: bool = True,
         shard: int | None = None,
         ballot: Ballot | None = None,
+        needs_clocks: bool = False,
     ) -> None:
         """Joins the states of an entry from enough voters for the level, and writes the result back to them.
 
         If the key's type is empty, all entries of the shard with that key prefix are read. With a ballot, the read is a
         Paxos prepare, and nothing is written back. With `NO_BALLOT` it starts as a plain read, and becomes a prepare if
-        a voter has already promised a ballot for the entry.
+        a voter has already promised a ballot for the entry. With `needs_clocks`, a prefix read also renews `behind_ms`.
         """
         has_no_ballot = ballot == NO_BALLOT
         self._choice.track(key.system)
@@ -142,6 +143,8 @@ class Coordinator:
             deadline_ns=now_ns + timeout_ns,
             shows_value=shows_value,
         )
+        if needs_clocks:
+            read.awaited_clocks.update(self._voters.of(key.system))
         read.wait(min(timeout_ns // WIDEN_PART, WIDEN_NS_MAX), now_ns=now_ns)
         if key.type_name:  # the response for a key prefix may be large
             read.hedge_ns = now_ns + HEDGE_NS
@@ -174,6 +177,8 @@ class Coordinator:
             return
         if not read.key.type_name:
             self.behind_ms[peer] = self._kernel.wall_ms - refused.ballot.counter
+            read.awaited_clocks.discard(peer)
+            self._check_responses(read)
             return
         if read.ballot.preempts(refused.ballot) if read.ballot else not read.has_no_ballot:
             return
@@ -263,7 +268,7 @@ class Coordinator:
             return
         key = read.key
         waiter = Waiter(read.ticket, read.level, read.deadline_ns, Committed(read.ticket))
-        done = dict.fromkeys(read.responses)
+        done = dict.fromkeys(read.answered)
         peers = self._choice.peers(key.system, [waiter], read.asked, done, is_wide=read.is_wide)
         for peer in peers:
             self._sender.read(peer, read)
@@ -277,7 +282,7 @@ class Coordinator:
             return
         voters = self._voters.of(read.key.system)
         own = self._recovery.counts(read.key.system)
-        if count(read.responses, voters) + own >= needed_of(read.level, voters, self._kernel):
+        if count(read.answered, voters) + own >= needed_of(read.level, voters, self._kernel):
             del self._reads[read.number]
             self._kernel.timers.cancel((Timer.LEVEL, read.number))
             if read.ballot is None:
@@ -333,19 +338,19 @@ class Coordinator:
         if read.again_ns <= now_ns:
             read.hedge_ns, read.is_wide = None, True
             read.wait(2 * read.patience_ns, now_ns=now_ns)
-            late = [peer for peer in read.asked if peer not in read.responses]
+            late = [peer for peer in read.asked if peer not in read.answered]
             self._choice.late(late)
             for peer in late:
                 self._sender.read(peer, read)
             self._ask_for_entry(read)
         elif read.hedge_ns is not None and read.hedge_ns <= now_ns:
             read.hedge_ns, read.is_wide = None, True
-            self._choice.late([peer for peer in read.asked if peer not in read.responses])
+            self._choice.late([peer for peer in read.asked if peer not in read.answered])
             self._ask_for_entry(read)
         if read.deadline_ns <= now_ns:
             del self._reads[read.number]
             voters = self._voters.of(read.key.system)
-            acks = count(read.responses, voters) + self._recovery.counts(read.key.system)
+            acks = count(read.answered, voters) + self._recovery.counts(read.key.system)
             needs = needed_of(read.level, voters, self._kernel)
             self._kernel.answer(LevelTimeout(read.ticket, acks, needs))
 

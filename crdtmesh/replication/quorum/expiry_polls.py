@@ -215,6 +215,7 @@ class Polls:
             level=everyone,
             timeout_ns=_TIMEOUT_NS,
             now_ns=self._kernel.now_ns,
+            needs_clocks=True,
         )
 
     def _wait(self, held: _Held, wall_ms: int) -> None:

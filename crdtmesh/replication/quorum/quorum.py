@@ -138,12 +138,27 @@ class Quorum:
         self._kernel.answer_settled(read)
 
     def read_range(
-        self, ticket: Hashable, key: EntryKey, shard: int, *, level: Level, timeout_ns: int, now_ns: int
+        self,
+        ticket: Hashable,
+        key: EntryKey,
+        shard: int,
+        *,
+        level: Level,
+        timeout_ns: int,
+        now_ns: int,
+        needs_clocks: bool = False,
     ) -> None:
         """Does a quorum read of a shard's entries with a key prefix; see `Replica.read_range_at`."""
         self.follow()
         self.coordinator.read(
-            ticket, key, level=level, timeout_ns=timeout_ns, now_ns=now_ns, shows_value=False, shard=shard
+            ticket,
+            key,
+            level=level,
+            timeout_ns=timeout_ns,
+            now_ns=now_ns,
+            shows_value=False,
+            shard=shard,
+            needs_clocks=needs_clocks,
         )
 
     def clocks_behind(self, system: str) -> list[int]:

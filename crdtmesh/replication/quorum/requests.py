@@ -177,6 +177,7 @@ class QuorumRead:
             read, which only need the state to be present on this node.
         responses: for each peer that has responded, the events that it has applied. This node has applied that peer's
             events for the entry.
+        awaited_clocks: voters whose response counts only after their wall clock, a separate message, has arrived.
         asked: peers that were sent the request over their current link.
         is_wide: whether the request goes to all voters instead of only as many as the level needs.
         hedge_ns: when the voters that were not needed at first are asked too; None if that is not pending.
@@ -192,6 +193,7 @@ class QuorumRead:
     __slots__ = (
         "again_ns",
         "asked",
+        "awaited_clocks",
         "ballot",
         "deadline_ns",
         "has_no_ballot",
@@ -232,6 +234,7 @@ class QuorumRead:
         self.refusals = 0
         self.resume_ns: int | None = None
         self.responses: dict[str, CausalContext] = {}
+        self.awaited_clocks: set[str] = set()
         self.asked: dict[str, None] = {}
         self.is_wide = False
         self.hedge_ns: int | None = None
@@ -243,6 +246,11 @@ class QuorumRead:
         self.is_wide = True
         self.responses.clear()
         self.asked.clear()
+
+    @property
+    def answered(self) -> list[str]:
+        """The peers whose response is complete."""
+        return [peer for peer in self.responses if peer not in self.awaited_clocks]
 
     def wait(self, patience_ns: int, *, now_ns: int) -> None:
         """Schedules the next repetition of the request `patience_ns` from now."""

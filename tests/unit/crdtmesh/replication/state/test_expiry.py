@@ -9,6 +9,7 @@ from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.errors import LimitExceeded, TtlInvalid
 from crdtmesh.replication.options import KEY_BYTES_MAX, TTL_MS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey
+from crdtmesh.replication.quorum.coordinator import Coordinator
 from crdtmesh.replication.state.expiry import GRACE_MS, NEVER_DUE_MS, NO_EXPIRY_MS, TAKEOVER_MS, expiry_key
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment
@@ -165,6 +166,19 @@ def test_one_fast_clock_does_not_cause_a_removal(ahead_s: int) -> None:
     for _ in range(3):
         pass_by(mesh, TAKEOVER_S)
     assert all(entry.is_bottom for name in "abc" for entry in mesh.shard(name, LIST).entries)
+
+
+def test_poll_waits_for_the_voters_clocks(monkeypatch: pytest.MonkeyPatch) -> None:
+    mesh = connected("a", "b", "c")
+    mesh["b"].ahead_ms = 3_600_000
+    put(mesh, "a", "milk", 100)
+    with monkeypatch.context() as lost_clocks:
+        lost_clocks.setattr(Coordinator, "on_refused", lambda *_: None)
+        for _ in range(3):
+            pass_by(mesh, 12)
+    for _ in range(3):
+        pass_by(mesh, 12)
+    assert [("milk",)] * 3 == mesh.values(LIST)
 
 
 def test_slow_responses_to_a_poll_do_not_show_an_expired_entry_again() -> None:
