@@ -128,6 +128,8 @@ class VoterChoice(Workload):
 
     def start(self) -> None:
         """Starts the faults and the checks, if the mesh has formed."""
+        if self._is_calm:  # a change must catch up with a majority, which an overloaded node cannot do in `CHANGE_S`
+            self._cluster.speed_up_workers()
         if not (problems := unsettled(self._cluster)):
             self._has_formed = True
             self._unsynced = dict(self._cluster.nodes)

@@ -487,11 +487,15 @@ class Cluster:
         left = None if missed else self.leave(rng)
         return None if left is None else ("node_left", left)
 
-    def stop_faults(self) -> None:
-        """Ends the random network and disk faults, speeds up the worker threads, and corrects the clocks."""
+    def speed_up_workers(self) -> None:
+        """Gives all worker threads the speed of a healthy node."""
         self._work_s_max = HEALTHY_WORK_S_MAX
         for node in self.nodes.values():
             node.loop.work_s_max = self._work_s_max
+
+    def stop_faults(self) -> None:
+        """Ends the random network and disk faults, speeds up the worker threads, and corrects the clocks."""
+        self.speed_up_workers()
         self.network.shape = PathShape()
         self.links.shape = PathShape()
         self.payload_loss = None
