@@ -71,6 +71,9 @@ class Channels:
         # A cache of the subscriptions of the named actors that have a host on any live node; None if it must be
         # rebuilt.
         self._offered: dict[Topic, dict[ActorAddress, list[str]]] | None = None
+        # The actors that peers have offered with topics, and whose stored subscriptions have not arrived. An offer ends
+        # in a partition too, so they get durable messages until their node withdraws the offer.
+        self._announced: dict[ActorAddress, tuple[Channel, ...]] = {}
         self._groups: dict[Topic, list[Group]] = {}
         self._groups_version = 0
         # Actors whose stored subscriptions may differ from their local definition, and so must be reconciled. The value
@@ -128,6 +131,9 @@ class Channels:
         for actor, actions in self._offers_of(topic).items():
             if actor not in actors:
                 stored += [Group(actor, action) for action in actions]
+        for actor, channels in self._announced.items():
+            if actor.system == topic.system and not (self._hosts.has_host(actor) or self._remote_offers.nodes(actor)):
+                stored += [Group(actor, each.action) for each in channels if each.topic == topic.name]
         found: dict[Group, Group] = {}
         for actor, action in stored:
             group = Group(actor, action or DEFAULT_ACTION)
@@ -213,6 +219,13 @@ class Channels:
     def names_changed(self) -> None:
         """Drops the cached subscribers of all topics, because the actors hosted here or on other nodes have changed."""
         self._offered, self._groups = None, {}
+        offers = self._remote_offers
+        for actor in list(self._announced):
+            if offers.nodes(actor) or not offers.ever_offered(actor):
+                del self._announced[actor]
+        for actor, channels in offers.channels():
+            if not self.durable.of_actor(actor):
+                self._announced[actor] = channels
 
     def changed(self, key: EntryKey, touched: Touched) -> bool:
         """Updates the subscriptions after an internal (`_mesh`) entry has changed.
@@ -223,6 +236,7 @@ class Channels:
         version = self._former.version
         self._former.changed(key, touched)
         for actor, (topic, action) in self.durable.changed(key, touched):
+            self._announced.pop(actor, None)
             if self._hosts.has_host(actor):
                 self._unsettled.setdefault(actor, False)
             has_ended = Channel(topic, action) not in self.durable.of_actor(actor)
@@ -351,6 +365,8 @@ class Channels:
         Raises:
             ReplicationError: the node is read-only.
         """
+        self._announced.pop(actor, None)
+        self._groups = {}
         self._former.end(actor, topic)
         if not actor.parent and self._hosts.has_host(actor):  # an instance subscribes again when it is next activated
             self._unsettled.setdefault(actor, False)

@@ -6,10 +6,11 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messaging.publishing import LINKS_NS_MAX
 from crdtmesh.runtime.workflow import Broadcast
 from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import acknowledge, consume, named, send
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import BILLS, TOPIC, keeping, listening
-from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, definition
+from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, Node, definition
 
 INSTANCE = ActorAddress(SYSTEM, "bills-1", "bills")
 LISTENERS = EntryKey("_mesh", f"listener\x1f{SYSTEM}\x1f{TOPIC}", "ORSet")
@@ -42,6 +43,40 @@ def test_new_subscription_stays_while_any_other_node_declares_it(deployed):
     node.runtime.remote_offers_changed(offers)
     assert [(BILLS, "echo")] == node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
     node.runtime.remote_offers_changed({name: offers_of(definition(BILLS)) for name in "bc"})
+    assert [] == node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
+
+
+def isolated():
+    node = Node()
+    node.enlist("a", "b", "c")
+    node.runtime.instances.remote_offers.ever_offered = lambda _: True
+    return node
+
+
+def test_held_message_is_stored_for_a_subscriber_whose_node_has_died_meanwhile():
+    node = isolated()
+    node.runtime.remote_offers_changed({"b": offers_of(listening())})
+    call = send(node, 0)
+    assert node.outcome(call) is None
+    node.runtime.remote_offers_changed({})
+    node.advance(LINKS_NS_MAX // 10**6)
+    node.reply(call)
+    assert [1] == [lag[2] for lag in node.runtime.consumer_lags()]
+
+
+def test_announced_subscriber_is_forgotten_when_its_subscription_ends():
+    node = isolated()
+    node.runtime.remote_offers_changed({"b": offers_of(listening())})
+    for operation in ("add", "remove"):
+        node.update(LISTENERS, operation, ["", "bills", "echo"])
+    node.runtime.remote_offers_changed({})
+    assert [] == node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
+
+
+def test_announced_subscriber_is_forgotten_if_its_node_withdraws_it():
+    node = keeping()
+    node.runtime.remote_offers_changed({"b": offers_of(listening())})
+    node.runtime.remote_offers_changed({"b": ()})
     assert [] == node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
 
 
