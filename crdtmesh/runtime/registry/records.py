@@ -83,7 +83,7 @@ class Turn:
         timeout_ms, extra: as in `messages.Call`.
         origin: what the call is. It is decided once, from `extra`.
         activation: the local activation at which it runs or waits, if any.
-        queued_ns: when it reached that activation.
+        queued_ns: when it first reached an activation. It keeps this time if it is routed again.
         sent_ns: when it was sent to its host, if other calls were waiting for that host; otherwise 0.
         peer: the peer to which it was routed, if any.
         is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.

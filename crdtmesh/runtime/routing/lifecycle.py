@@ -353,6 +353,13 @@ class Lifecycle:
                 activation.transition(LifecycleEvent.DRAINED)
                 self._deactivate(activation)
                 self._place_again(waiting, now_ns)
+                self._pass_on_pace(activation)
+
+    def _pass_on_pace(self, ended: Activation) -> None:
+        """Keeps a backlog's measured pace. If its calls are about to time out, none would yield a new measurement."""
+        successor = self.activations.get(ended.definition.address)
+        if successor is not None and successor.host is ended.host and successor.paces is not None:
+            successor.paces = ended.paces or successor.paces
 
     # --- end
 

@@ -132,7 +132,7 @@ class Turns:
     def offer(self, activation: Activation, turn: Turn, *, now_ns: int) -> None:
         """Dispatches a turn at once if nothing holds it up. Otherwise queues it in the actor's mailbox."""
         turn.activation = activation
-        turn.queued_ns = now_ns
+        turn.queued_ns = turn.queued_ns or now_ns
         mailbox = activation.mailbox
         is_plain = turn.kind is TurnKind.HANDLER and not (turn.operation_id or turn.is_one_way or turn.is_existing_only)
         is_starting = activation.needs_init or activation.deferred_init is not None

@@ -233,3 +233,15 @@ def test_lasting_overload_leaves_time_for_turns_that_end_long_after_their_start(
         node.flush()
 
     assert len(host.succeeded(calls)) >= 0.8 * (70 - len(running))
+
+
+def test_overload_stays_proven_if_the_waiting_calls_are_routed_again() -> None:
+    host = SlowHost(window_max=1)
+    host.flood([ECHO], 100)
+    host.work(42)
+    lifecycle = host.node.runtime._lifecycle
+    lifecycle._move(lifecycle.activations[ECHO], host.node.now_ns)
+    calls = host.flood([ECHO], 100)
+    host.work(6)
+
+    assert len(host.refused(calls)) >= 40
