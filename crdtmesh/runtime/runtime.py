@@ -540,6 +540,7 @@ class Runtime:
         """
         caller, unsent = self._routes.down(peer)
         self._requests.peer_down(peer)
+        self._rights.links_changed()
         self.liveness.links_changed()
         if caller is not None:
             self._router.cancellation.detach_one_way(caller)

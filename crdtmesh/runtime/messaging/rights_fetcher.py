@@ -1,7 +1,7 @@
 """Fetches rights of bounded counters from peers: at once for waiting decrements, and in the background for a share.
 
 A node only ever asks for itself, so rights never go to a node that was not running a moment ago. It checks its share
-when the counter changes or a link comes up, so an idle mesh does nothing. `counter_shares` decides the amounts.
+when the counter or the links change, so an idle mesh does nothing. `counter_shares` decides the amounts.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -94,8 +94,12 @@ class RightsFetcher:
             self._check_later(counter)
 
     def peer_up(self, peer: str) -> None:
-        """Checks all shares again, because the new peer may hold rights."""
+        """Handles a new link."""
         self._exchange.forget(peer)
+        self.links_changed()
+
+    def links_changed(self) -> None:
+        """Checks all shares again, because a share is a part of the reachable rights."""
         for counter in recorded_counters(self._replica):
             self._check_later(counter)
 

@@ -9,6 +9,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.runtime.state.counter_shares import PRUNED_USERS_MIN, ShareRecord, plan_request, plan_requests
 from crdtmesh.sdk.errors import InsufficientRights, RightsUnreachable, SoldOut, error_for
+from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node, Reply, definition, deliver, link_voters, run, unlink
 
 TEA = ActorAddress(SYSTEM, "tea")
@@ -205,3 +206,14 @@ def test_background_transfers_end_with_at_least_half_a_share_at_each_node(count)
             rights[node] += amount
     assert not any(map(plan, rights))
     assert 2 * min(rights.values()) >= count // 10
+
+
+def test_shares_are_checked_again_when_a_peer_is_lost():
+    mesh = Cluster()
+    for name, amount in {"a": 80, "b": 20, "c": 20}.items():
+        mesh[name].update(KEY, "increment", amount)
+    mesh.run(2_000)
+    assert 20 == held(mesh["b"])
+    mesh.isolate("c")
+    mesh.run(2_000)
+    assert 50 == held(mesh["b"])
