@@ -51,6 +51,9 @@ DECLINED: Final = wire.SESSION_MAX
 # offer, so that the repetitions cannot congest a slow link.
 _REPEATED_BYTES: Final = 4_096
 
+# How long a peer may need to decode a large chunk. Meanwhile it responds to offers without acknowledging the chunk.
+_DECODING_NS: Final = 3_000_000_000
+
 # Estimated overhead of one encoded entry in a message.
 _ROW_BYTES: Final = 8
 
@@ -70,8 +73,9 @@ class OutgoingTransfer(RepairSession):
         oversized: the entry that caused the failure, if it was alone in its chunk.
         awaited: the numbers of the unacknowledged chunks.
         offer_body: the message body of the offer.
-        chunk_bodies: the message bodies of the unacknowledged chunks, by number. Large chunks are left out, because the
-            peer may still be decoding them when it responds to a repeated offer.
+        chunk_bodies: the message bodies of the unacknowledged chunks, by number.
+        last_large: the number of the latest large chunk; -1 for none.
+        missed_ns: since when the peer has been responding without acknowledging a large chunk; otherwise None.
         repeated_ns: when the offer was last repeated; None if the transfer has made progress since.
         staging: the chunk that is being encoded. The next chunk starts only after it is sent.
         wants_return: whether the peer is asked to send its copy of the shard afterwards.
@@ -90,6 +94,8 @@ class OutgoingTransfer(RepairSession):
         "is_failed",
         "is_offered",
         "is_wanted",
+        "last_large",
+        "missed_ns",
         "offer_body",
         "oversized",
         "repeated_ns",
@@ -113,6 +119,8 @@ class OutgoingTransfer(RepairSession):
         self.awaited: deque[int] = deque()
         self.offer_body = b""
         self.chunk_bodies: dict[int, bytes] = {}
+        self.last_large = -1
+        self.missed_ns: int | None = None
         self.repeated_ns: int | None = None
         self._buckets: deque[tuple[int, deque[int]]] = deque()
         # True if part of the first bucket (group of entries) in `_buckets` was sent in an earlier chunk.
@@ -198,9 +206,23 @@ class OutgoingTransfer(RepairSession):
             self.is_failed = True
             if len(chunk.numbers) == 1 and self.shard.entries.is_taken(chunk.numbers[0]):
                 self.oversized.append(self._entry(chunk.numbers[0]))
-        elif not chunk.is_large:
+        else:
             self.chunk_bodies[self._next_chunk - 1] = body
+            if chunk.is_large:
+                self.last_large = self._next_chunk - 1
         return body
+
+    def take_lost(self, now_ns: int) -> list[bytes]:
+        """Returns the chunks to send again after the peer has responded to a repeated offer without any progress."""
+        if self.staging is not None:
+            return []
+        if self.last_large in self.chunk_bodies:
+            if self.missed_ns is None:
+                self.missed_ns = now_ns
+            if now_ns < self.missed_ns + _DECODING_NS:
+                return []
+            self.missed_ns = None
+        return list(self.chunk_bodies.values())
 
     def _draft_stage(self, numbers: list[int], buckets: list[int], done: list[int], clock: int) -> Chunk:
         shard = self.shard
@@ -389,8 +411,8 @@ class OutgoingTransfers:
         if not head.is_wanted:
             head.want(want.buckets)
             self._continue(peer, head)
-        elif head.repeated_ns is not None and len(head.chunk_bodies) == len(head.awaited):
-            for body in head.chunk_bodies.values():
+        elif head.repeated_ns is not None:
+            for body in head.take_lost(self._kernel.now_ns):
                 self._kernel.send_body(peer, wire.Kind.STAGE, body, head.shard.system)
 
     def on_ack(self, peer: str, ack: wire.Ack) -> None:
@@ -408,7 +430,7 @@ class OutgoingTransfers:
         while head.awaited.popleft() != ack.chunk:
             pass
         head.chunk_bodies = {number: body for number, body in head.chunk_bodies.items() if number > ack.chunk}
-        head.repeated_ns = None
+        head.repeated_ns = head.missed_ns = None
         if head.staging is None:
             self._continue(peer, head)
         else:
@@ -427,6 +449,7 @@ class OutgoingTransfers:
     def _continue(self, peer: str, head: OutgoingTransfer) -> None:
         kernel = self._kernel
         self._progress_ns[peer], head.repeated_ns = kernel.now_ns, None
+        head.missed_ns = None
         while not head.is_done and len(head.awaited) < kernel.options.repair_chunks_in_flight:
             if not kernel.pacer.admits((wire.Kind.STAGE, peer), partial(self._resume, peer, head)):
                 return

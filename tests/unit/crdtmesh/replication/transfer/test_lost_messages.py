@@ -3,8 +3,10 @@
 import pytest
 
 from crdtmesh.replication.messages import Kind
+from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.transfer.sender import OutgoingTransfer
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, add, increment, kind_of
 from tests.unit.crdtmesh.replication.transfer.test_sender import KEYS, until
 
@@ -45,6 +47,22 @@ def test_transfer_continues_after_a_lost_message(kind, skipped):
     run_for(mesh, 3)
     assert is_complete(mesh, "b")
     assert not mesh.rejections("b")
+
+
+def test_lost_large_chunk_is_sent_again_after_the_time_for_decoding_it(monkeypatch):
+    mesh = trimmed()
+    with monkeypatch.context() as first_chunk:
+        first_chunk.setattr(OutgoingTransfer, "_has_large_entry", lambda *_: True)
+        mesh.connect("a", "b")
+        run_for(mesh, 1)
+    [encoding] = mesh["a"].of(OffloadedWork)
+    encoding.work()
+    encoding.use()
+    until(mesh, Kind.STAGE)
+    run_for(mesh, 3)
+    assert not is_complete(mesh, "b")
+    run_for(mesh, 4)
+    assert is_complete(mesh, "b")
 
 
 def test_chunks_are_not_sent_twice_over_a_slow_link():
