@@ -5,7 +5,7 @@ cluster's name and secret, so two meshes that share a gossip network never repli
 id, which is new for each run. Optional flags follow:
 
 - `;r=1`: the node's store does not work. With `;d=1`, the node will resume when it does.
-- `;b=1`, `;k=1`, `;w=1`, `;o=1`, `;t=1`, `;f=1`, `;p=1`: abilities that earlier versions lack.
+- `;b=1`, `;k=1`, `;w=1`, `;o=1`, `;t=1`, `;f=1`, `;p=1`, `;q=1`: abilities that earlier versions lack.
 - `;u=1`: the node has not caught up, and does not count toward quorum.
 - `;e=TIME`: its certificate expires soon, and can't be renewed automatically.
 - `;v=VERSION`, `;x=TIME`: its release and the end of its certificate, for display.
@@ -29,7 +29,7 @@ VERSION: Final = "1"
 # Eleven digits stay within the years that a date can have.
 _TIME_S: Final = re.compile(r"[0-9]{1,11}")
 # With these two limits, a tag with all fields fits TAG_SIZE_BYTES_MAX.
-_RELEASE_LENGTH_MAX: Final = 16
+_RELEASE_LENGTH_MAX: Final = 12
 UNLINKED_MAX: Final = 6
 _SHORT_ID: Final = re.compile(r"[0-9a-f]{6}")
 _ABILITIES: Final = {
@@ -40,6 +40,7 @@ _ABILITIES: Final = {
     "t": Ability.RELEASE_0_3,
     "f": Ability.RELEASE_0_4,
     "p": Ability.RELEASE_0_5,
+    "q": Ability.RELEASE_0_6,
 }
 
 
