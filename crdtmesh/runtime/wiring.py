@@ -95,7 +95,9 @@ class Parts:
         self.outbox = OutboxCalls(kernel, self.instances, self.messages, index)
         self.turns = Turns(kernel, self.replies, self.outbox, self.instances, encode_state)
         self.responses = Responses(kernel, self.replies, self.turns)
-        self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.outbox, self.turns.state_access.activations)
+        self.in_doubt_writes = InDoubtWrites(
+            kernel, self.replies, self.turns.results, self.turns.state_access.activations
+        )
         self.routes = PeerCalls(kernel, self.replies, self.turns.deadlines)
         self.messages.linked = self.routes.reachable
         self.lifecycle = Lifecycle(kernel, self.replies, self.turns, self.responses, self.instances)

@@ -2,10 +2,9 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any
 
 from crdtmesh.runtime.durable import projection_tracks
-from crdtmesh.runtime.turns.state_access import StateAccess
+from crdtmesh.runtime.turns.deduplication import RUN, Deduplication
 from simulations.planted.actors import busy
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -15,12 +14,7 @@ from simulations.world.scheduler import SECOND_NS
 
 def take_events_as_they_come(patch: Patch) -> None:
     """Violates: a projection stores its offset for each source. Earlier events are skipped, and later events wait."""
-
-    def has_taken(self: StateAccess, activation: Any, turn: Any, event: Any, *, now_ns: int, wall_ms: int) -> bool:
-        del self, activation, turn, event, now_ns, wall_ms
-        return False
-
-    patch.setattr(StateAccess, "_screen_delivery", has_taken)
+    patch.setattr(Deduplication, "_find_delivery", lambda self, activation, turn, delivery: RUN)
 
 
 def store_offsets_under_method_names(patch: Patch) -> None:

@@ -90,7 +90,7 @@ class Router:
         self._turns = turns
         self._turnless = turnless
         self.routes = self._routes = routes
-        self.pins = turns.results.pins
+        self.pins = turns.results.deduplication.pins
         self._hosts = instances.hosts
         self._remote_offers = instances.remote_offers
         self._deadlines = turns.deadlines

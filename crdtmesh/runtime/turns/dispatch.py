@@ -54,6 +54,7 @@ from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
 from crdtmesh.runtime.turns.backlogs import Backlogs
 from crdtmesh.runtime.turns.built_in_turns import has_stored_state, is_outdated
 from crdtmesh.runtime.turns.deadlines import Deadlines
+from crdtmesh.runtime.turns.deduplication import Verdict
 from crdtmesh.runtime.turns.failed_inits import FailedInits
 from crdtmesh.runtime.turns.first_calls import FirstCalls
 from crdtmesh.runtime.turns.host_copies import bring_up_to_date
@@ -61,7 +62,6 @@ from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, refusal
 from crdtmesh.runtime.turns.state_access import StateAccess, StateEncoder
-from crdtmesh.runtime.turns.task_pins import Admission
 from gossip.timers import NEVER_NS
 
 MS_NS: Final = 1_000_000
@@ -233,15 +233,10 @@ class Turns:
             (turn.is_one_way and not is_task) or (turn.operation_id and self._may_be_done(activation, turn))
         ):
             return False
-        extra = turn.extra
-        if extra is not None and extra.guard is not None and activation.claim.has_ballot:
-            admission = self.state_access.admit_task(activation, turn, extra.guard, now_ns=now_ns)
-            if admission is not Admission.RUN:
-                return admission is not Admission.WAIT
-        if turn.operation_id and self.state_access.has_done(
-            activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms
-        ):
-            return True
+        if turn.operation_id:
+            verdict = self.state_access.deduplicate(activation, turn, now_ns=now_ns)
+            if verdict is not Verdict.RUN:
+                return verdict is not Verdict.WAIT
         if activation.key is None or self._prepare(activation, turn):
             self._dispatch(activation, turn, now_ns)
         return True

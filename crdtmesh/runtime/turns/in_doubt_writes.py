@@ -45,10 +45,11 @@ from crdtmesh.runtime.registry.phases import TimedTask, TurnKind
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.state_lineage import Lineage
-from crdtmesh.runtime.turns import replays
 from crdtmesh.runtime.turns.ballot_writes import is_newest
-from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
+from crdtmesh.runtime.turns.deduplication import RUN
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.results import Results
+from crdtmesh.runtime.workflow import REPEAT_ROUTE
 
 _SECOND_NS: Final = 1_000_000_000
 
@@ -79,11 +80,12 @@ class InDoubtWrites:
     """
 
     def __init__(
-        self, kernel: Kernel, replies: Replies, outbox: OutboxCalls, activations: Mapping[EntryKey, Activation]
+        self, kernel: Kernel, replies: Replies, results: Results, activations: Mapping[EntryKey, Activation]
     ) -> None:
         self._kernel = kernel
         self._activations = activations
-        self._outbox = outbox
+        self._outbox = results.outbox
+        self._deduplication = results.deduplication
         self._timers = kernel.timers
         self._replica = kernel.replica
         self._replies = replies
@@ -187,14 +189,12 @@ class InDoubtWrites:
             self._replies.end_held(turn)
             return True
         is_update = turn.kind is TurnKind.UPDATE
-        if turn.operation_id and not is_update and lineage.has_done(turn.operation_id, wall_ms=turn.ids_ms):
+        found = self._deduplication.find_in_confirmed(turn, lineage) if turn.operation_id and not is_update else RUN
+        if found is not RUN:
             if any(call.name.startswith(self._outbox.turn_name(turn)) for call in lineage.calls):
                 return False
-            turn.workflow = None
-            assert turn.activation is not None
-            assert turn.activation.key is not None
-            reply = replays.resume(self._replica, turn, turn.activation.key, turn.operation_id, lineage, wall_ms=0)
-            self._replies.reply(turn, *reply)
+            turn.workflow = REPEAT_ROUTE if found.has_route else None
+            self._replies.reply(turn, found.type_url, found.payload)
             return True
         if lineage.ballot <= ballot_of(turn.stamp):
             return False

@@ -33,6 +33,7 @@ from crdtmesh.runtime.state.history.reading import EventsLost
 from crdtmesh.runtime.state.linearizable_registers import RegisterValue, found_in, state_of, version_of
 from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.ballot_writes import write_state
+from crdtmesh.runtime.turns.deduplication import Deduplication
 from crdtmesh.runtime.turns.history_writes import end_generation, needs_truncation, record_update
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
@@ -66,7 +67,10 @@ class _CurrentValue(NamedTuple):
 class RegisterUpdates:
     """Applies updates from the `State` service to linearizable registers and other opaque states."""
 
-    def __init__(self, kernel: Kernel, replies: Replies, encode_state: StateEncoder) -> None:
+    def __init__(
+        self, kernel: Kernel, replies: Replies, deduplication: Deduplication, encode_state: StateEncoder
+    ) -> None:
+        self._deduplication = deduplication
         self._kernel = kernel
         self._replica = kernel.replica
         self._replies = replies
@@ -79,7 +83,7 @@ class RegisterUpdates:
             self._repropose(activation, wall_ms)
             current = self._current_value(activation.key)
             found = current.found
-            kind, value = self._decide(update, current, wall_ms)
+            kind, value = self._decide(update, current)
             if kind is STATE_CHANGED:
                 after = RegisterValue(value, version_of(activation.claim.ballot, activation.claim.write_count))
                 until_ms = self._until_ms(update, current, wall_ms)
@@ -183,13 +187,10 @@ class RegisterUpdates:
             found = found._replace(value=None)
         return _CurrentValue(found, opaque.lineage_of(kept))
 
-    def _decide(self, update: Update, current: _CurrentValue, wall_ms: int) -> tuple[str, PlainValue]:
+    def _decide(self, update: Update, current: _CurrentValue) -> tuple[str, PlainValue]:
         """Returns whether an update is a change, no change or a duplicate, and the resulting value."""
         before = current.found.value
-        if update.operation_id and (
-            current.lineage.has_done(update.operation_id, wall_ms=self._replica.ids_now_ms(wall_ms))
-            or self._replica.has_done(update.key, update.operation_id, wall_ms=wall_ms)
-        ):
+        if update.operation_id and self._deduplication.has_applied(update, current.lineage):
             return STATE_REPEATED, before
         value = before
         for operation in update.operations:

@@ -13,7 +13,6 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import (
     ANSWER_BYTES_MAX,
-    PENDING_ROUTE,
     Answer,
     count_with_prefix,
     has_room,
@@ -21,9 +20,6 @@ from crdtmesh.replication.state.operation_ids import (
 )
 from crdtmesh.runtime.messages import STATE_REPEATED
 from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.state.state_lineage import Lineage
-from crdtmesh.runtime.turns.pending_routes import marker_of
-from crdtmesh.runtime.workflow import REPEAT_ROUTE
 
 # The format of the ids that nodes and hosts generate, which no two sites share.
 _GENERATED_ID: Final = re.compile("[0-9a-f]{24,}")
@@ -58,19 +54,6 @@ def known_ids(turn: Turn) -> list[str]:
     if given != turn.operation_id and _GENERATED_ID.fullmatch(given):
         known.append(given)  # an attempt from before an upgrade to 0.4.0 was recorded without its site
     return known
-
-
-def resume(
-    replica: Replica, turn: Turn, key: EntryKey, known_id: str, lineage: Lineage, *, wall_ms: int
-) -> tuple[str, bytes]:
-    """Returns the reply to a turn whose earlier attempt is recorded under `known_id`.
-
-    If that attempt's route may not have succeeded, the turn gets the workflow that repeats it, and replies later.
-    """
-    answer = replica.answer_to(key, known_id, wall_ms=wall_ms)
-    if answer.type_url == PENDING_ROUTE or (not any(answer) and lineage.has_done(marker_of(known_id), wall_ms=0)):
-        turn.workflow = REPEAT_ROUTE
-    return replayed(turn, answer)
 
 
 def replayed(turn: Turn, answer: Answer) -> tuple[str, bytes]:

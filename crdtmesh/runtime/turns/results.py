@@ -12,7 +12,6 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights, InvalidOperation, InvalidValue
 from crdtmesh.replication.errors import LimitExceeded, ReplicaIdLost, ReplicationError, StorageFailed
 from crdtmesh.replication.state.entry import Snapshot
-from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, IdSource
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import RESOLVE_ACTION, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -27,10 +26,11 @@ from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.state.durable_calls import companion_parts
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from crdtmesh.runtime.state.state_lineage import Lineage, stamp
+from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns import replays, revisions
 from crdtmesh.runtime.turns.ballot_writes import write_adopted, write_state
 from crdtmesh.runtime.turns.built_in_turns import is_built_in
+from crdtmesh.runtime.turns.deduplication import Deduplication
 from crdtmesh.runtime.turns.history_writes import (
     TailFull,
     check_retention,
@@ -41,13 +41,10 @@ from crdtmesh.runtime.turns.history_writes import (
     storable,
 )
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
-from crdtmesh.runtime.turns.pending_routes import marker_of
 from crdtmesh.runtime.turns.predictions import unforeseen_parts
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.rights_waits import RightsWaits
-from crdtmesh.runtime.turns.site_receipts import receipts_after
 from crdtmesh.runtime.turns.superseded_states import save_superseded
-from crdtmesh.runtime.turns.task_pins import TaskPins, routed_pin
 from crdtmesh.runtime.workflow import Workflow
 
 _UNDONE: Final = "an earlier turn of the actor was refused, so this turn was undone; call again"
@@ -85,13 +82,13 @@ class Results:
 
     Attributes:
         outbox: builds the outbox calls of turns.
-        pins: keeps opaque states from applying a durable task twice.
+        deduplication: keeps states from applying a call twice.
         rights: holds back the decrements of bounded counters whose rights are at other nodes.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, outbox: OutboxCalls) -> None:
         self.outbox = outbox
-        self.pins = TaskPins(kernel)
+        self.deduplication = Deduplication(kernel)
         self.rights = RightsWaits(kernel)
         self._kernel = kernel
         self._replica = kernel.replica
@@ -228,11 +225,13 @@ class Results:
                 self._kernel.emit(StateConflict(definition.address, len(losers)))
             if definition.revisions_max:
                 self._revise(activation, view.value() is not None, before, wall_ms)
+            calls = (*lineage.calls, *turn.outbox_calls)
+            written = lineage._replace(calls=calls) if turn.outbox_calls else lineage
             turn.run = write_state(
                 self._replica,
                 activation,
                 after,
-                self._with_tasks(activation, turn, lineage),
+                self.deduplication.recorded(activation, turn, written),
                 operation_id=turn.operation_id,
                 answer=turn.answer,
                 id_source=turn.id_source,
@@ -265,35 +264,6 @@ class Results:
         now_ns, wall_ms = self._kernel.now_ns, self._kernel.wall_ms
         self.show_failure(activation, turn, ErrorCode.MAILBOX_FULL, message, now_ns=now_ns, wall_ms=wall_ms)
         self._void_later(activation)
-
-    def _with_tasks(self, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
-        """Adds a turn's outbox calls to the metadata that is written with the state.
-
-        If the turn runs a durable call or message, also adds a record that keeps it from being applied twice.
-        """
-        if turn.outbox_calls:
-            lineage = lineage._replace(calls=(*lineage.calls, *turn.outbox_calls))
-        extra, claim = turn.extra, activation.claim
-        if claim.has_ballot and (extra is not None or lineage.receipts):
-            lineage = lineage._replace(receipts=receipts_after(self._replica, turn, lineage.receipts))
-        if extra is None or not claim.has_ballot:
-            return lineage
-        has_route = turn.answer.type_url == PENDING_ROUTE
-        if extra.guard is None:
-            return self._with_route_marker(turn, lineage) if has_route else lineage
-        guard = extra.guard._replace(pin=routed_pin(extra.guard.pin)) if has_route else extra.guard
-        assert activation.key is not None
-        written = stamp(claim.ballot_bytes, claim.write_count)
-        return lineage._replace(pins=self.pins.updated(activation.key, guard, lineage.pins, written))
-
-    def _with_route_marker(self, turn: Turn, lineage: Lineage) -> Lineage:
-        """Notes that a turn has a route. The note takes a place among the ids of tasks, which also have their pins."""
-        replica, wall_ms = self._replica, self._kernel.wall_ms
-        now_ms, until_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms)
-        marker = marker_of(turn.operation_id)
-        return lineage.with_operation(
-            marker, wall_ms=now_ms, until_ms=until_ms, jobs_ms=replica.jobs_ms(), source=IdSource.TASK
-        )
 
     def _revise(self, activation: Activation, is_written: bool, before: OpaqueState, wall_ms: int) -> None:
         """Saves the state that a turn replaces as a restorable revision, at most once per `revision_interval_ms`.

@@ -4,7 +4,6 @@ from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from crdtmesh.common.call_metadata import SKIP_METADATA
 from crdtmesh.common.levels import READ_LEVEL_METADATA, level_in
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
@@ -17,27 +16,24 @@ from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.definition import OPAQUE_TYPE, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED, STATE_VALUE, TaskGuard
+from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED, STATE_VALUE
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
-from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, offset_in
-from crdtmesh.runtime.state.linearizable_registers import ballot_in, live_lineage
+from crdtmesh.runtime.state.linearizable_registers import ballot_in
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage, stamp
-from crdtmesh.runtime.turns import replays, revisions
+from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
 from crdtmesh.runtime.turns.ballot_writes import write_state
+from crdtmesh.runtime.turns.deduplication import Verdict, no_state_message
 from crdtmesh.runtime.turns.history_writes import skip_event
 from crdtmesh.runtime.turns.host_copies import opaque_state
-from crdtmesh.runtime.turns.pending_routes import deduplication_ms
 from crdtmesh.runtime.turns.register_updates import RegisterUpdates, StateEncoder, has_swap
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, cause_of, refusal
-from crdtmesh.runtime.turns.site_receipts import site_call
 from crdtmesh.runtime.turns.superseded_states import save_superseded
-from crdtmesh.runtime.turns.task_pins import PINS_MAX, Admission
 from crdtmesh.runtime.workflow import REPEAT_ROUTE
 
 __all__ = ["StateAccess", "StateEncoder"]
@@ -71,7 +67,7 @@ class StateAccess:
         self._results = results
         self._replies = replies
         self._encode_state = encode_state
-        self._registers = RegisterUpdates(kernel, replies, encode_state)
+        self._registers = RegisterUpdates(kernel, replies, results.deduplication, encode_state)
         self._timers = kernel.timers
         self._loads = 0
         self.activations: dict[EntryKey, Activation] = {}
@@ -244,105 +240,35 @@ class StateAccess:
             if key.type_name == COUNTER_TYPE:
                 self._results.rights.record_use(key, operations)
 
-    def has_done(self, activation: Activation, turn: Turn, *, now_ns: int, wall_ms: int) -> bool:
-        """Deduplicates a turn by its operation id. Returns True if the turn was ended and must not be dispatched.
-
-        A duplicate gets the stored result. A client's call of a stateless actor is refused, because no id can be
-        stored. The delivery of an event is checked against the projection's offset instead (`_screen_delivery`).
-        Another mesh's durable call is also checked against its receipts, and may be refused (`state.receipts`).
-        """
-        key = activation.key
-        if (delivery := delivery_in(turn.operation_id)) is not None:
-            return self._screen_delivery(activation, turn, delivery, now_ns=now_ns, wall_ms=wall_ms)
-        if key is None:
-            if not turn.is_clients_own:
-                return False  # calls from actors or nodes run without deduplication
-            self.refuse_id(turn)
-            return True
-        turn.ids_ms = ids_ms = deduplication_ms(turn, self._replica.ids_now_ms(wall_ms))
-        jobs_ms = self._replica.jobs_ms()
-        lineage = self._lineage(key) if activation.claim.has_ballot else opaque.NO_LINEAGE
-        remote = site_call(self._replica, turn, lineage.receipts) if activation.claim.has_ballot else None
-        if remote is not None and remote.is_applied and remote.record.has_route(remote.attempt):
-            turn.workflow = REPEAT_ROUTE  # a receipt outlives the route's record, and does not prove its success
-        for known in replays.known_ids(turn):
-            if lineage.has_done(known, wall_ms=ids_ms, jobs_ms=jobs_ms) or (remote is not None and remote.is_applied):
-                self._results.show(
-                    activation, turn, *self._answer(turn, key, known, lineage), now_ns=now_ns, wall_ms=wall_ms
-                )
-                return True
-            if self._replica.has_done(key, known, wall_ms=wall_ms):
-                level = turn.write_level or activation.write_level
-                self._hold(turn, key, level, *self._answer(turn, key, known, lineage), now_ns=now_ns)
-                return True
-        if remote is not None and (refused := remote.refusal()) is not None:
-            code, message = refused
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
-            return True
-        return False
-
-    def admit_task(self, activation: Activation, turn: Turn, guard: TaskGuard, *, now_ns: int) -> Admission:
-        """Decides whether a durable call or message may run on an opaque state (`task_pins`).
-
-        If the state has already applied the task, or the task was removed, its turn is ended here.
-        """
-        assert activation.key is not None
-        lineage = self._lineage(activation.key)
-        admission = self._results.pins.admission(activation, guard, lineage.pins)
-        wall_ms = self._kernel.wall_ms
-        if admission is Admission.SKIP:
-            answer = self._answer(turn, activation.key, turn.operation_id, lineage)
-            self._results.show(activation, turn, *answer, now_ns=now_ns, wall_ms=wall_ms)
-        elif admission is Admission.RESUME:
+    def deduplicate(self, activation: Activation, turn: Turn, *, now_ns: int) -> Verdict:
+        """Returns the verdict on a turn that has an operation id. Ends the turn, unless it must run or wait."""
+        found, wall_ms = self._results.deduplication.find(activation, turn), self._kernel.wall_ms
+        if found.has_route:
             turn.workflow = REPEAT_ROUTE
-            self._results.show(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns, wall_ms=wall_ms)
-        elif admission is Admission.FULL:
-            message = f"actor {turn.actor} has {PINS_MAX} unfinished tasks; check the targets of its pipes and forwards"
-            self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
-        elif admission is Admission.DROP:
-            self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "the task was completed or cancelled")
-        return admission
+        if found.verdict is Verdict.REFUSE:
+            self._replies.fail(turn, found.code, Outcome.NOT_APPLIED, found.message)
+        elif found.verdict is Verdict.SKIP_EVENT:
+            self._skip_event(activation, turn, now_ns)
+        elif found.is_in_companion:
+            assert activation.key is not None
+            level = turn.write_level or activation.write_level
+            self._hold(turn, activation.key, level, found.type_url, found.payload, now_ns=now_ns)
+        elif found.verdict is Verdict.APPLIED:
+            self._results.show(activation, turn, found.type_url, found.payload, now_ns=now_ns, wall_ms=wall_ms)
+        return found.verdict
 
-    def _screen_delivery(
-        self, activation: Activation, turn: Turn, delivery: EventDelivery, *, now_ns: int, wall_ms: int
-    ) -> bool:
-        """Checks that an event is the next one that a projection must apply. Returns False if its handler should run.
-
-        Otherwise the turn is ended: a duplicate is acknowledged, an event that is out of order is refused, and an event
-        that is marked to be skipped only advances the offset.
-        """
-        if activation.key is None or not activation.claim.has_ballot:
-            message = f"actor {activation.definition.address} needs an opaque state at level majority to follow events"
-            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
-            return True
-        offsets = live_lineage(self._replica.written(activation.key)).places
-        offset, is_sure = offset_in(self._replica, activation.key, offsets, delivery.source, delivery.life)
-        if offset is None or delivery.place <= offset:
-            self._results.show(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns, wall_ms=wall_ms)
-            return True
-        if delivery.before == offset and (is_sure or delivery.ballot == activation.claim.ballot.counter):
-            extra = turn.extra
-            if extra is None or SKIP_METADATA not in extra.metadata or turn.is_clients_own:
-                return False
-            try:
-                skip_event(self._kernel, activation, turn)
-            except (CrdtError, ReplicationError) as error:
-                code, message = refusal(error)
-                self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
-            else:
-                self._replies.hold_seen(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns)
-            return True
-        self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "an earlier event has not been applied yet")
-        return True
-
-    def _answer(self, turn: Turn, key: EntryKey, operation_id: str, lineage: Lineage) -> tuple[str, bytes]:
-        """Returns the reply to a turn whose earlier attempt is recorded under this operation id."""
-        return replays.resume(self._replica, turn, key, operation_id, lineage, wall_ms=self._kernel.wall_ms)
+    def _skip_event(self, activation: Activation, turn: Turn, now_ns: int) -> None:
+        try:
+            skip_event(self._kernel, activation, turn)
+        except (CrdtError, ReplicationError) as error:
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+        else:
+            self._replies.hold_seen(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns)
 
     def refuse_id(self, turn: Turn) -> None:
         """Fails a client's call that has an operation id, because the actor has no state in which to store the id."""
-        message = f"actor {turn.actor} has no state, so it keeps no operation ids; call without one"
-        self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
+        self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, no_state_message(turn))
 
     def restore(self, turn: Turn, activation: Activation, *, now_ns: int, wall_ms: int) -> bool:
         """Resets an actor's state to a saved earlier revision, and saves the replaced state as a new revision.

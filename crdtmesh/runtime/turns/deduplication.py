@@ -1,0 +1,197 @@
+"""Deduplication: decides whether a state has already applied a call, and records the calls that it applies.
+
+`Deduplication` returns verdicts and sends no reply; `state_access` ends the turn accordingly.
+"""
+
+import enum
+from typing import Final, NamedTuple
+
+from crdtmesh.common.call_metadata import SKIP_METADATA
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, IdSource
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import NO_PAYLOAD, TaskGuard
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.records import Activation, Turn
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, offset_in
+from crdtmesh.runtime.state.linearizable_registers import live_lineage
+from crdtmesh.runtime.state.state_lineage import Lineage, stamp
+from crdtmesh.runtime.turns import replays
+from crdtmesh.runtime.turns.pending_routes import deduplication_ms, marker_of
+from crdtmesh.runtime.turns.site_receipts import receipts_after, site_call
+from crdtmesh.runtime.turns.task_pins import PINS_MAX, Admission, TaskPins, routed_pin
+
+
+class Verdict(enum.Enum):
+    """What must happen to a turn that has an operation id."""
+
+    RUN = enum.auto()
+    WAIT = enum.auto()
+    """It stays in the mailbox until this node has caught up with a majority."""
+    APPLIED = enum.auto()
+    """An earlier attempt has taken effect, so the handler must not run."""
+    SKIP_EVENT = enum.auto()
+    """It only advances a projection's offset."""
+    REFUSE = enum.auto()
+    """It fails as `not_applied`."""
+
+
+class Finding(NamedTuple):
+    """A verdict and its details.
+
+    Attributes:
+        type_url, payload: the reply to an applied call.
+        has_route: the applied call had a pipe or forward that may not have succeeded (`pending_routes`).
+        is_in_companion: the proof is in the companion entry, and not in an opaque value that needs a confirmation.
+        code, message: the error of a refused call.
+    """
+
+    verdict: Verdict
+    type_url: str = NO_PAYLOAD
+    payload: bytes = b""
+    has_route: bool = False
+    is_in_companion: bool = False
+    code: ErrorCode = ErrorCode.INVALID_REQUEST
+    message: str = ""
+
+
+RUN: Final = Finding(Verdict.RUN)
+
+
+class Deduplication:
+    """Reads and writes the records that prove that a call was applied.
+
+    Attributes:
+        pins: the records of durable calls and messages in opaque states.
+    """
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel = kernel
+        self._replica = kernel.replica
+        self.pins = TaskPins(kernel)
+
+    def find(self, activation: Activation, turn: Turn) -> Finding:
+        """Returns the verdict on a turn that is about to be dispatched. No earlier attempt may be in flight."""
+        key, extra = activation.key, turn.extra
+        if (delivery := delivery_in(turn.operation_id)) is not None:
+            return self._find_delivery(activation, turn, delivery)
+        if key is None:  # calls from actors or nodes run without deduplication
+            return _refused(ErrorCode.INVALID_REQUEST, no_state_message(turn)) if turn.is_clients_own else RUN
+        if not activation.claim.has_ballot:
+            return self._find_id(turn, key, opaque.NO_LINEAGE)
+        entry = self._replica.written(key)
+        lineage = opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
+        if extra is not None and extra.guard is not None:
+            found = self._find_task(activation, turn, extra.guard, lineage)
+            if found is not RUN:
+                return found
+        remote = site_call(self._replica, turn, lineage.receipts)
+        if remote is not None and remote.is_applied:
+            found = self._applied(turn, key, turn.operation_id, lineage)
+            # A receipt outlives the route's record, and does not prove its success.
+            return found._replace(has_route=found.has_route or remote.record.has_route(remote.attempt))
+        found = self._find_id(turn, key, lineage)
+        if found is RUN and remote is not None and (refusal := remote.refusal()) is not None:
+            return _refused(*refusal)
+        return found
+
+    def find_in_confirmed(self, turn: Turn, lineage: Lineage) -> Finding:
+        """Returns whether a confirmed value has applied another attempt of a turn whose own write is in doubt."""
+        if not lineage.has_done(turn.operation_id, wall_ms=turn.ids_ms):
+            return RUN
+        assert turn.activation is not None
+        assert turn.activation.key is not None
+        return self._applied(turn, turn.activation.key, turn.operation_id, lineage, wall_ms=0)
+
+    def has_applied(self, update: Update, lineage: Lineage) -> bool:
+        """Whether a linearizable register, whose value has this lineage, has applied an update's operation id."""
+        replica, wall_ms = self._replica, self._kernel.wall_ms
+        if lineage.has_done(update.operation_id, wall_ms=replica.ids_now_ms(wall_ms)):
+            return True
+        return replica.has_done(update.key, update.operation_id, wall_ms=wall_ms)
+
+    def recorded(self, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
+        """Adds a turn's receipt, pin or route marker to a lineage. The caller must write it with the operation id."""
+        extra, claim = turn.extra, activation.claim
+        if not claim.has_ballot:
+            return lineage
+        if extra is not None or lineage.receipts:
+            lineage = lineage._replace(receipts=receipts_after(self._replica, turn, lineage.receipts))
+        if extra is None:
+            return lineage
+        has_route = turn.answer.type_url == PENDING_ROUTE
+        if extra.guard is None:
+            return self._with_route_marker(turn, lineage) if has_route else lineage
+        guard = extra.guard._replace(pin=routed_pin(extra.guard.pin)) if has_route else extra.guard
+        assert activation.key is not None
+        written = stamp(claim.ballot_bytes, claim.write_count)
+        return lineage._replace(pins=self.pins.updated(activation.key, guard, lineage.pins, written))
+
+    def _with_route_marker(self, turn: Turn, lineage: Lineage) -> Lineage:
+        """Notes that a turn has a route. The note takes a place among the ids of tasks, which also have their pins."""
+        replica, wall_ms = self._replica, self._kernel.wall_ms
+        now_ms, until_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms)
+        marker = marker_of(turn.operation_id)
+        return lineage.with_operation(
+            marker, wall_ms=now_ms, until_ms=until_ms, jobs_ms=replica.jobs_ms(), source=IdSource.TASK
+        )
+
+    def _find_id(self, turn: Turn, key: EntryKey, lineage: Lineage) -> Finding:
+        replica, wall_ms = self._replica, self._kernel.wall_ms
+        turn.ids_ms = deduplication_ms(turn, replica.ids_now_ms(wall_ms))
+        for known in replays.known_ids(turn):
+            if lineage.has_done(known, wall_ms=turn.ids_ms, jobs_ms=replica.jobs_ms()):
+                return self._applied(turn, key, known, lineage)
+            if replica.has_done(key, known, wall_ms=wall_ms):
+                return self._applied(turn, key, known, lineage)._replace(is_in_companion=True)
+        return RUN
+
+    def _find_task(self, activation: Activation, turn: Turn, guard: TaskGuard, lineage: Lineage) -> Finding:
+        assert activation.key is not None
+        admission = self.pins.admission(activation, guard, lineage.pins)
+        if admission is Admission.SKIP:
+            return self._applied(turn, activation.key, turn.operation_id, lineage)
+        if admission is Admission.RESUME:
+            return Finding(Verdict.APPLIED, has_route=True)
+        if admission is Admission.FULL:
+            message = f"actor {turn.actor} has {PINS_MAX} unfinished tasks; check the targets of its pipes and forwards"
+            return _refused(ErrorCode.MAILBOX_FULL, message)
+        if admission is Admission.DROP:
+            return _refused(ErrorCode.UNDONE, "the task was completed or cancelled")
+        return Finding(Verdict.WAIT) if admission is Admission.WAIT else RUN
+
+    def _find_delivery(self, activation: Activation, turn: Turn, delivery: EventDelivery) -> Finding:
+        """Checks that an event is the next one that a projection must apply."""
+        if activation.key is None or not activation.claim.has_ballot:
+            message = f"actor {activation.definition.address} needs an opaque state at level majority to follow events"
+            return _refused(ErrorCode.INVALID_REQUEST, message)
+        offsets = live_lineage(self._replica.written(activation.key)).places
+        offset, is_sure = offset_in(self._replica, activation.key, offsets, delivery.source, delivery.life)
+        if offset is None or delivery.place <= offset:
+            return Finding(Verdict.APPLIED)
+        if delivery.before != offset or not (is_sure or delivery.ballot == activation.claim.ballot.counter):
+            return _refused(ErrorCode.UNDONE, "an earlier event has not been applied yet")
+        is_skipped = SKIP_METADATA in turn.metadata and not turn.is_clients_own
+        return Finding(Verdict.SKIP_EVENT) if is_skipped else RUN
+
+    def _applied(
+        self, turn: Turn, key: EntryKey, known_id: str, lineage: Lineage, *, wall_ms: int | None = None
+    ) -> Finding:
+        """Returns the finding for a turn whose earlier attempt is recorded under `known_id`."""
+        answer = self._replica.answer_to(key, known_id, wall_ms=self._kernel.wall_ms if wall_ms is None else wall_ms)
+        has_route = answer.type_url == PENDING_ROUTE or (
+            not any(answer) and lineage.has_done(marker_of(known_id), wall_ms=0)
+        )
+        type_url, payload = replays.replayed(turn, answer)
+        return Finding(Verdict.APPLIED, type_url, payload, has_route)
+
+
+def no_state_message(turn: Turn) -> str:
+    """Returns why a client may not call a stateless actor with an operation id."""
+    return f"actor {turn.actor} has no state, so it keeps no operation ids; call without one"
+
+
+def _refused(code: ErrorCode, message: str) -> Finding:
+    return Finding(Verdict.REFUSE, code=code, message=message)
