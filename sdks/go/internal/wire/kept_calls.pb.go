@@ -28,13 +28,15 @@ type ListKeptCallsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The maximum number of rows; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Only the rows with this phase, kind, actor ("system/name" of an actor or a template) and action; empty for all.
+	// Only the rows with this phase, kind, actor ("system/name"; see `WorkSelector`) and action; empty for all.
 	Phase  string `protobuf:"bytes,2,opt,name=phase,proto3" json:"phase,omitempty"`
 	Kind   string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	Actor  string `protobuf:"bytes,4,opt,name=actor,proto3" json:"actor,omitempty"`
 	Action string `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
 	// How many of the selected rows to skip.
-	Offset        uint32 `protobuf:"varint,6,opt,name=offset,proto3" json:"offset,omitempty"`
+	Offset uint32 `protobuf:"varint,6,opt,name=offset,proto3" json:"offset,omitempty"`
+	// As in `WorkSelector`.
+	Parent        string `protobuf:"bytes,7,opt,name=parent,proto3" json:"parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,6 +113,13 @@ func (x *ListKeptCallsRequest) GetOffset() uint32 {
 	return 0
 }
 
+func (x *ListKeptCallsRequest) GetParent() string {
+	if x != nil {
+		return x.Parent
+	}
+	return ""
+}
+
 type ListKeptCallsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The most recent dead letters, followed by the calls that are due next.
@@ -118,7 +127,9 @@ type ListKeptCallsResponse struct {
 	// How many rows are selected, whatever the limit and the offset.
 	Count uint64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	// Whether the caller may retry and drop them.
-	MayChange     bool `protobuf:"varint,3,opt,name=may_change,json=mayChange,proto3" json:"may_change,omitempty"`
+	MayChange bool `protobuf:"varint,3,opt,name=may_change,json=mayChange,proto3" json:"may_change,omitempty"`
+	// False from a node of version 0.5.0, which ignores `parent` here and in `WorkSelector`.
+	KnowsParent   bool `protobuf:"varint,4,opt,name=knows_parent,json=knowsParent,proto3" json:"knows_parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -170,6 +181,13 @@ func (x *ListKeptCallsResponse) GetCount() uint64 {
 func (x *ListKeptCallsResponse) GetMayChange() bool {
 	if x != nil {
 		return x.MayChange
+	}
+	return false
+}
+
+func (x *ListKeptCallsResponse) GetKnowsParent() bool {
+	if x != nil {
+		return x.KnowsParent
 	}
 	return false
 }
@@ -417,9 +435,13 @@ func (x *KeptCallsChanged) GetFound() []bool {
 type WorkSelector struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
-	// An actor, or a template with all its instances.
-	Actor         string `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
-	Action        string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	// A declared actor, or a template with all its instances. Any other name selects the instances with that name;
+	// `DropWork` is refused if they belong to several templates.
+	Actor  string `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
+	Action string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	// The template of the instance `actor`. Without `actor`, it selects all instances. Refused until all nodes have
+	// version 0.6.0.
+	Parent        string `protobuf:"bytes,4,opt,name=parent,proto3" json:"parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -471,6 +493,13 @@ func (x *WorkSelector) GetActor() string {
 func (x *WorkSelector) GetAction() string {
 	if x != nil {
 		return x.Action
+	}
+	return ""
+}
+
+func (x *WorkSelector) GetParent() string {
+	if x != nil {
+		return x.Parent
 	}
 	return ""
 }
@@ -990,19 +1019,21 @@ var File_crdtmesh_v1_kept_calls_proto protoreflect.FileDescriptor
 
 const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	"\n" +
-	"\x1ccrdtmesh/v1/kept_calls.proto\x12\vcrdtmesh.v1\x1a\x19google/protobuf/any.proto\x1a\x18spawn/actors/actor.proto\x1a\x1bspawn/actors/protocol.proto\"\x9c\x01\n" +
+	"\x1ccrdtmesh/v1/kept_calls.proto\x12\vcrdtmesh.v1\x1a\x19google/protobuf/any.proto\x1a\x18spawn/actors/actor.proto\x1a\x1bspawn/actors/protocol.proto\"\xb4\x01\n" +
 	"\x14ListKeptCallsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x14\n" +
 	"\x05phase\x18\x02 \x01(\tR\x05phase\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05actor\x18\x04 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06action\x18\x05 \x01(\tR\x06action\x12\x16\n" +
-	"\x06offset\x18\x06 \x01(\rR\x06offset\"y\n" +
+	"\x06offset\x18\x06 \x01(\rR\x06offset\x12\x16\n" +
+	"\x06parent\x18\a \x01(\tR\x06parent\"\x9c\x01\n" +
 	"\x15ListKeptCallsResponse\x12+\n" +
 	"\x05calls\x18\x01 \x03(\v2\x15.crdtmesh.v1.KeptCallR\x05calls\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
-	"may_change\x18\x03 \x01(\bR\tmayChange\"\xe5\x02\n" +
+	"may_change\x18\x03 \x01(\bR\tmayChange\x12!\n" +
+	"\fknows_parent\x18\x04 \x01(\bR\vknowsParent\"\xe5\x02\n" +
 	"\bKeptCall\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -1021,11 +1052,12 @@ const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	"\vKeptCallIds\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\"(\n" +
 	"\x10KeptCallsChanged\x12\x14\n" +
-	"\x05found\x18\x01 \x03(\bR\x05found\"T\n" +
+	"\x05found\x18\x01 \x03(\bR\x05found\"l\n" +
 	"\fWorkSelector\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05actor\x18\x02 \x01(\tR\x05actor\x12\x16\n" +
-	"\x06action\x18\x03 \x01(\tR\x06action\"\x80\x01\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\x12\x16\n" +
+	"\x06parent\x18\x04 \x01(\tR\x06parent\"\x80\x01\n" +
 	"\rPauseResponse\x12\x1f\n" +
 	"\vhas_changed\x18\x01 \x01(\bR\n" +
 	"hasChanged\x12\x1c\n" +

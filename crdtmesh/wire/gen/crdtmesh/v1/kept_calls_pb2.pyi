@@ -10,30 +10,34 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ListKeptCallsRequest(_message.Message):
-    __slots__ = ("limit", "phase", "kind", "actor", "action", "offset")
+    __slots__ = ("limit", "phase", "kind", "actor", "action", "offset", "parent")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
     limit: int
     phase: str
     kind: str
     actor: str
     action: str
     offset: int
-    def __init__(self, limit: _Optional[int] = ..., phase: _Optional[str] = ..., kind: _Optional[str] = ..., actor: _Optional[str] = ..., action: _Optional[str] = ..., offset: _Optional[int] = ...) -> None: ...
+    parent: str
+    def __init__(self, limit: _Optional[int] = ..., phase: _Optional[str] = ..., kind: _Optional[str] = ..., actor: _Optional[str] = ..., action: _Optional[str] = ..., offset: _Optional[int] = ..., parent: _Optional[str] = ...) -> None: ...
 
 class ListKeptCallsResponse(_message.Message):
-    __slots__ = ("calls", "count", "may_change")
+    __slots__ = ("calls", "count", "may_change", "knows_parent")
     CALLS_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     MAY_CHANGE_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_PARENT_FIELD_NUMBER: _ClassVar[int]
     calls: _containers.RepeatedCompositeFieldContainer[KeptCall]
     count: int
     may_change: bool
-    def __init__(self, calls: _Optional[_Iterable[_Union[KeptCall, _Mapping]]] = ..., count: _Optional[int] = ..., may_change: _Optional[bool] = ...) -> None: ...
+    knows_parent: bool
+    def __init__(self, calls: _Optional[_Iterable[_Union[KeptCall, _Mapping]]] = ..., count: _Optional[int] = ..., may_change: _Optional[bool] = ..., knows_parent: _Optional[bool] = ...) -> None: ...
 
 class KeptCall(_message.Message):
     __slots__ = ("id", "kind", "phase", "actor", "action", "at_ms", "times", "reason", "by", "argument", "fraction", "text", "argument_bytes")
@@ -78,14 +82,16 @@ class KeptCallsChanged(_message.Message):
     def __init__(self, found: _Optional[_Iterable[bool]] = ...) -> None: ...
 
 class WorkSelector(_message.Message):
-    __slots__ = ("system", "actor", "action")
+    __slots__ = ("system", "actor", "action", "parent")
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
     system: str
     actor: str
     action: str
-    def __init__(self, system: _Optional[str] = ..., actor: _Optional[str] = ..., action: _Optional[str] = ...) -> None: ...
+    parent: str
+    def __init__(self, system: _Optional[str] = ..., actor: _Optional[str] = ..., action: _Optional[str] = ..., parent: _Optional[str] = ...) -> None: ...
 
 class PauseResponse(_message.Message):
     __slots__ = ("has_changed", "unreached", "older", "warnings")

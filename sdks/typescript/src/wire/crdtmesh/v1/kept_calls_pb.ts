@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/kept_calls.proto.
  */
 export const file_crdtmesh_v1_kept_calls: GenFile = /*@__PURE__*/
-  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSJxChRMaXN0S2VwdENhbGxzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRINCgVwaGFzZRgCIAEoCRIMCgRraW5kGAMgASgJEg0KBWFjdG9yGAQgASgJEg4KBmFjdGlvbhgFIAEoCRIOCgZvZmZzZXQYBiABKA0iYAoVTGlzdEtlcHRDYWxsc1Jlc3BvbnNlEiQKBWNhbGxzGAEgAygLMhUuY3JkdG1lc2gudjEuS2VwdENhbGwSDQoFY291bnQYAiABKAQSEgoKbWF5X2NoYW5nZRgDIAEoCCKDAgoIS2VwdENhbGwSCgoCaWQYASABKAkSDAoEa2luZBgCIAEoCRINCgVwaGFzZRgDIAEoCRIkCgVhY3RvchgEIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgFIAEoCRINCgVhdF9tcxgGIAEoAxINCgV0aW1lcxgHIAEoCRIOCgZyZWFzb24YCCABKAkSCgoCYnkYCSABKAkSJgoIYXJndW1lbnQYCiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EhAKCGZyYWN0aW9uGAsgASgBEgwKBHRleHQYDCABKAkSFgoOYXJndW1lbnRfYnl0ZXMYDSABKAQiGgoLS2VwdENhbGxJZHMSCwoDaWRzGAEgAygJIiEKEEtlcHRDYWxsc0NoYW5nZWQSDQoFZm91bmQYASADKAgiPQoMV29ya1NlbGVjdG9yEg4KBnN5c3RlbRgBIAEoCRINCgVhY3RvchgCIAEoCRIOCgZhY3Rpb24YAyABKAkiWAoNUGF1c2VSZXNwb25zZRITCgtoYXNfY2hhbmdlZBgBIAEoCBIRCgl1bnJlYWNoZWQYAiADKAkSDQoFb2xkZXIYAyADKAkSEAoId2FybmluZ3MYBCADKAkiVgoLV29ya1JlcXVlc3QSKwoIc2VsZWN0b3IYASABKAsyGS5jcmR0bWVzaC52MS5Xb3JrU2VsZWN0b3ISDQoFcGhhc2UYAiABKAkSCwoDYWxsGAMgASgIIqUBCghXb3JrUGFnZRIkCgVjYWxscxgBIAMoCzIVLmNyZHRtZXNoLnYxLktlcHRDYWxsEjEKBm90aGVycxgCIAMoCzIhLmNyZHRtZXNoLnYxLldvcmtQYWdlLk90aGVyc0VudHJ5EhEKCXVuZGVjaWRlZBgDIAEoBBotCgtPdGhlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIiEKEUZvcmdldFNpdGVSZXF1ZXN0EgwKBG5hbWUYASABKAkiKAoSRm9yZ2V0U2l0ZVJlc3BvbnNlEhIKCmlzX3Vua25vd24YASABKAgiNAoRQ2FuY2VsQ2FsbFJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg8KB2NhbGxfaWQYAiABKAkiJwoSQ2FuY2VsQ2FsbFJlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoCCJVCg9TY2hlZHVsZVJlcXVlc3QSJgoEY2FsbBgBIAEoCzIYLnNwYXduLkludm9jYXRpb25SZXF1ZXN0EgwKBGNyb24YAiABKAkSDAoEem9uZRgDIAEoCSJHChBTY2hlZHVsZVJlc3BvbnNlEg8KB25leHRfbXMYASABKAMSEAoIcmVwbGFjZWQYAiABKAgSEAoId2FybmluZ3MYAyADKAliBnByb3RvMw", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
+  fileDesc("ChxjcmR0bWVzaC92MS9rZXB0X2NhbGxzLnByb3RvEgtjcmR0bWVzaC52MSKBAQoUTGlzdEtlcHRDYWxsc1JlcXVlc3QSDQoFbGltaXQYASABKA0SDQoFcGhhc2UYAiABKAkSDAoEa2luZBgDIAEoCRINCgVhY3RvchgEIAEoCRIOCgZhY3Rpb24YBSABKAkSDgoGb2Zmc2V0GAYgASgNEg4KBnBhcmVudBgHIAEoCSJ2ChVMaXN0S2VwdENhbGxzUmVzcG9uc2USJAoFY2FsbHMYASADKAsyFS5jcmR0bWVzaC52MS5LZXB0Q2FsbBINCgVjb3VudBgCIAEoBBISCgptYXlfY2hhbmdlGAMgASgIEhQKDGtub3dzX3BhcmVudBgEIAEoCCKDAgoIS2VwdENhbGwSCgoCaWQYASABKAkSDAoEa2luZBgCIAEoCRINCgVwaGFzZRgDIAEoCRIkCgVhY3RvchgEIAEoCzIVLnNwYXduLmFjdG9ycy5BY3RvcklkEg4KBmFjdGlvbhgFIAEoCRINCgVhdF9tcxgGIAEoAxINCgV0aW1lcxgHIAEoCRIOCgZyZWFzb24YCCABKAkSCgoCYnkYCSABKAkSJgoIYXJndW1lbnQYCiABKAsyFC5nb29nbGUucHJvdG9idWYuQW55EhAKCGZyYWN0aW9uGAsgASgBEgwKBHRleHQYDCABKAkSFgoOYXJndW1lbnRfYnl0ZXMYDSABKAQiGgoLS2VwdENhbGxJZHMSCwoDaWRzGAEgAygJIiEKEEtlcHRDYWxsc0NoYW5nZWQSDQoFZm91bmQYASADKAgiTQoMV29ya1NlbGVjdG9yEg4KBnN5c3RlbRgBIAEoCRINCgVhY3RvchgCIAEoCRIOCgZhY3Rpb24YAyABKAkSDgoGcGFyZW50GAQgASgJIlgKDVBhdXNlUmVzcG9uc2USEwoLaGFzX2NoYW5nZWQYASABKAgSEQoJdW5yZWFjaGVkGAIgAygJEg0KBW9sZGVyGAMgAygJEhAKCHdhcm5pbmdzGAQgAygJIlYKC1dvcmtSZXF1ZXN0EisKCHNlbGVjdG9yGAEgASgLMhkuY3JkdG1lc2gudjEuV29ya1NlbGVjdG9yEg0KBXBoYXNlGAIgASgJEgsKA2FsbBgDIAEoCCKlAQoIV29ya1BhZ2USJAoFY2FsbHMYASADKAsyFS5jcmR0bWVzaC52MS5LZXB0Q2FsbBIxCgZvdGhlcnMYAiADKAsyIS5jcmR0bWVzaC52MS5Xb3JrUGFnZS5PdGhlcnNFbnRyeRIRCgl1bmRlY2lkZWQYAyABKAQaLQoLT3RoZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ASIhChFGb3JnZXRTaXRlUmVxdWVzdBIMCgRuYW1lGAEgASgJIigKEkZvcmdldFNpdGVSZXNwb25zZRISCgppc191bmtub3duGAEgASgIIjQKEUNhbmNlbENhbGxSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIPCgdjYWxsX2lkGAIgASgJIicKEkNhbmNlbENhbGxSZXNwb25zZRIRCgljYW5jZWxsZWQYASABKAgiVQoPU2NoZWR1bGVSZXF1ZXN0EiYKBGNhbGwYASABKAsyGC5zcGF3bi5JbnZvY2F0aW9uUmVxdWVzdBIMCgRjcm9uGAIgASgJEgwKBHpvbmUYAyABKAkiRwoQU2NoZWR1bGVSZXNwb25zZRIPCgduZXh0X21zGAEgASgDEhAKCHJlcGxhY2VkGAIgASgIEhAKCHdhcm5pbmdzGAMgAygJYgZwcm90bzM", [file_google_protobuf_any, file_spawn_actors_actor, file_spawn_actors_protocol]);
 
 /**
  * @generated from message crdtmesh.v1.ListKeptCallsRequest
@@ -32,7 +32,7 @@ export type ListKeptCallsRequest = Message<"crdtmesh.v1.ListKeptCallsRequest"> &
   limit: number;
 
   /**
-   * Only the rows with this phase, kind, actor ("system/name" of an actor or a template) and action; empty for all.
+   * Only the rows with this phase, kind, actor ("system/name"; see `WorkSelector`) and action; empty for all.
    *
    * @generated from field: string phase = 2;
    */
@@ -59,6 +59,13 @@ export type ListKeptCallsRequest = Message<"crdtmesh.v1.ListKeptCallsRequest"> &
    * @generated from field: uint32 offset = 6;
    */
   offset: number;
+
+  /**
+   * As in `WorkSelector`.
+   *
+   * @generated from field: string parent = 7;
+   */
+  parent: string;
 };
 
 /**
@@ -92,6 +99,13 @@ export type ListKeptCallsResponse = Message<"crdtmesh.v1.ListKeptCallsResponse">
    * @generated from field: bool may_change = 3;
    */
   mayChange: boolean;
+
+  /**
+   * False from a node of version 0.5.0, which ignores `parent` here and in `WorkSelector`.
+   *
+   * @generated from field: bool knows_parent = 4;
+   */
+  knowsParent: boolean;
 };
 
 /**
@@ -246,7 +260,8 @@ export type WorkSelector = Message<"crdtmesh.v1.WorkSelector"> & {
   system: string;
 
   /**
-   * An actor, or a template with all its instances.
+   * A declared actor, or a template with all its instances. Any other name selects the instances with that name;
+   * `DropWork` is refused if they belong to several templates.
    *
    * @generated from field: string actor = 2;
    */
@@ -256,6 +271,14 @@ export type WorkSelector = Message<"crdtmesh.v1.WorkSelector"> & {
    * @generated from field: string action = 3;
    */
   action: string;
+
+  /**
+   * The template of the instance `actor`. Without `actor`, it selects all instances. Refused until all nodes have
+   * version 0.6.0.
+   *
+   * @generated from field: string parent = 4;
+   */
+  parent: string;
 };
 
 /**
