@@ -422,9 +422,13 @@ type ReplyBatch struct {
 	// `crdtmesh-reply-parts: 1`, and shows a caller on a slow line that a large reply is still arriving.
 	Part []byte `protobuf:"bytes,6,opt,name=part,proto3" json:"part,omitempty"`
 	// The next message has another piece of the same batch.
-	HasMoreParts  bool `protobuf:"varint,7,opt,name=has_more_parts,json=hasMoreParts,proto3" json:"has_more_parts,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HasMoreParts bool `protobuf:"varint,7,opt,name=has_more_parts,json=hasMoreParts,proto3" json:"has_more_parts,omitempty"`
+	// The ids of the replies whose call did not run, because an earlier attempt with its operation id was applied.
+	Repeats []uint64 `protobuf:"varint,8,rep,packed,name=repeats,proto3" json:"repeats,omitempty"`
+	// The ids of the repeats that have no payload because the first result was not stored. A client should warn of them.
+	MissingResults []uint64 `protobuf:"varint,9,rep,packed,name=missing_results,json=missingResults,proto3" json:"missing_results,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReplyBatch) Reset() {
@@ -506,6 +510,20 @@ func (x *ReplyBatch) GetHasMoreParts() bool {
 	return false
 }
 
+func (x *ReplyBatch) GetRepeats() []uint64 {
+	if x != nil {
+		return x.Repeats
+	}
+	return nil
+}
+
+func (x *ReplyBatch) GetMissingResults() []uint64 {
+	if x != nil {
+		return x.MissingResults
+	}
+	return nil
+}
+
 type CallFailure struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -513,9 +531,11 @@ type CallFailure struct {
 	Outcome Outcome                `protobuf:"varint,3,opt,name=outcome,proto3,enum=crdtmesh.v1.Outcome" json:"outcome,omitempty"`
 	Message string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// As in `TurnFailure`.
-	Refusal       string `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Refusal string `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// As in `TurnFailure`. It is set only for the action that a client has called and waits for.
+	IsInvalidArgument bool `protobuf:"varint,6,opt,name=is_invalid_argument,json=isInvalidArgument,proto3" json:"is_invalid_argument,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CallFailure) Reset() {
@@ -581,6 +601,13 @@ func (x *CallFailure) GetRefusal() string {
 		return x.Refusal
 	}
 	return ""
+}
+
+func (x *CallFailure) GetIsInvalidArgument() bool {
+	if x != nil {
+		return x.IsInvalidArgument
+	}
+	return false
 }
 
 // From host to node.
@@ -1119,9 +1146,11 @@ type TurnFailure struct {
 	IsReturned bool `protobuf:"varint,12,opt,name=is_returned,json=isReturned,proto3" json:"is_returned,omitempty"`
 	// Set if the host cannot read the actor's state or the turn's argument, which another release may have written.
 	// Queued work then waits for a host that can, and uses up no attempt. A direct call fails as with any other error.
-	IsUnreadable  bool `protobuf:"varint,7,opt,name=is_unreadable,json=isUnreadable,proto3" json:"is_unreadable,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IsUnreadable bool `protobuf:"varint,7,opt,name=is_unreadable,json=isUnreadable,proto3" json:"is_unreadable,omitempty"`
+	// Set if the handler did not run because the turn's own argument does not fit it. The JSON API then blames the caller.
+	IsInvalidArgument bool `protobuf:"varint,13,opt,name=is_invalid_argument,json=isInvalidArgument,proto3" json:"is_invalid_argument,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TurnFailure) Reset() {
@@ -1206,6 +1235,13 @@ func (x *TurnFailure) GetIsReturned() bool {
 func (x *TurnFailure) GetIsUnreadable() bool {
 	if x != nil {
 		return x.IsUnreadable
+	}
+	return false
+}
+
+func (x *TurnFailure) GetIsInvalidArgument() bool {
+	if x != nil {
+		return x.IsInvalidArgument
 	}
 	return false
 }
@@ -4352,7 +4388,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x06caller\x18\x03 \x01(\v2\x15.spawn.actors.ActorIdR\x06caller\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb6\x02\n" +
 	"\n" +
 	"ReplyBatch\x120\n" +
 	"\bbindings\x18\x01 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x0e\n" +
@@ -4361,13 +4397,16 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\apayload\x18\x04 \x03(\fR\apayload\x124\n" +
 	"\bfailures\x18\x05 \x03(\v2\x18.crdtmesh.v1.CallFailureR\bfailures\x12\x12\n" +
 	"\x04part\x18\x06 \x01(\fR\x04part\x12$\n" +
-	"\x0ehas_more_parts\x18\a \x01(\bR\fhasMoreParts\"\xad\x01\n" +
+	"\x0ehas_more_parts\x18\a \x01(\bR\fhasMoreParts\x12\x18\n" +
+	"\arepeats\x18\b \x03(\x04R\arepeats\x12'\n" +
+	"\x0fmissing_results\x18\t \x03(\x04R\x0emissingResults\"\xdd\x01\n" +
 	"\vCallFailure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12*\n" +
 	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
-	"\arefusal\x18\x05 \x01(\tR\arefusal\"\xae\x06\n" +
+	"\arefusal\x18\x05 \x01(\tR\arefusal\x12.\n" +
+	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\"\xae\x06\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -4414,7 +4453,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\"T\n" +
 	"\x10HistoryBeginning\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\x04R\x05place\x12*\n" +
-	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xfb\x01\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xab\x02\n" +
 	"\vTurnFailure\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12%\n" +
@@ -4424,7 +4463,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\bis_final\x18\x06 \x01(\bR\aisFinal\x12\x1f\n" +
 	"\vis_returned\x18\f \x01(\bR\n" +
 	"isReturned\x12#\n" +
-	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\"\x93\x06\n" +
+	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\x12.\n" +
+	"\x13is_invalid_argument\x18\r \x01(\bR\x11isInvalidArgument\"\x93\x06\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +

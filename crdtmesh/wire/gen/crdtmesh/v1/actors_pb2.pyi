@@ -77,7 +77,7 @@ class CallExtra(_message.Message):
     def __init__(self, id: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., caller: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ...) -> None: ...
 
 class ReplyBatch(_message.Message):
-    __slots__ = ("bindings", "id", "type_url", "payload", "failures", "part", "has_more_parts")
+    __slots__ = ("bindings", "id", "type_url", "payload", "failures", "part", "has_more_parts", "repeats", "missing_results")
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     TYPE_URL_FIELD_NUMBER: _ClassVar[int]
@@ -85,6 +85,8 @@ class ReplyBatch(_message.Message):
     FAILURES_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
     HAS_MORE_PARTS_FIELD_NUMBER: _ClassVar[int]
+    REPEATS_FIELD_NUMBER: _ClassVar[int]
+    MISSING_RESULTS_FIELD_NUMBER: _ClassVar[int]
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
     id: _containers.RepeatedScalarFieldContainer[int]
     type_url: _containers.RepeatedScalarFieldContainer[int]
@@ -92,21 +94,25 @@ class ReplyBatch(_message.Message):
     failures: _containers.RepeatedCompositeFieldContainer[CallFailure]
     part: bytes
     has_more_parts: bool
-    def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[CallFailure, _Mapping]]] = ..., part: _Optional[bytes] = ..., has_more_parts: _Optional[bool] = ...) -> None: ...
+    repeats: _containers.RepeatedScalarFieldContainer[int]
+    missing_results: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[CallFailure, _Mapping]]] = ..., part: _Optional[bytes] = ..., has_more_parts: _Optional[bool] = ..., repeats: _Optional[_Iterable[int]] = ..., missing_results: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class CallFailure(_message.Message):
-    __slots__ = ("id", "code", "outcome", "message", "refusal")
+    __slots__ = ("id", "code", "outcome", "message", "refusal", "is_invalid_argument")
     ID_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     REFUSAL_FIELD_NUMBER: _ClassVar[int]
+    IS_INVALID_ARGUMENT_FIELD_NUMBER: _ClassVar[int]
     id: int
     code: _values_pb2.ErrorCode
     outcome: _values_pb2.Outcome
     message: str
     refusal: str
-    def __init__(self, id: _Optional[int] = ..., code: _Optional[_Union[_values_pb2.ErrorCode, str]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., message: _Optional[str] = ..., refusal: _Optional[str] = ...) -> None: ...
+    is_invalid_argument: bool
+    def __init__(self, id: _Optional[int] = ..., code: _Optional[_Union[_values_pb2.ErrorCode, str]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., message: _Optional[str] = ..., refusal: _Optional[str] = ..., is_invalid_argument: _Optional[bool] = ...) -> None: ...
 
 class HostBatch(_message.Message):
     __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "returns_turns", "state_formats", "reports_starts", "started", "busy_us", "applies_parts")
@@ -210,7 +216,7 @@ class HistoryBeginning(_message.Message):
     def __init__(self, place: _Optional[int] = ..., state: _Optional[_Union[_any_pb2.Any, _Mapping]] = ...) -> None: ...
 
 class TurnFailure(_message.Message):
-    __slots__ = ("turn", "message", "unknown_action", "refusal", "traceback", "is_final", "is_returned", "is_unreadable")
+    __slots__ = ("turn", "message", "unknown_action", "refusal", "traceback", "is_final", "is_returned", "is_unreadable", "is_invalid_argument")
     TURN_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     UNKNOWN_ACTION_FIELD_NUMBER: _ClassVar[int]
@@ -219,6 +225,7 @@ class TurnFailure(_message.Message):
     IS_FINAL_FIELD_NUMBER: _ClassVar[int]
     IS_RETURNED_FIELD_NUMBER: _ClassVar[int]
     IS_UNREADABLE_FIELD_NUMBER: _ClassVar[int]
+    IS_INVALID_ARGUMENT_FIELD_NUMBER: _ClassVar[int]
     turn: int
     message: str
     unknown_action: bool
@@ -227,7 +234,8 @@ class TurnFailure(_message.Message):
     is_final: bool
     is_returned: bool
     is_unreadable: bool
-    def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ..., is_returned: _Optional[bool] = ..., is_unreadable: _Optional[bool] = ...) -> None: ...
+    is_invalid_argument: bool
+    def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ..., is_returned: _Optional[bool] = ..., is_unreadable: _Optional[bool] = ..., is_invalid_argument: _Optional[bool] = ...) -> None: ...
 
 class TurnBatch(_message.Message):
     __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down", "recalled", "knows_renames", "aliases", "wants_report")

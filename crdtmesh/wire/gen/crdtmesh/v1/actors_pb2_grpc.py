@@ -274,7 +274,9 @@ class ActorsServicer:
     def Invoke(self, request, context):
         """One call with Spawn's own messages. A failure is a status in the response; its code and outcome are in the trailing
         metadata `crdtmesh-error` and `crdtmesh-outcome`. If a durable call names a consistency level in the metadata
-        `crdtmesh.store`, the status message of a success repeats it. A node that ignores the level does not.
+        `crdtmesh.store`, the status message of a success repeats it. A node that ignores the level does not. The success of
+        a deduplicated retry has the status message `result-stored` or `result-missing`. If the action's own argument does
+        not fit, the trailing metadata `crdtmesh-reason` is `invalid_argument`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
