@@ -1286,9 +1286,12 @@ type TurnBatch struct {
 	// names, so that a turn which another release retries repeats the same ids.
 	Aliases map[string]string `protobuf:"bytes,21,rep,name=aliases,proto3" json:"aliases,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Further turns wait for `started`. Report it once the turns so far are dealt with, unless all are reported already.
-	WantsReport   bool `protobuf:"varint,30,opt,name=wants_report,json=wantsReport,proto3" json:"wants_report,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WantsReport bool `protobuf:"varint,30,opt,name=wants_report,json=wantsReport,proto3" json:"wants_report,omitempty"`
+	// With `registered`: the node has applied the tag `crdtmesh.concurrent`, and enforces its limit. The host then starts
+	// each turn of such an actor at once, except for actions in `crdtmesh.in-order`. Otherwise it warns, and keeps the order.
+	KnowsConcurrent bool `protobuf:"varint,60,opt,name=knows_concurrent,json=knowsConcurrent,proto3" json:"knows_concurrent,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TurnBatch) Reset() {
@@ -1464,6 +1467,13 @@ func (x *TurnBatch) GetAliases() map[string]string {
 func (x *TurnBatch) GetWantsReport() bool {
 	if x != nil {
 		return x.WantsReport
+	}
+	return false
+}
+
+func (x *TurnBatch) GetKnowsConcurrent() bool {
+	if x != nil {
+		return x.KnowsConcurrent
 	}
 	return false
 }
@@ -3392,6 +3402,7 @@ type PublishRequest struct {
 	Write string `protobuf:"bytes,6,opt,name=write,proto3" json:"write,omitempty"`
 	// The W3C trace context, which subscribing actors get in their metadata.
 	Traceparent   string `protobuf:"bytes,7,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Tracestate    string `protobuf:"bytes,8,opt,name=tracestate,proto3" json:"tracestate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3471,6 +3482,13 @@ func (x *PublishRequest) GetWrite() string {
 func (x *PublishRequest) GetTraceparent() string {
 	if x != nil {
 		return x.Traceparent
+	}
+	return ""
+}
+
+func (x *PublishRequest) GetTracestate() string {
+	if x != nil {
+		return x.Tracestate
 	}
 	return ""
 }
@@ -4464,7 +4482,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\vis_returned\x18\f \x01(\bR\n" +
 	"isReturned\x12#\n" +
 	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\x12.\n" +
-	"\x13is_invalid_argument\x18\r \x01(\bR\x11isInvalidArgument\"\x93\x06\n" +
+	"\x13is_invalid_argument\x18\r \x01(\bR\x11isInvalidArgument\"\xbe\x06\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +
@@ -4491,7 +4509,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\brecalled\x18\x12 \x03(\x04R\brecalled\x12#\n" +
 	"\rknows_renames\x18\x14 \x01(\bR\fknowsRenames\x12=\n" +
 	"\aaliases\x18\x15 \x03(\v2#.crdtmesh.v1.TurnBatch.AliasesEntryR\aaliases\x12!\n" +
-	"\fwants_report\x18\x1e \x01(\bR\vwantsReport\x1a:\n" +
+	"\fwants_report\x18\x1e \x01(\bR\vwantsReport\x12)\n" +
+	"\x10knows_concurrent\x18< \x01(\bR\x0fknowsConcurrent\x1a:\n" +
 	"\fAliasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x02\n" +
@@ -4647,7 +4666,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x06caller\x18\x03 \x01(\tR\x06caller\x12\x16\n" +
 	"\x06action\x18\x04 \x01(\tR\x06action\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12*\n" +
-	"\x05value\x18\x06 \x01(\v2\x14.google.protobuf.AnyR\x05value\"\xd9\x01\n" +
+	"\x05value\x18\x06 \x01(\v2\x14.google.protobuf.AnyR\x05value\"\xf9\x01\n" +
 	"\x0ePublishRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12*\n" +
@@ -4655,7 +4674,10 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04keep\x18\x04 \x01(\bR\x04keep\x12!\n" +
 	"\foperation_id\x18\x05 \x01(\tR\voperationId\x12\x14\n" +
 	"\x05write\x18\x06 \x01(\tR\x05write\x12 \n" +
-	"\vtraceparent\x18\a \x01(\tR\vtraceparent\"'\n" +
+	"\vtraceparent\x18\a \x01(\tR\vtraceparent\x12\x1e\n" +
+	"\n" +
+	"tracestate\x18\b \x01(\tR\n" +
+	"tracestate\"'\n" +
 	"\x0fPublishResponse\x12\x14\n" +
 	"\x05write\x18\x01 \x01(\tR\x05write\"\xc7\x02\n" +
 	"\fConsumeBatch\x12\x16\n" +

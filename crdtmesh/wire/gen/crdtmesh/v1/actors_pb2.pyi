@@ -238,7 +238,7 @@ class TurnFailure(_message.Message):
     def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ..., is_returned: _Optional[bool] = ..., is_unreadable: _Optional[bool] = ..., is_invalid_argument: _Optional[bool] = ...) -> None: ...
 
 class TurnBatch(_message.Message):
-    __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down", "recalled", "knows_renames", "aliases", "wants_report")
+    __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down", "recalled", "knows_renames", "aliases", "wants_report", "knows_concurrent")
     class AliasesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -267,6 +267,7 @@ class TurnBatch(_message.Message):
     KNOWS_RENAMES_FIELD_NUMBER: _ClassVar[int]
     ALIASES_FIELD_NUMBER: _ClassVar[int]
     WANTS_REPORT_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_CONCURRENT_FIELD_NUMBER: _ClassVar[int]
     registered: _protocol_pb2.RegistrationResponse
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
     states: _containers.RepeatedCompositeFieldContainer[StateUpdate]
@@ -288,7 +289,8 @@ class TurnBatch(_message.Message):
     knows_renames: bool
     aliases: _containers.ScalarMap[str, str]
     wants_report: bool
-    def __init__(self, registered: _Optional[_Union[_protocol_pb2.RegistrationResponse, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., states: _Optional[_Iterable[_Union[StateUpdate, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[TurnExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., released: _Optional[_Iterable[int]] = ..., is_conflict: _Optional[bool] = ..., notices: _Optional[_Iterable[str]] = ..., left: _Optional[bool] = ..., node: _Optional[str] = ..., shutting_down: _Optional[bool] = ..., recalled: _Optional[_Iterable[int]] = ..., knows_renames: _Optional[bool] = ..., aliases: _Optional[_Mapping[str, str]] = ..., wants_report: _Optional[bool] = ...) -> None: ...
+    knows_concurrent: bool
+    def __init__(self, registered: _Optional[_Union[_protocol_pb2.RegistrationResponse, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., states: _Optional[_Iterable[_Union[StateUpdate, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[TurnExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., released: _Optional[_Iterable[int]] = ..., is_conflict: _Optional[bool] = ..., notices: _Optional[_Iterable[str]] = ..., left: _Optional[bool] = ..., node: _Optional[str] = ..., shutting_down: _Optional[bool] = ..., recalled: _Optional[_Iterable[int]] = ..., knows_renames: _Optional[bool] = ..., aliases: _Optional[_Mapping[str, str]] = ..., wants_report: _Optional[bool] = ..., knows_concurrent: _Optional[bool] = ...) -> None: ...
 
 class TurnExtra(_message.Message):
     __slots__ = ("turn", "metadata", "caller", "is_queued", "other_fields")
@@ -636,7 +638,7 @@ class HistoryEvent(_message.Message):
     def __init__(self, place: _Optional[int] = ..., at_ms: _Optional[int] = ..., caller: _Optional[str] = ..., action: _Optional[str] = ..., name: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ...) -> None: ...
 
 class PublishRequest(_message.Message):
-    __slots__ = ("system", "topic", "value", "keep", "operation_id", "write", "traceparent")
+    __slots__ = ("system", "topic", "value", "keep", "operation_id", "write", "traceparent", "tracestate")
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -644,6 +646,7 @@ class PublishRequest(_message.Message):
     OPERATION_ID_FIELD_NUMBER: _ClassVar[int]
     WRITE_FIELD_NUMBER: _ClassVar[int]
     TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
+    TRACESTATE_FIELD_NUMBER: _ClassVar[int]
     system: str
     topic: str
     value: _any_pb2.Any
@@ -651,7 +654,8 @@ class PublishRequest(_message.Message):
     operation_id: str
     write: str
     traceparent: str
-    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., keep: _Optional[bool] = ..., operation_id: _Optional[str] = ..., write: _Optional[str] = ..., traceparent: _Optional[str] = ...) -> None: ...
+    tracestate: str
+    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., keep: _Optional[bool] = ..., operation_id: _Optional[str] = ..., write: _Optional[str] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ...) -> None: ...
 
 class PublishResponse(_message.Message):
     __slots__ = ("write",)
