@@ -192,7 +192,7 @@ class Replica:
         self.recent.is_on = True
         self._kernel.recheck_voter_lists()
         self._expiry.loaded()
-        self._removal.tick(self._kernel.wall_ms)
+        self._expire(self._kernel.wall_ms)
 
     def persisted(self, seq: int, *, now_ns: int) -> bool:
         """Records that the disk writes (`Persist`) up to `seq` are done. Returns True if there is output to take."""
@@ -293,6 +293,9 @@ class Replica:
         Raises:
             UnknownType, InvalidOperation, ReplicationError: nothing was changed.
         """
+        if self._expiry.is_behind:
+            for key, _ in update.parts:
+                self._expiry.catch_up(key)
         try:
             return self._updates.apply(update, ticket=ticket, wall_ms=wall_ms)
         except InsufficientRights:
@@ -334,6 +337,8 @@ class Replica:
         Raises:
             UnknownType, LimitExceeded, SnapshotInUse: nothing was changed.
         """
+        if self._expiry.is_behind:
+            self._expiry.catch_up(key)
         return self._updates.snapshot(key, is_linearizable=is_linearizable)
 
     def is_large(self, view: EntryView) -> bool:
@@ -626,6 +631,8 @@ class Replica:
 
     def read(self, key: EntryKey) -> EntryView | None:
         """Returns the entry, or None if it has no state or has expired."""
+        if self._expiry.is_behind:
+            self._expiry.catch_up(key)
         systems = self._systems
         # Only `take_outgoing` makes room for decoded entries, and any number of reads may come before it.
         return systems.read(key) if systems.decoded.room >= 0 else systems.peek(key)
@@ -636,6 +643,8 @@ class Replica:
 
     def peek(self, key: EntryKey) -> EntryView | None:
         """Like `read`, but does not cache the decoded entry, so that scanning all entries does not grow memory."""
+        if self._expiry.is_behind:
+            self._expiry.catch_up(key)
         return self._systems.peek(key)
 
     def written(self, key: EntryKey) -> EntryView | None:
@@ -643,6 +652,8 @@ class Replica:
 
         A write under a ballot needs the expired value, because the new value must record which writes it follows.
         """
+        if self._expiry.is_behind:
+            self._expiry.catch_up(key)
         entry = self._systems.entry(key)
         return None if entry is None or entry.is_bottom else entry
 
@@ -691,7 +702,9 @@ class Replica:
         Skips empty and expired entries, and hidden entries such as expiry times. The listing starts after the key and
         type given in `after`.
         """
-        return self._systems.entries(system, prefix, after)
+        for entry in self._systems.entries(system, prefix, after):
+            if not (self._expiry.is_behind and self._expiry.catch_up(entry.key)):
+                yield entry
 
     def keys(self, system: str, prefix: str = "", type_name: str = "") -> Iterator[EntryKey]:
         """Yields the keys that start with `prefix`. Decodes no entries.
@@ -728,6 +741,14 @@ class Replica:
         for shard in list(self._systems):  # the caller may pause, and a shard may be added meanwhile
             names = [name for name in shard.entries.keys_of(type_name) if mark.encode() in name]
             yield from (EntryKey(shard.system, name.decode(), type_name) for name in names)
+
+    def marked_rows(self, system: str, type_name: str, mark: str) -> Iterator[tuple[str, bytes | None]]:
+        """Like `marked` for one system, but yields each key with its entry's row. The row is None if it is decoded."""
+        marked = mark.encode()
+        for shard in self._systems.get(system) or ():
+            for name, number in list(shard.entries.keys_of(type_name).items()):
+                if marked in name:
+                    yield name.decode(), shard.entries.packed(number)
 
     def writer_of(self, key: EntryKey, dot: Dot) -> bytes:
         """Returns the replica id of a dot in the entry with this key; empty if the key's shard does not exist."""
@@ -801,7 +822,7 @@ class Replica:
             self._next_clock_reading_ns = now_ns + SECOND_NS
             self.ids_now_ms(wall_ms)  # a jump shows only against an earlier reading, so read even while no id is used
         if wall_ms >= self._expiry.due_ms or wall_ms >= self._polls.due_ms:
-            self._removal.tick(wall_ms)
+            self._expire(wall_ms)
         while now_ns >= kernel.timers.due_ns and (timer := kernel.timers.pop_due(now_ns)) is not None:
             self._on_timer[timer[0][0]](timer[0][1])
         if kernel.read_only_reason is not None:
@@ -810,6 +831,11 @@ class Replica:
             self._repairer.history.look(self._systems, now_ns)
         while now_ns >= kernel.maintenance.due_ns and (task := kernel.maintenance.pop_due(now_ns)) is not None:
             self._on_maintenance[task[0]]()
+
+    def _expire(self, wall_ms: int) -> None:
+        self._expiry.sweep()
+        self._removal.tick(wall_ms)
+        self._expiry.is_behind = self._expiry.due_ms <= wall_ms
 
     def next_deadline_ns(self) -> int | None:
         """Returns when `tick` must be called next, or None if nothing is scheduled."""

@@ -139,7 +139,12 @@ def _is_state(stored: Any) -> bool:
 
 def until_in(store: RegisterStore) -> int | None:
     """Returns when a register's winning value expires, in Unix milliseconds, or None if it has no expiry tag."""
-    match current_state(store):
+    return until_of(current_state(store))
+
+
+def until_of(stored: Any) -> int | None:
+    """Like `until_in`, for a register's decoded value with its internal tags."""
+    match stored:
         case [str(), bytes(), Mapping() as tags] if isinstance(until_ms := tags.get(UNTIL_TAG), int):
             return until_ms
     return None

@@ -21,6 +21,8 @@ event was lost with a disk, the entry stays hidden and is not removed until it i
 The entry that holds a key's operation ids (`operation_ids`) is removed after OPERATION_ID_MS without a new id, and the
 voters are not asked. That time is measured on the monotonic clock, from when this node saw the last id, so that a wrong
 wall clock cannot make a retry unsafe.
+
+Only the times of the next minutes are queued. The others wait in `distant_times`, and their entries stay packed.
 """
 
 from collections.abc import Callable
@@ -31,13 +33,16 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import WHOLE
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.removals import removal_of
-from crdtmesh.replication.agreement.registers import GONE_MS, REGISTER_TYPE, until_in
+from crdtmesh.replication.agreement.registers import GONE_MS, REGISTER_TYPE, until_in, until_of
 from crdtmesh.replication.errors import LimitExceeded, TtlInvalid
 from crdtmesh.replication.options import TTL_MS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey
+from crdtmesh.replication.state.distant_times import HORIZON_MS, DistantTimes, Slot
 from crdtmesh.replication.state.entry import Entry, EntryView
+from crdtmesh.replication.state.entry_table import EntryTable
 from crdtmesh.replication.state.key_rules import KeyRules
 from crdtmesh.replication.state.operation_ids import EXPIRY_MARK, IDS_MARK, IDS_TYPE, OPERATION_ID_MS, SEPARATOR
+from crdtmesh.replication.state.rows import single_value_in, single_write_in
 from crdtmesh.replication.state.systems import Systems
 
 EXPIRY_TYPE: Final = "MVRegister"
@@ -109,7 +114,9 @@ class Expiry:
 
     Attributes:
         wall_ms, now_ns: wall clock and monotonic time, as of the last tick. `Replica.at` also sets `now_ns`.
-        due_ms: nothing in the queue is due before this wall-clock time, which may be NEVER_DUE_MS.
+        due_ms: neither a queued entry nor a sweep is due before this wall-clock time, which may be NEVER_DUE_MS.
+        is_behind: the last tick left work that is due, as after a long stop or a jump of the clock. An entry may then
+            have expired without being hidden, so call `catch_up` before using it.
     """
 
     def __init__(
@@ -124,8 +131,9 @@ class Expiry:
         self._rules = KeyRules(options.ttl_rules)
         self._systems = systems
         self._changed = changed
-        # `_due` has each entry's expiry time. `_queue` has the time at which to check it next.
+        # An entry's expiry time is in either `_due` or `_distant`. `_queue` has the time at which to check it next.
         self._due: dict[EntryKey, int] = {}
+        self._distant = DistantTimes()
         self._queue: KeyedHeap[EntryKey] = KeyedHeap()
         # For each hidden entry that holds operation ids, the monotonic time of its last change.
         self._ids: dict[EntryKey, int] = {}
@@ -135,10 +143,11 @@ class Expiry:
         self._deferred: dict[EntryKey, int | None] = {}
         self.wall_ms, self.now_ns = wall_ms, now_ns
         self.due_ms = NEVER_DUE_MS
+        self.is_behind = False
 
     def __len__(self) -> int:
         """Returns the number of entries that have an expiry time."""
-        return len(self._due)
+        return len(self._due) + self._distant.count
 
     def rule_ms(self, key: EntryKey) -> int | None:
         """Returns the ttl that the `ttl_rules` option sets on each update of a key, or None.
@@ -153,23 +162,42 @@ class Expiry:
     def of(self, key: EntryKey) -> int | None:
         """Returns when an entry expires, in milliseconds since 1970, or None if it does not expire."""
         self.refresh(key)
-        return self._due.get(key)
+        expires_ms = self._due.get(key)
+        if expires_ms is None and self._distant.count and (slot := self._slot_of(key)) is not None:
+            return self._distant.get(slot)
+        return expires_ms
+
+    def _slot_of(self, key: EntryKey) -> Slot | None:
+        """Returns the slot for an entry's distant time, or None if no companion entry stores a time for it."""
+        shard = self._systems.find_for(key)
+        if shard is None:
+            return None
+        number = shard.entries.keys_of(EXPIRY_TYPE).get(expiry_key(key).key.encode())
+        return None if number is None else Slot(key.system, shard.number, number)
 
     # --- tracking changes
 
     def loaded(self) -> None:
         """Rebuilds the expiry times and the queue after the entries were loaded from disk."""
+        mark = EXPIRY_MARK.encode()
         for shard in self._systems:
-            expiry_numbers = [
-                number for key, number in shard.entries.keys_of(EXPIRY_TYPE).items() if EXPIRY_MARK.encode() in key
-            ]
+            for name, number in shard.entries.keys_of(EXPIRY_TYPE).items():
+                if mark in name:
+                    self._load_time(shard.entries, name, Slot(shard.system, shard.number, number))
             ids = [number for key, number in shard.entries.keys_of(IDS_TYPE).items() if key.endswith(IDS_MARK.encode())]
-            for number in expiry_numbers + ids:
+            for number in ids:
                 companion = shard.entries.numbered(number)
                 if companion is not None:
                     self.on_changed(companion)
                 if self._systems.decoded.room < 0:
                     self._systems.decoded.pack_cold()
+
+    def _load_time(self, entries: EntryTable, name: bytes, slot: Slot) -> None:
+        separate_ms = _time_in(entries, slot.number)
+        if separate_ms is not None and self._is_distant(separate_ms) and not name.endswith(REGISTER_TYPE.encode()):
+            self._put_distant(slot, separate_ms)  # what `schedule` would do, in a third of the time
+        elif (key := expiring_key(EntryKey(slot.system, name.decode(), EXPIRY_TYPE))) is not None:
+            self.schedule(key, separate_ms)
 
     def on_changed(self, companion: Entry) -> None:
         """Updates the expiry schedule after an entry has changed.
@@ -194,20 +222,44 @@ class Expiry:
         changed.
         """
         self._deferred.pop(key, None)
-        before_ms, embedded_ms = self._due.pop(key, None), self._embedded_ms(key)
+        before_ms, embedded_ms = self.of(key), self._embedded_ms(key)
         expires_ms = separate_ms if embedded_ms is None else embedded_ms
         is_gone = expires_ms == GONE_MS
         if is_gone:
             expires_ms = self.wall_ms  # the value was deleted, so treat it as expiring now, which starts its removal
         if expires_ms is not None:
-            self._due[key] = expires_ms
-            self.enqueue(key, expires_ms)
+            self._set_time(key, expires_ms)
         elif before_ms is not None:
+            self._drop_time(key)
             self._queue.remove(key)
         if is_gone:
             self.hide(key, is_expired=False)
         elif expires_ms != before_ms:
             self._show(key)
+
+    def _is_distant(self, expires_ms: int) -> bool:
+        return expires_ms > self.wall_ms + HORIZON_MS
+
+    def _set_time(self, key: EntryKey, expires_ms: int) -> None:
+        slot = self._slot_of(key) if self._is_distant(expires_ms) else None
+        # An empty companion may be dropped at any time, and its slot with it. Only a register has a time without one.
+        if slot is None or (key.type_name == REGISTER_TYPE and self._systems.peek(expiry_key(key)) is None):
+            self._drop_time(key)
+            self._due[key] = expires_ms
+            self.enqueue(key, expires_ms)
+            return
+        self._due.pop(key, None)
+        self._queue.remove(key)
+        self._put_distant(slot, expires_ms)
+
+    def _put_distant(self, slot: Slot, expires_ms: int) -> None:
+        self._distant.put(slot, expires_ms)
+        self.due_ms = min(self.due_ms, expires_ms - HORIZON_MS // 2)
+
+    def _drop_time(self, key: EntryKey) -> None:
+        self._due.pop(key, None)
+        if self._distant.count and (slot := self._slot_of(key)) is not None:
+            self._distant.remove(slot)
 
     def defer(self, times: dict[EntryKey, int | None], versions: dict[EntryKey, int]) -> None:
         """Takes a shard transfer's times, to schedule them later. Hidden entries that got more time show at once.
@@ -245,7 +297,14 @@ class Expiry:
         return expires_ms(self._systems.entry(expiry_key(key))) if embedded_ms is None else embedded_ms
 
     def _embedded_ms(self, key: EntryKey) -> int | None:
-        entry = self._systems.entry(key) if key.type_name == REGISTER_TYPE else None
+        shard = self._systems.find_for(key) if key.type_name == REGISTER_TYPE else None
+        number = None if shard is None else shard.entries.keys_of(REGISTER_TYPE).get(key.key.encode())
+        if shard is None or number is None:
+            return None
+        row = shard.entries.packed(number)
+        if row is not None and (written := single_write_in(row)) is not None:
+            return until_of(values.plain(written[0]))
+        entry = shard.entries.peek(number)
         return None if entry is None else until_in(entry.store)
 
     def _track_ids(self, entry: Entry) -> None:
@@ -291,11 +350,38 @@ class Expiry:
             self._queue.put(key, due_ms)
             self.due_ms = min(self.due_ms, due_ms)
 
+    def sweep(self) -> None:
+        """Queues some of the distant times that have come near. If more remain, `due_ms` stays in the past."""
+        for slot in self._distant.sweep(self.wall_ms):
+            shard = self._systems.find(slot.system, slot.shard)
+            if shard is not None and shard.entries.is_taken(slot.number):
+                key = expiring_key(EntryKey(slot.system, *shard.entries.name_of(slot.number)))
+                if key is not None:
+                    self.schedule(key, _time_in(shard.entries, slot.number))
+                    continue
+            # A shard transfer has emptied the companion, and it was dropped while its time was still deferred.
+            self._distant.remove(slot)
+
+    def catch_up(self, key: EntryKey) -> bool:
+        """Hides an expired entry that the ticks have not reached yet. Returns True if it was such an entry."""
+        expires_ms = self.of(key)
+        if expires_ms is None or expires_ms > self.wall_ms:
+            return False
+        queued_ms = self._queue.rank_of(key)
+        if key in self._due and (queued_ms is None or queued_ms > self.wall_ms):
+            return False  # a tick has handled it, and it may be visible because only this node's clock is ahead
+        if self.expiring_ms(key) is None:
+            return False
+        self.hide(key)
+        return True
+
     def pop_due(self, wall_ms: int) -> EntryKey | None:
         """Removes and returns the next queued key that is due, or None."""
         keys = self._queue.pop_due(wall_ms, 1)
-        next_ms = self._queue.next_due()
+        next_ms, sweep_ms = self._queue.next_due(), self._distant.next_sweep_ms()
         self.due_ms = NEVER_DUE_MS if next_ms is None else next_ms
+        if sweep_ms is not None:
+            self.due_ms = min(self.due_ms, sweep_ms)
         return keys[0] if keys else None
 
     def expiring_ms(self, key: EntryKey) -> int | None:
@@ -305,7 +391,7 @@ class Expiry:
         """
         expires_ms = self.of(key)
         if expires_ms is not None and key.type_name == REGISTER_TYPE and self._stated_ms(key) is None:
-            del self._due[key]  # the register now has a value that does not expire
+            self._drop_time(key)  # the register now has a value that does not expire
             return None
         return expires_ms
 
@@ -355,6 +441,15 @@ class Expiry:
             entry.is_hidden = False
             entry.version += 1
             self._changed(Changed(key, WHOLE, False, entry.version))
+
+
+def _time_in(entries: EntryTable, number: int) -> int | None:
+    """Like `expires_ms`, for the companion entry with this number. It stays packed."""
+    row = entries.packed(number)
+    time = None if row is None else single_value_in(row)
+    if type(time) is int:
+        return None if time == INSIDE_MS else time
+    return expires_ms(entries.peek(number))
 
 
 def expires_ms(companion: EntryView | None) -> int | None:

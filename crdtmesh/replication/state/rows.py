@@ -157,6 +157,16 @@ def single_write_in(data: bytes) -> list[Any] | None:
     return items[_WRITE_ITEMS - 1 :] if len(items) == _WRITE_ITEMS and items[4] == ONE_DOT else None
 
 
+def single_value_in(data: bytes) -> Any:
+    """Returns the undecoded value in the row of an `MVRegister`; None unless the row has exactly one value.
+
+    Raises:
+        CodecError: the row is malformed.
+    """
+    items = unpack_message(data)
+    return items[-1] if items[4] == ONE_DOT else None
+
+
 def _begin(data: bytes) -> tuple[str, str, int]:
     """Returns the key and type name of a row, and the offset of its context."""
     try:

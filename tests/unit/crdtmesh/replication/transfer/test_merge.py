@@ -167,7 +167,7 @@ def test_commit_leaves_the_schedule_to_later_steps(first_ttl_s, monkeypatch):
     mesh, scheduled = merging_expiry_times(first_ttl_s), []
     monkeypatch.setattr(event_writer, "ANNOUNCED_PER_STEP", 4)
     monkeypatch.setattr(expiry.Expiry, "on_changed", pytest.fail)
-    monkeypatch.setattr(expiry.Expiry, "enqueue", lambda self, key, due_ms: scheduled.append(key))
+    monkeypatch.setattr(expiry.Expiry, "_set_time", lambda self, key, expires_ms: scheduled.append(key))
     mesh["b"].sync()
     assert 4 == len(scheduled)
     for _ in KEYS:
