@@ -654,7 +654,9 @@ type HostBatch struct {
 	BusyUs uint64 `protobuf:"varint,32,opt,name=busy_us,json=busyUs,proto3" json:"busy_us,omitempty"`
 	// With `register`: the host applies `StateUpdate.parts` to maps and documents, and `StateUpdate.set` to every type of
 	// set. Other hosts get changes only for an ORSet, and otherwise the full state.
-	AppliesParts  bool `protobuf:"varint,50,opt,name=applies_parts,json=appliesParts,proto3" json:"applies_parts,omitempty"`
+	AppliesParts bool `protobuf:"varint,50,opt,name=applies_parts,json=appliesParts,proto3" json:"applies_parts,omitempty"`
+	// With `register`: the host obeys `TurnExtra.after_turn`. A projection then gets many events of one source at once.
+	ChainsTurns   bool `protobuf:"varint,70,opt,name=chains_turns,json=chainsTurns,proto3" json:"chains_turns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -818,6 +820,13 @@ func (x *HostBatch) GetBusyUs() uint64 {
 func (x *HostBatch) GetAppliesParts() bool {
 	if x != nil {
 		return x.AppliesParts
+	}
+	return false
+}
+
+func (x *HostBatch) GetChainsTurns() bool {
+	if x != nil {
+		return x.ChainsTurns
 	}
 	return false
 }
@@ -1142,7 +1151,7 @@ type TurnFailure struct {
 	Traceback string `protobuf:"bytes,5,opt,name=traceback,proto3" json:"traceback,omitempty"`
 	// Set when the action's retry policy excludes this error, so that its task becomes a dead letter at once.
 	IsFinal bool `protobuf:"varint,6,opt,name=is_final,json=isFinal,proto3" json:"is_final,omitempty"`
-	// The turn was recalled, and its handler has not started. This does not count as an attempt.
+	// The turn was recalled or its `after_turn` failed, and its handler has not started. This does not count as an attempt.
 	IsReturned bool `protobuf:"varint,12,opt,name=is_returned,json=isReturned,proto3" json:"is_returned,omitempty"`
 	// Set if the host cannot read the actor's state or the turn's argument, which another release may have written.
 	// Queued work then waits for a host that can, and uses up no attempt. A direct call fails as with any other error.
@@ -1487,7 +1496,10 @@ type TurnExtra struct {
 	IsQueued bool `protobuf:"varint,4,opt,name=is_queued,json=isQueued,proto3" json:"is_queued,omitempty"`
 	// With `is_queued`: the fields of the argument that other releases of the action have declared, and this host's
 	// schema lacks. Absent if the node cannot tell, as while a member runs a version before 0.4.0.
-	OtherFields   *FieldPaths `protobuf:"bytes,5,opt,name=other_fields,json=otherFields,proto3" json:"other_fields,omitempty"`
+	OtherFields *FieldPaths `protobuf:"bytes,5,opt,name=other_fields,json=otherFields,proto3" json:"other_fields,omitempty"`
+	// If not 0, the turn may start only if the actor's last successful turn has this number. Otherwise fail it with
+	// `is_returned`. This keeps a projection from applying an event after a failed one.
+	AfterTurn     uint64 `protobuf:"varint,10,opt,name=after_turn,json=afterTurn,proto3" json:"after_turn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1555,6 +1567,13 @@ func (x *TurnExtra) GetOtherFields() *FieldPaths {
 		return x.OtherFields
 	}
 	return nil
+}
+
+func (x *TurnExtra) GetAfterTurn() uint64 {
+	if x != nil {
+		return x.AfterTurn
+	}
+	return 0
 }
 
 type FieldPaths struct {
@@ -4424,7 +4443,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
 	"\arefusal\x18\x05 \x01(\tR\arefusal\x12.\n" +
-	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\"\xae\x06\n" +
+	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\"\xd1\x06\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -4445,7 +4464,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x0ereports_starts\x18\x1e \x01(\bR\rreportsStarts\x12\x18\n" +
 	"\astarted\x18\x1f \x01(\rR\astarted\x12\x17\n" +
 	"\abusy_us\x18  \x01(\x04R\x06busyUs\x12#\n" +
-	"\rapplies_parts\x182 \x01(\bR\fappliesParts\x1a?\n" +
+	"\rapplies_parts\x182 \x01(\bR\fappliesParts\x12!\n" +
+	"\fchains_turns\x18F \x01(\bR\vchainsTurns\x1a?\n" +
 	"\x11StateFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x01\n" +
@@ -4513,13 +4533,16 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x10knows_concurrent\x18< \x01(\bR\x0fknowsConcurrent\x1a:\n" +
 	"\fAliasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x02\n" +
 	"\tTurnExtra\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12@\n" +
 	"\bmetadata\x18\x02 \x03(\v2$.crdtmesh.v1.TurnExtra.MetadataEntryR\bmetadata\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.spawn.actors.ActorIdR\x06caller\x12\x1b\n" +
 	"\tis_queued\x18\x04 \x01(\bR\bisQueued\x12:\n" +
-	"\fother_fields\x18\x05 \x01(\v2\x17.crdtmesh.v1.FieldPathsR\votherFields\x1a;\n" +
+	"\fother_fields\x18\x05 \x01(\v2\x17.crdtmesh.v1.FieldPathsR\votherFields\x12\x1d\n" +
+	"\n" +
+	"after_turn\x18\n" +
+	" \x01(\x04R\tafterTurn\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\"\n" +

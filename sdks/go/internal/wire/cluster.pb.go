@@ -2501,7 +2501,9 @@ type SourceLag struct {
 	// The age of the oldest of them in seconds; 0 if it is unknown.
 	OldestS float64 `protobuf:"fixed64,5,opt,name=oldest_s,json=oldestS,proto3" json:"oldest_s,omitempty"`
 	// Why it makes no progress; empty if no problem is known.
-	Problem       string `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`
+	// `pending` is a lower bound, because the node has not counted the events of all sources yet.
+	IsLowerBound  bool `protobuf:"varint,7,opt,name=is_lower_bound,json=isLowerBound,proto3" json:"is_lower_bound,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2576,6 +2578,13 @@ func (x *SourceLag) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *SourceLag) GetIsLowerBound() bool {
+	if x != nil {
+		return x.IsLowerBound
+	}
+	return false
 }
 
 var File_crdtmesh_v1_cluster_proto protoreflect.FileDescriptor
@@ -2784,14 +2793,15 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\adelayed\x18\x06 \x01(\x04R\adelayed\x12\x18\n" +
 	"\arunning\x18\a \x01(\x04R\arunning\x12\x12\n" +
 	"\x04dead\x18\b \x01(\x04R\x04dead\x12\x19\n" +
-	"\boldest_s\x18\t \x01(\x01R\aoldestS\"\xa0\x01\n" +
+	"\boldest_s\x18\t \x01(\x01R\aoldestS\"\xc6\x01\n" +
 	"\tSourceLag\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05actor\x18\x02 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06source\x18\x03 \x01(\tR\x06source\x12\x18\n" +
 	"\apending\x18\x04 \x01(\x04R\apending\x12\x19\n" +
 	"\boldest_s\x18\x05 \x01(\x01R\aoldestS\x12\x18\n" +
-	"\aproblem\x18\x06 \x01(\tR\aproblem2\xbc\x04\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem\x12$\n" +
+	"\x0eis_lower_bound\x18\a \x01(\bR\fisLowerBound2\xbc\x04\n" +
 	"\aCluster\x12D\n" +
 	"\aMembers\x12\x1b.crdtmesh.v1.MembersRequest\x1a\x1c.crdtmesh.v1.MembersResponse\x12A\n" +
 	"\x06Status\x12\x1a.crdtmesh.v1.StatusRequest\x1a\x1b.crdtmesh.v1.StatusResponse\x12S\n" +
