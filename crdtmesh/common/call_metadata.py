@@ -132,6 +132,9 @@ STORE_METADATA: Final = "crdtmesh.store"
 EXISTING_METADATA: Final = "crdtmesh.existing"
 """If its value is "true", a call of an instance that does not exist is refused with `UNKNOWN_INSTANCE`."""
 
+QUERY_METADATA: Final = "crdtmesh.query"
+"""Marks a contract's `GET`. If its turn changes nothing, it creates no instance and records no operation id."""
+
 UNKNOWN_INSTANCE: Final = "unknown_instance"
 """The reason with which a node refuses a call that has `EXISTING_METADATA`."""
 
@@ -233,6 +236,7 @@ HEIRS: Final[Mapping[str, Heirs]] = {
     MESSAGE_METADATA: Heirs.ROUTES,
     NO_ARGUMENT_METADATA: Heirs.ROUTES,
     OMITTED_METADATA: Heirs.ROUTES,
+    QUERY_METADATA: Heirs.ROUTES,
     ROUTED_METADATA: Heirs.ROUTES,
     SKIP_METADATA: Heirs.ROUTES,
     STREAM_METADATA: Heirs.ROUTES,

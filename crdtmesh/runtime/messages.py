@@ -161,6 +161,7 @@ class TurnEffects(NamedTuple):
         events: the events that the turn emitted, for the history of its actor.
         beginning: the actor's state after an earlier event of its history. It replaces the events up to that event.
         is_rewrite: `state` is the unchanged state in the host's format, so it creates no event and no row.
+        is_rolled_back: the handler raised a contract's error status, which arrives as the turn's result.
     """
 
     operations: Sequence[Operation] | InvalidOperation = ()
@@ -170,6 +171,7 @@ class TurnEffects(NamedTuple):
     events: Sequence[Emitted] = ()
     beginning: BaseSnapshot | None = None
     is_rewrite: bool = False
+    is_rolled_back: bool = False
 
 
 Operations: TypeAlias = Sequence[Operation] | InvalidOperation | TurnEffects

@@ -17,6 +17,7 @@ from crdtmesh.common.state_formats import parse_format
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
 from crdtmesh.edge.adapters.registration import DefinitionReader, accepted, definitions_from, refused
+from crdtmesh.edge.adapters.rollbacks import STREAM_ITEM, HostResult, with_rollback
 from crdtmesh.edge.adapters.turn_messages import BadAnswer, workflow_from
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.context import Context
@@ -238,13 +239,16 @@ class HostStream:
         if self._spans is not None:
             self._spans.end(turns)
             self._spans.fail((failed.turn, "handler_error") for failed in batch.failures)
-        answers = zip(
+        type_urls = bound(self._names.type_urls, batch.type_url, "type_url")
+        answers: Iterable[HostResult] = zip(
             turns,
-            column(bound(self._names.type_urls, batch.type_url, "type_url"), count, "", "type_url"),
+            column(type_urls, count, "", "type_url"),
             column(batch.payload, count, b"", "payload"),
             _done(batch, column(batch.mutations, count, b"", "mutations"), self._engine.agreed_ms),
             strict=False,
         )
+        if STREAM_ITEM in type_urls:
+            answers = map(with_rollback, answers)
         failures = list(map(_failure, batch.failures))
         if batch.mutations:
             is_much = max(map(len, batch.mutations)) > OFFLOAD_BYTES_MIN

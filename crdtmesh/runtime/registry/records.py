@@ -11,7 +11,7 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from crdtmesh.common.call_metadata import STORE_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import QUERY_METADATA, STORE_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA, level_in
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.crdts.core.base import WHOLE, Touched
@@ -90,6 +90,7 @@ class Turn:
         is_existing_only: it is refused if its instance does not exist.
         is_void: the host's result will be discarded, because the turn saw the changes of an earlier turn that the node
             rejected.
+        is_rolled_back: its result is an error status that the handler raised.
         is_recalled: its host or peer was asked to give it back (`durable.recalls`).
         is_counted: its outcome is in the metrics of its action.
         has_written: it changed the state. The change is not necessarily committed yet.
@@ -127,6 +128,7 @@ class Turn:
     is_one_way = False
     is_existing_only = False
     is_void = False
+    is_rolled_back = False
     is_recalled = False
     is_counted = False
     has_written = False
@@ -186,6 +188,11 @@ class Turn:
         A call with an operation id never counts as read-only.
         """
         return self.read_check_ns > 0 and not self.has_written and not self.operation_id
+
+    @property
+    def is_query(self) -> bool:
+        """Whether the call stores neither its instance nor its operation id, unless it changes something."""
+        return self.is_rolled_back or QUERY_METADATA in self.metadata
 
     @property
     def is_clients_own(self) -> bool:

@@ -3,6 +3,8 @@
 The init action runs before that call and may change the state. Its changes are *deferred*: they are in the host's copy
 of the state, and the node writes them just before the first successful result. If they cannot be used any more, they
 are discarded and the init action runs again.
+
+A query (`Turn.is_query`) that changes nothing creates no instance either.
 """
 
 from crdtmesh.runtime.definition import StateKind
@@ -11,6 +13,7 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind
 from crdtmesh.runtime.registry.records import STALE, Activation, Turn
+from crdtmesh.runtime.turns.host_copies import state_in_copy
 from crdtmesh.runtime.turns.results import Results
 
 
@@ -64,6 +67,8 @@ class FirstCalls:
         Returns True in that case.
         """
         is_success = turn.kind is TurnKind.HANDLER and turn.failure is None
+        if turn.is_query and not turn.has_written and turn.workflow is None:
+            return False
         if not (is_success or (turn.has_written and is_init(activation, turn))):
             return False
         self._kernel.delegate(Need.CREATE, activation, now_ns)
@@ -73,6 +78,23 @@ class FirstCalls:
         """Lets a provisional instance receive the messages that this node publishes until the turn has ended."""
         if activation.definition.channels:
             self._instances.subscribing[activation] = turn
+
+
+def only_read_init(activation: Activation, turn: Turn, changes: Operations) -> bool:
+    """Whether a query added nothing to the deferred changes. Spawn's SDKs return a state even if it is unchanged."""
+    if not turn.is_query:
+        return False
+    if not isinstance(changes, TurnEffects):
+        return not changes
+    if changes.operations or changes.events or changes.workflow is not None:
+        return False
+    if changes.state is None:
+        return True
+    view = activation.view
+    if view is None or activation.state is not StateKind.OPAQUE:
+        return False
+    seen = state_in_copy(activation, view)
+    return seen.followed_by(changes.state) == seen
 
 
 def is_init(activation: Activation, turn: Turn) -> bool:

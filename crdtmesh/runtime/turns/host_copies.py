@@ -48,10 +48,15 @@ def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -
 
 def _opaque(activation: Activation, view: Snapshot) -> StateUpdate:
     activation.record_copy(view.version)
+    return StateUpdate(activation.definition.address, "", True, None, opaque=state_in_copy(activation, view))
+
+
+def state_in_copy(activation: Activation, view: Snapshot) -> OpaqueState:
+    """Returns the opaque state that a host's copy starts from. It includes the deferred changes of the init action."""
     state, init = opaque_state(activation.definition, view), activation.deferred_init
     if isinstance(init, TurnEffects) and init.state is not None:
-        state = state.followed_by(init.state)
-    return StateUpdate(activation.definition.address, "", True, None, opaque=state)
+        return state.followed_by(init.state)
+    return state
 
 
 def opaque_state(definition: ActorDefinition, entry: EntryView) -> OpaqueState:

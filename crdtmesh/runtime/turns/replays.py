@@ -30,7 +30,8 @@ def must_record(turn: Turn) -> bool:
     if not turn.operation_id:
         return False
     nested = turn.nested
-    return nested is None or nested.is_command or turn.workflow is not None or bool(turn.outbox_calls)
+    is_command = not turn.is_query if nested is None else nested.is_command
+    return is_command or turn.workflow is not None or bool(turn.outbox_calls)
 
 
 def may_store(replica: Replica, turn: Turn, type_url: str, payload: bytes) -> bool:

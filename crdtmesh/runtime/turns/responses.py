@@ -25,7 +25,7 @@ from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.turns import replays
 from crdtmesh.runtime.turns.built_in_turns import is_outdated
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
-from crdtmesh.runtime.turns.first_calls import is_init
+from crdtmesh.runtime.turns.first_calls import is_init, only_read_init
 from crdtmesh.runtime.turns.replies import Replies
 
 # Hosts get timeouts in whole milliseconds, so a host's deadline may be this much earlier than the node's.
@@ -61,12 +61,13 @@ class Responses:
         """Handles the results of turns, in the order in which the host sent them."""
         live = self._live
         for number, type_url, payload, changes in answers:
-            turn, operations = live.get(number), changes
+            turn = live.get(number)
             activation = turn.activation if turn is not None and turn.phase is TurnPhase.DISPATCHED else None
             if turn is None or activation is None or activation.host is not host:
                 continue
+            operations = _without_rollback(turn, changes) if isinstance(changes, TurnEffects) else changes
             if activation.deferred_init is not None:
-                self._write_init_before(activation, turn, changes, now_ns)
+                operations = self._write_init_before(activation, turn, operations, now_ns)
             is_counter = activation.key is not None and activation.key.type_name == COUNTER_TYPE
             if is_counter and self._rights.holds_result(activation, turn, (number, type_url, payload, changes)):
                 continue
@@ -121,9 +122,13 @@ class Responses:
             self._kernel.diverged.add(turn, now_ns)
         return mark
 
-    def _write_init_before(self, activation: Activation, turn: Turn, changes: Operations, now_ns: int) -> None:
+    def _write_init_before(self, activation: Activation, turn: Turn, changes: Operations, now_ns: int) -> Operations:
+        """Writes the deferred changes of the init action if the turn needs them. Returns the turn's own changes."""
+        if only_read_init(activation, turn, changes):
+            return ()
         if self._first_calls.is_accepted(activation, turn, changes, now_ns):
             self._first_calls.write_init(activation, self._turns.init_turn(activation, now_ns), now_ns)
+        return changes
 
     def _end_stateless(
         self, activation: Activation, turn: Turn, changes: Operations, type_url: str, payload: bytes
@@ -283,3 +288,11 @@ class Responses:
             activation.mailbox.appendleft(turn)
         else:
             self._state_access.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
+
+
+def _without_rollback(turn: Turn, effects: TurnEffects) -> Operations:
+    """Returns a turn's changes. If its host has rolled it back, records that in the turn and returns no changes."""
+    if not effects.is_rolled_back:
+        return effects
+    turn.is_rolled_back = True
+    return ()

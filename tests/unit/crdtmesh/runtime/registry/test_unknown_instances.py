@@ -2,7 +2,8 @@
 
 import pytest
 
-from crdtmesh.common.call_metadata import EXISTING_METADATA, UNKNOWN_INSTANCE
+from crdtmesh.common.call_metadata import EXISTING_METADATA, QUERY_METADATA, UNKNOWN_INSTANCE
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
@@ -17,6 +18,7 @@ from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node, definition
 TEMPLATE = ActorAddress(SYSTEM, "order")
 ORDER = ActorAddress(SYSTEM, "42", "order")
 EXISTING = CallExtra({EXISTING_METADATA: "true"}, None)
+QUERY = CallExtra({QUERY_METADATA: "true"}, None)
 COUNTER = EntryKey(SYSTEM, state_key(ORDER), "GCounter")
 WITH_INIT = frozenset({"init", "echo"})
 ADD_FIVE = [Operation("increment", (5,))]
@@ -177,3 +179,52 @@ def test_lookup_is_refused_if_its_value_is_invalid_or_a_node_is_older():
     assert "expected true or false" in node.failure(call).message
     node.runtime.gate.older = ["b"]
     assert "needs version 0.3.0" in node.failure(node.call(ORDER, "echo", extra=EXISTING)).message
+
+
+@every_state
+def test_query_that_changes_nothing_stores_no_instance(state):
+    node, host = shop(**state)
+    before = stored(node)
+    call = node.call(ORDER, "echo", extra=QUERY)
+    succeed(host)
+    assert node.reply(call)
+    assert before == stored(node)
+
+
+def test_query_with_an_operation_id_stores_it_only_with_a_change():
+    node, host = shop(type_name="GCounter")
+    before, extra = stored(node), CallExtra({**QUERY.metadata, OPERATION_METADATA: "visit-1"}, None)
+    node.call(ORDER, "echo", extra=extra)
+    succeed(host)
+    assert before == stored(node)
+    for expected in (["echo"], []):
+        node.call(ORDER, "echo", extra=extra)
+        assert expected == succeed(host, ADD_FIVE)
+    assert node.runtime.instances.is_recorded(ORDER)
+
+
+@pytest.mark.parametrize("returned", [(), TurnEffects(state=OpaqueState("t", b"opened"))], ids=["nothing", "the state"])
+def test_query_leaves_the_changes_of_init_to_the_next_call(returned):
+    node, host = shop(is_stateful=True, actions=WITH_INIT)
+    before, opened = stored(node), OpaqueState("t", b"opened")
+    query = node.call(ORDER, "echo", extra=QUERY)
+    init, *others = host.take()
+    host.answer([(init.number, "", b"", TurnEffects(state=opened))], [])
+    host.answer([(turn.number, "", b"", returned) for turn in others + host.take()], [])
+    assert node.reply(query)
+    assert before == stored(node)
+    node.call(ORDER, "echo")
+    assert ["echo"] == succeed(host)
+    assert opened == from_plain(node.value(COUNTER._replace(type_name=OPAQUE_TYPE)))
+
+
+@pytest.mark.parametrize("state", [{"is_stateful": True}, {"type_name": "GCounter"}], ids=str)
+def test_raised_status_stores_neither_the_instance_nor_the_operation_id(state):
+    node, host = shop(**state)
+    before, extra = stored(node), CallExtra({OPERATION_METADATA: "pay-1"}, None)
+    call = node.call(ORDER, "echo", extra=extra)
+    succeed(host, TurnEffects(is_rolled_back=True))
+    assert node.reply(call)
+    assert before == stored(node)
+    node.call(ORDER, "echo", extra=extra)
+    assert ["echo"] == succeed(host)
