@@ -83,6 +83,11 @@ _TYPE: Final = "LWWMap"
 _HEAD_TYPES: Final = [str, str, str, str, int, str, bool, int, float, str]
 _MORE_TYPES: Final = [int, int, int, int, int, int, int, str, str]
 
+# Positions in that list, for `finished_rows`.
+IS_RUNNING_INDEX: Final = 6
+GENERATION_INDEX: Final = len(_HEAD_TYPES)
+ENDING_INDEX: Final = len(_HEAD_TYPES) + len(_MORE_TYPES)
+
 
 class JobPhase(enum.StrEnum):
     """The status of a job that clients see."""
@@ -216,16 +221,28 @@ def call_key_of(job: str, at_ms: int) -> EntryKey:
     return EntryKey(MESH_SYSTEM, f"{JOB_PREFIX}{job}{_MARK}{CALLS_MARK}{at_ms:016x}\x1f{job}", CALL_TYPE)
 
 
-def known(replica: Replica) -> Iterator[str]:
-    """Yields the ids of all jobs in the replica. Complexity: O(keys)."""
-    return filter(None, map(job_in, replica.marked(_TYPE, _MARK)))
+def known(replica: Replica) -> Iterator[tuple[str, bytes | None]]:
+    """Yields the id of each job in the replica, with its record's row unless that is decoded. Complexity: O(keys)."""
+    for key, row in replica.marked_rows(MESH_SYSTEM, _TYPE, _MARK):
+        if job := _job_named(key):
+            yield job, row
+
+
+def with_calls(replica: Replica) -> set[str]:
+    """Returns the ids of the jobs whose call is stored. Complexity: O(keys)."""
+    keys = replica.marked(CALL_TYPE, _MARK + CALLS_MARK)
+    return {job_in(key) for key in keys if replica.peek(key) is not None}
 
 
 def job_in(key: EntryKey) -> str:
     """Returns the id of the job whose record, call or dead letter this is; empty for other entries."""
-    if key.system != MESH_SYSTEM or not key.key.startswith(JOB_PREFIX):
+    return _job_named(key.key) if key.system == MESH_SYSTEM else ""
+
+
+def _job_named(key: str) -> str:
+    if not key.startswith(JOB_PREFIX):
         return ""
-    job, mark, _ = key.key.removeprefix(JOB_PREFIX).partition(_MARK)
+    job, mark, _ = key.removeprefix(JOB_PREFIX).partition(_MARK)
     return job if mark else ""
 
 

@@ -10,6 +10,7 @@ from crdtmesh.replication.state.operation_sizes import sized
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.durable.jobs import records, reply_actions
 from crdtmesh.runtime.durable.jobs.cache import CachedRecord, JobCache, Observed, Record
+from crdtmesh.runtime.durable.jobs.finished_rows import result_size_in
 from crdtmesh.runtime.durable.jobs.index import JobIndex
 from crdtmesh.runtime.durable.jobs.records import BALLOT, FAILOVER, FINAL, GENERATION_NOTE, LEGACY, SUBMITTED, Job, Run
 from crdtmesh.runtime.durable.jobs.reply_actions import REPLY_TO, ReplyTo, unanswered
@@ -59,7 +60,13 @@ class JobStore:
     def load(self) -> list[str]:
         """Indexes the jobs on disk. Returns the ids of those that may need work by this node, in order of priority."""
         found: list[tuple[int, int, str]] = []
-        for name in list(records.known(self._replica)):
+        with_calls = records.with_calls(self._replica)
+        for name, row in records.known(self._replica):
+            size_bytes = None if row is None or name in with_calls else result_size_in(row)
+            if size_bytes is not None:
+                self._replica.require_format(records.STORE_FORMAT)
+                self._count_result(name, size_bytes)
+                continue
             record = self.refresh(name)
             if record is not None and self._may_need_work(record):
                 found.append((-record.job.priority, record.job.asked_ms, name))
@@ -188,15 +195,18 @@ class JobStore:
         if record is None or record.job.is_final:
             self.index.remove(job)
             answer = None if record is None else record.job.answer
-            if answer is not None and answer[1]:
-                self._sizes[job] = len(answer[1])
-                self.results_bytes += len(answer[1])
+            self._count_result(job, 0 if answer is None else len(answer[1]))
             return record
         self.index.put(record.job, has_call=record.has_call, now_ms=self._kernel.agreed_ms)
         for each in (record.job, *record.failovers):
             if each.node == self._here and each.run.is_running and record.job.ending is None:
                 self.marked_running[job] = None
         return record
+
+    def _count_result(self, job: str, size_bytes: int) -> None:
+        if size_bytes:
+            self._sizes[job] = size_bytes
+            self.results_bytes += size_bytes
 
     # --- writing; on a read-only node nothing is written
 
