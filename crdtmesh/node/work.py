@@ -43,7 +43,8 @@ def work_of(runtime: Runtime, *, wall_ms: int) -> Work:
     gaps = [Lag(gap.actor, gap.source, gap.missed, problem=gap.latest) for gap in runtime.projections.gaps.totals()]
     work = summarize(counts, runtime.consumer_lags(), runtime.projection_lags(), gaps, wall_ms=wall_ms)
     pauses = sorted(runtime.queues.pauses.since_ms.items())
-    return work._replace(pauses=[PauseRow(*selector, since_ms) for selector, since_ms in pauses])
+    rows = [PauseRow(each.system, each.actor, each.action, since_ms, each.parent) for each, since_ms in pauses]
+    return work._replace(pauses=rows)
 
 
 def summarize(
@@ -109,7 +110,9 @@ def _is_stuck(row: WorkRow) -> bool:
 
 
 def _is_paused(row: WorkRow, work: Work) -> bool:
-    actions = {each.action for each in work.pauses if (each.system, each.actor) == (row.system, row.actor)}
+    actions = {
+        each.action for each in work.pauses if (each.system, each.actor, each.parent) == (row.system, row.actor, "")
+    }
     return "" in actions or row.action in actions
 
 

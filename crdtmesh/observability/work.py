@@ -64,6 +64,7 @@ class PauseRow(NamedTuple):
     actor: str = ""
     action: str = ""
     since_ms: int = 0
+    parent: str = ""
 
     @property
     def since_s(self) -> float:
@@ -105,7 +106,13 @@ _PROJECTIONS: Final = (
     ("pending", "crdtmesh_projection_lag_events", "Events that a projection has not applied."),
     ("oldest_s", "crdtmesh_projection_lag_seconds", "Age of the oldest event that a projection has not applied."),
 )
-_PAUSES: Final = (("since_s", "crdtmesh_work_paused_since_seconds", "Unix time at which an operator paused the work."),)
+_PAUSES: Final = (
+    (
+        "since_s",
+        "crdtmesh_work_paused_since_seconds",
+        "Unix time at which an operator paused the work. A pause with a parent has the actor PARENT/NAME.",
+    ),
+)
 _GAPS: Final = (("pending", "crdtmesh_projection_missed_events", "Events that a projection can no longer apply."),)
 
 
@@ -113,7 +120,9 @@ def work_families(work: Work) -> Iterator[Metric]:
     """Yields the gauges. The series without an actor always exist, so that an idle mesh reports 0."""
     rows = [*map(WorkRow, _KINDS), *work.rows]
     yield from _families(_WORK, ("kind", "system", "actor", "action"), rows)
-    yield from _families(_PAUSES, ("system", "actor", "action"), [PauseRow(), *work.pauses])
+    # An instance's series must differ from those of its namesakes, because alerts match pauses to work by these labels.
+    pauses = [row._replace(actor=f"{row.parent}/{row.actor}") if row.parent else row for row in work.pauses]
+    yield from _families(_PAUSES, ("system", "actor", "action"), [PauseRow(), *pauses])
     yield from _families(_CONSUMERS, ("system", "actor", "topic"), [LagRow(), *work.consumers])
     yield from _families(_PROJECTIONS, ("system", "actor", "source"), [LagRow(), *work.projections])
     yield from _families(_GAPS, ("system", "actor", "source"), [LagRow(), *work.gaps])

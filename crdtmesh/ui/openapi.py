@@ -90,7 +90,7 @@ _RATE: Final = _object(
     failed_per_second=_NUMBER,
     ms={**_NUMBER, "description": "mean duration in milliseconds"},
 )
-_QUEUE: Final = _object(system=_TEXT, actor=_TEXT, action=_TEXT)
+_QUEUE: Final = {**_optional(system=_TEXT, actor=_TEXT, action=_TEXT, parent=_TEXT), "required": ["system", "actor"]}
 _PAUSED: Final = _object(has_changed=_FLAG, unreached=_list(_TEXT), older=_list(_TEXT), warnings=_list(_TEXT))
 _JOB: Final = _object(
     id=_TEXT, phase=_TEXT, node=_TEXT, attempt=_INTEGER, traceback={**_TEXT, "description": "sent to operators only"}
@@ -120,7 +120,7 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "system": _TEXT,
     "phase": {"enum": ["waiting", "running", "given up"], "description": "`given up` selects dead letters"},
     "kind": {**_TEXT, "description": "call, job, message, schedule, timer or event"},
-    "actor": {**_TEXT, "description": "SYSTEM/NAME of an actor or a template"},
+    "actor": {**_TEXT, "description": "SYSTEM/NAME of a declared actor or a template, or else of instances"},
     "action": _TEXT,
     "offset": {**_INTEGER, "minimum": 0, "description": "the number of matching rows to skip"},
     "batch": {**_TEXT, "description": "if present, queued events are sent as one message: [[name, content], ...]"},
@@ -148,7 +148,7 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
         "kept-calls": _get(
             "Jobs, durable calls, schedules and dead letters",
             _object(calls=_list(kept), count=_INTEGER, may_change=_FLAG),
-            *("phase", "kind", "actor", "action", "offset", "limit"),
+            *("phase", "kind", "actor", "parent", "action", "offset", "limit"),
         ),
         "kept-calls/retry": {
             "post": _operation(

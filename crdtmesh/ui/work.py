@@ -7,16 +7,16 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from crdtmesh.edge.http_api.routes import Unusable
-from crdtmesh.sdk.client.kept_calls import PauseResult, read_call
+from crdtmesh.sdk.client.kept_calls import change_pause, list_page, read_call
 from crdtmesh.sdk.entries.json_values import payload_json
-from crdtmesh.sdk.transport.messages import message_of, read
+from crdtmesh.sdk.transport.messages import message_of
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, kept_calls_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
-FILTERS: Final = ("phase", "kind", "actor", "action")
+FILTERS: Final = ("phase", "kind", "actor", "action", "parent")
 
 
 def whole_number(query: Mapping[str, str], name: str) -> int:
@@ -35,7 +35,7 @@ async def calls(unary: Unary, query: Mapping[str, str], limit: int) -> dict[str,
     """Returns the durable calls that match the filters of a query."""
     filters: dict[str, Any] = {name: query.get(name, "") for name in FILTERS}
     request = kept_calls_pb2.ListKeptCallsRequest(limit=limit, offset=whole_number(query, "offset"), **filters)
-    response = await unary("Actors.KeptCalls", request, None)
+    response = await list_page(unary, request, None)
     rows = [dataclasses.asdict(read_call(call)) for call in response.calls]
     return {"calls": rows, "count": response.count, "may_change": response.may_change}
 
@@ -59,11 +59,10 @@ async def set_paused(unary: Unary, method: str, body: Any) -> dict[str, Any]:
     Raises:
         Unusable: the body is not a selector. A misspelled `action` would otherwise select the whole actor.
     """
-    is_selector = isinstance(body, Mapping) and body.keys() <= {"system", "actor", "action"}
+    is_selector = isinstance(body, Mapping) and body.keys() <= {"system", "actor", "action", "parent"}
     if not is_selector or not all(isinstance(each, str) for each in body.values()):
-        raise Unusable(400, '{"system": "NAME", "actor": "NAME"} expected, and optionally "action"')
-    response = await unary(method, message_of(kept_calls_pb2.WorkSelector, **body), None)
-    return dataclasses.asdict(read(PauseResult, response))
+        raise Unusable(400, '{"system": "NAME", "actor": "NAME"} expected, and optionally "action" and "parent"')
+    return dataclasses.asdict(await change_pause(unary, method, message_of(kept_calls_pb2.WorkSelector, **body), None))
 
 
 async def job(unary: Unary, name: str) -> dict[str, Any]:

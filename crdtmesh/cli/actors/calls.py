@@ -6,7 +6,7 @@ import dataclasses
 import datetime as dt
 import itertools
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -26,7 +26,7 @@ IDS_PER_REQUEST: Final = 1_000
 
 _DRY_RUN_ROWS: Final = 20
 
-_HEAD: Final = ("ID", "KIND", "PHASE", "CALL", "AT", "AGAIN", "BY", "REASON")
+_HEAD: Final = ("ID", "KIND", "PHASE", "CALL", "PARENT", "AT", "AGAIN", "BY", "REASON")
 
 
 @click.group(cls=DefaultGroup, default="list", name="calls")
@@ -58,7 +58,7 @@ async def list_calls(client: Client, *, output: str, limit: int, **selected: Any
         more = {"has_more": True} if len(calls) < total else {}
         click.echo(json.dumps({"calls": [dataclasses.asdict(call) for call in calls], **more}))
         return
-    echo_table(_HEAD, [_row(call) for call in calls])
+    _echo_calls(calls)
     if len(calls) < total:
         echo(f"{len(calls)} of {total}; raise --limit to see more", err=True)
 
@@ -71,7 +71,14 @@ async def _selected_calls(client: Client, selection: Selection, limit: int, outp
     return [*reversed(letters), *unfinished][:limit], len(letters) + work.count
 
 
-def _row(call: KeptCall) -> tuple[str, ...]:
+def _echo_calls(calls: Sequence[KeptCall]) -> None:
+    """Prints a table of calls. It has the column PARENT only if one of them is for an instance."""
+    has_parents = any(call.parent for call in calls)
+    head = [name for name in _HEAD if has_parents or name != "PARENT"]
+    echo_table(head, [_row(call, has_parent=has_parents) for call in calls])
+
+
+def _row(call: KeptCall, *, has_parent: bool) -> tuple[str, ...]:
     from crdtmesh.sdk.client.jobs import JobStep
 
     at = dt.datetime.fromtimestamp(call.at_ms // 1000, dt.UTC).astimezone()
@@ -79,6 +86,7 @@ def _row(call: KeptCall) -> tuple[str, ...]:
     phase = f"{call.phase}: {JobStep(call.fraction, call.text)}" if call.fraction or call.text else call.phase
     return (
         *(call.id, call.kind, phase, f"{call.system}/{call.actor} {call.action}{argument}"),
+        *([call.parent or "-"] if has_parent else []),
         *(f"{at:%Y-%m-%d %H:%M:%S}", call.times or "-", call.by or "-", call.reason or "-"),
     )
 
@@ -109,6 +117,7 @@ async def drop(client: Client, *, output: str, **selected: Any) -> None:
 
     The options select dead letters or, with --phase, jobs, durable calls and durable messages. They never select
     running work, schedules, timers or a projection's events. Selected jobs count as cancelled, which needs a majority.
+    If --actor selects instances of several templates, nothing is dropped; choose one with --parent.
     """
     selection = Selection(**selected)
     if selection.phase in (None, DEAD):
@@ -117,7 +126,8 @@ async def drop(client: Client, *, output: str, **selected: Any) -> None:
     selection.check()
     work = SelectedWork(client, selection, output)
     if selection.dry_run and output != "json":
-        echo_table(_HEAD, [_row(call) for call in await work.first(_DRY_RUN_ROWS)])
+        _echo_calls(await work.first(_DRY_RUN_ROWS))
+        selection.check_unambiguous(work.meanings, output)
         click.echo(f"{work.count} would be dropped; nothing was changed")
         echo_others(work.others)
     else:
@@ -194,6 +204,9 @@ async def _change(
         _tell(done, ids, await _in_batches(change, ids), output)
         return
     letters = await selection.dead_letters(client, need_arguments=done == "retried")
+    if done == "dropped":
+        meanings = {selection.meaning_in(each.system, each.actor, each.parent) for each in letters}
+        selection.check_unambiguous(meanings, output)
     ids = tuple(dict.fromkeys(letter.id for letter in letters))
     if not selection.dry_run:  # a dead letter that has expired meanwhile is no error
         ids = tuple(itertools.compress(ids, await _in_batches(change, ids)))
@@ -203,7 +216,7 @@ async def _change(
         click.echo(json.dumps({done: ids, "dry_run": selection.dry_run, **more}))
         return
     if selection.dry_run:
-        echo_table(_HEAD, [_row(letter) for letter in letters])
+        _echo_calls(letters)
         click.echo(f"{len(ids)} would be {done}; nothing was changed")
     else:
         click.echo(f"{done} {len(ids)}")

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
-from crdtmesh.cli.support.client import system_name
+from crdtmesh.cli.support.client import fail, split_name, system_name
 from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.namesakes import Meaning, ambiguity, meaning_of
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -22,13 +23,18 @@ DEAD: Final = "dead"
 
 _SELECTORS: Final = (
     click.option("--system", help="Select the work for this system, such as a remote system."),
-    click.option("--actor", metavar="[SYSTEM/]NAME", help="Select the work for this actor or template."),
+    click.option(
+        "--actor",
+        metavar="[SYSTEM/]NAME",
+        help="Select the work for this declared actor or template, or else for the instances with this name.",
+    ),
+    click.option("--parent", metavar="TEMPLATE", help="Select only the work for instances of this template."),
     click.option("--action", help="Select the work for this action."),
 )
 
 
 def selector_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Adds `--system`, `--actor` and `--action`."""
+    """Adds `--system`, `--actor`, `--parent` and `--action`."""
     for option in reversed(_SELECTORS):
         command = option(command)
     return command
@@ -51,12 +57,15 @@ class Selection(NamedTuple):
     everything: bool = False
     dry_run: bool = False
     phase: str | None = None
+    parent: str | None = None
 
     def check(self) -> None:
         """Raises `click.UsageError` unless there are either ids or filters."""
-        has_filter = bool(self.system or self.actor or self.action or self.everything)
+        has_filter = bool(self.system or self.actor or self.parent or self.action or self.everything)
         if self.ids and (has_filter or self.dry_run):
-            raise click.UsageError("ids cannot be combined with --system, --actor, --action, --all or --dry-run")
+            raise click.UsageError(
+                "ids cannot be combined with --system, --actor, --parent, --action, --all or --dry-run"
+            )
         if not (self.ids or has_filter):
             raise click.UsageError("Missing argument 'ID...', or one of --system, --actor, --action and --all")
         if self.ids and self.phase:
@@ -67,8 +76,10 @@ class Selection(NamedTuple):
         """Warns about an empty selector, as from an unset shell variable, because it widens the selection.
 
         Raises:
-            click.UsageError: it comes with `--phase`, or `is_strict` is set.
+            click.UsageError: it is `--parent`, it comes with `--phase`, or `is_strict` is set.
         """
+        if self.parent == "":
+            raise click.UsageError("--parent is empty; give a name, or leave the option out")
         for option, value in {"--system": self.system, "--actor": self.actor, "--action": self.action}.items():
             if value == "" and (self.phase or is_strict):
                 raise click.UsageError(f"{option} is empty; give a name, or leave the option out")
@@ -77,18 +88,26 @@ class Selection(NamedTuple):
 
     async def dead_letters(self, client: Client, *, need_arguments: bool) -> list[KeptCall]:
         """Returns the selected dead letters, oldest first. With `need_arguments`, only those that can be retried."""
-        from crdtmesh.sdk.client.kept_calls import read_call
+        from crdtmesh.sdk.client.kept_calls import list_page, read_call
         from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import ListKeptCallsRequest
 
         system = system_name(self.system) if self.system else ""
-        actor = f"{system}/{self.actor}" if system and self.actor and "/" not in self.actor else self.actor or ""
-        # The node knows the earlier names of a renamed actor, but needs its system for that.
+        actor = self.actor or ""
+        if self.parent:  # the node knows the earlier names of a renamed template, but needs its system for that
+            system, actor = await self.target(client)
+        if system and (actor or self.parent) and "/" not in actor:
+            actor = f"{system}/{actor}"
         bare_name = "" if "/" in actor else actor
-        request = ListKeptCallsRequest(phase="given up", actor="" if bare_name else actor, action=self.action)
+        request = ListKeptCallsRequest(phase="given up", actor=actor, action=self.action, parent=self.parent)
+        page = await list_page(client.unary, request, None)
+        if bare_name and not page.knows_parent:  # a node of 0.5.0 finds nothing by a name without a system
+            request.actor = ""
+            page = await list_page(client.unary, request, None)
         listed: list[KeptCall] = []
-        while page := (await client.unary("Actors.KeptCalls", request, None)).calls:
-            listed += map(read_call, page)
+        while page.calls:
+            listed += map(read_call, page.calls)
             request.offset = len(listed)
+            page = await list_page(client.unary, request, None)
         letters = [
             letter
             for letter in reversed(listed)
@@ -101,3 +120,34 @@ class Selection(NamedTuple):
         if len(usable) < len(letters):
             echo(f"{len(letters) - len(usable)} left out, because their arguments were too large to store", err=True)
         return usable
+
+    async def target(self, client: Client) -> tuple[str, str]:
+        """Returns the system and the actor that the options name. A bare name gets its system if only one has it."""
+        system = system_name(self.system) if self.system else ""
+        actor = self.actor or ""
+        if "/" in actor:
+            named, name = split_name(actor)
+            if system not in ("", named):
+                raise click.UsageError(f"--actor {actor} is not in --system {system}")
+            return named, name
+        declared = self.parent or actor
+        if system or not declared:
+            return system, actor
+        status = await client.status()
+        systems = {each.system for each in await client.actors() if declared in (each.name, *each.other_names)}
+        systems.update(row.system for row in status.work if row.actor == declared)
+        systems.update(pause.system for pause in status.pauses if (pause.parent or pause.actor) == declared)
+        return systems.pop() if len(systems) == 1 else "", actor
+
+    def meaning_in(self, system: str, actor: str, parent: str) -> Meaning:
+        """Returns what `--actor` stands for in the address of a selected actor."""
+        return meaning_of(self._name, system, actor, parent)
+
+    def check_unambiguous(self, meanings: Collection[Meaning], output: str) -> None:
+        """Ends the command if a drop would hit the instances of several templates."""
+        if not self.parent and (problem := ambiguity(self._name, meanings)):
+            fail(f"nothing was dropped: {problem}", output=output, code="invalid_request", outcome="not_applied")
+
+    @property
+    def _name(self) -> str:
+        return (self.actor or "").split("/", 1)[-1]

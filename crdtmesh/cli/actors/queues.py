@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING
 import click
 
 from crdtmesh.cli.actors.dead_letters import Selection
-from crdtmesh.cli.support.client import fail, split_name, system_name
+from crdtmesh.cli.support.client import fail
 from crdtmesh.cli.support.progress import Progress
 from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.namesakes import Meaning
 from crdtmesh.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -30,6 +31,7 @@ class SelectedWork:
     Attributes:
         count: how many it has found or dropped so far.
         others: how many matched in each other phase.
+        meanings: what `--actor` has stood for so far.
     """
 
     def __init__(self, client: Client, selection: Selection, output: str) -> None:
@@ -39,6 +41,7 @@ class SelectedWork:
         self._undecided = 0
         self.count = 0
         self.others: Counter[str] = Counter()
+        self.meanings: set[Meaning] = set()
 
     async def first(self, limit: int) -> list[KeptCall]:
         """Returns the `limit` items that are due first."""
@@ -71,6 +74,8 @@ class SelectedWork:
             else:
                 click.echo(f"dropped {self.count}")
                 echo_others(self.others)
+        if dry_run:
+            self._selection.check_unambiguous(self.meanings, self._output)
         if self._undecided:
             problem = f"{self._undecided} or more jobs may still run, because their node or a majority is unreachable"
             fail(f"{problem}; pause them, and drop again later", output=self._output, outcome="unknown")
@@ -80,8 +85,8 @@ class SelectedWork:
         from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import WorkRequest, WorkSelector
 
         selection = self._selection
-        system, actor = await _target(self._client, selection.system, selection.actor)
-        selector = WorkSelector(system=system, actor=actor, action=selection.action)
+        system, actor = await selection.target(self._client)
+        selector = WorkSelector(system=system, actor=actor, action=selection.action, parent=selection.parent)
         request = WorkRequest(selector=selector, phase=selection.phase, all=selection.everything)
         with closing(Progress("dropped" if drops else "found", None, self._output)) as progress:
             async with aclosing(work_pages(self._client, request, drops=drops)) as pages:
@@ -89,6 +94,8 @@ class SelectedWork:
                     self.count += len(page.calls)
                     self.others.update(dict(page.others))
                     self._undecided += page.undecided
+                    targets = [call.actor for call in page.calls]
+                    self.meanings.update(selection.meaning_in(each.system, each.name, each.parent) for each in targets)
                     progress.show(self.count)
                     yield page.calls
 
@@ -116,16 +123,19 @@ async def set_paused(client: Client, selection: Selection, output: str, *, is_pa
     selection.check_empty(is_strict=True)
     if not selection.actor:
         raise click.UsageError("Missing option '--actor'")
-    system, actor = await _target(client, selection.system, selection.actor)
-    action = selection.action or ""
+    system, actor = await selection.target(client)
+    action, parent = selection.action or "", selection.parent or ""
     if not system:
-        raise click.UsageError(f"no single system has an actor {actor!r}; use --actor SYSTEM/NAME")
-    result = await (client.pause_calls if is_paused else client.resume_calls)(system, actor, action)
+        raise click.UsageError(f"no single system has an actor {parent or actor!r}; use --actor SYSTEM/NAME")
+    result = await (client.pause_calls if is_paused else client.resume_calls)(system, actor, action, parent=parent)
     done = "paused" if is_paused else "resumed"
     target = f"{system}/{actor} {action}".strip()
     if output == "json":
-        click.echo(json.dumps({done: target, **dataclasses.asdict(result)}))
+        more = {"parent": parent} if parent else {}
+        click.echo(json.dumps({done: target, **more, **dataclasses.asdict(result)}))
         return
+    if parent:
+        target += f" (parent {parent})"
     unchanged = "was paused already" if is_paused else "had no pause of its own"
     echo(f"{done} {target}" if result.has_changed else f"{target} {unchanged}")
     for warning in result.warnings:
@@ -134,20 +144,3 @@ async def set_paused(client: Client, selection: Selection, output: str, *, is_pa
         echo(f"warning: not reached: {', '.join(result.unreached)}; they follow when they reconnect", err=True)
     if result.older and is_paused:
         echo(f"warning: too old to obey: {', '.join(result.older)}; stop their hosts, or upgrade them", err=True)
-
-
-async def _target(client: Client, system: str | None, actor: str | None) -> tuple[str, str]:
-    """Returns the system and the actor that the options name. A bare actor gets its system if only one has it."""
-    system = system_name(system) if system else ""
-    if not actor or (system and "/" not in actor):
-        return system, actor or ""
-    if "/" in actor:
-        named, name = split_name(actor)
-        if system not in ("", named):
-            raise click.UsageError(f"--actor {actor} is not in --system {system}")
-        return named, name
-    status = await client.status()
-    systems = {each.system for each in await client.actors() if actor in (each.name, *each.other_names)}
-    systems.update(row.system for row in status.work if row.actor == actor)
-    systems.update(pause.system for pause in status.pauses if pause.actor == actor)
-    return systems.pop() if len(systems) == 1 else "", actor

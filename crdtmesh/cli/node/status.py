@@ -124,7 +124,8 @@ def _show_work(status: NodeStatus) -> None:
 
 def _pause_row(pause: PauseStatus) -> tuple[str, ...]:
     since = dt.datetime.fromtimestamp(pause.since_ms // 1000, dt.UTC)
-    return f"{pause.system}/{pause.actor}", pause.action or "(all)", f"{since:%Y-%m-%d %H:%M:%S} UTC"
+    parent = f" (parent {pause.parent})" if pause.parent else ""
+    return f"{pause.system}/{pause.actor}{parent}", pause.action or "(all)", f"{since:%Y-%m-%d %H:%M:%S} UTC"
 
 
 def _majority(majority: MajorityStatus) -> str:

@@ -16,15 +16,18 @@ from crdtmesh.edge.adapters.invocations import invocation_from
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed, answering, done
 from crdtmesh.edge.grpc_api.known_sites import is_unknown_site
+from crdtmesh.edge.grpc_api.work_selectors import resolve_selector
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.announcements import Announcements
 from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.durable.call_list import ListedCall, Selection
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_CHANGED, CallerId, CallFailure
+from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.wire.gen.crdtmesh.v1 import kept_calls_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
@@ -48,6 +51,7 @@ class KeptCallsServicer:
     _engine: Engine
     _pending: PendingCalls
     _access: Access
+    _announcements: Announcements
     _spawn: SpawnApi
     _system: str
 
@@ -60,7 +64,9 @@ class KeptCallsServicer:
         reply = await self._ask(lambda calls, caller, call: calls.list(caller, call, count, selection))
         found: Any = values.decode(reply[1])
         total, rows = found
-        response = kept_calls_pb2.ListKeptCallsResponse(count=total, may_change=is_operator(current()))
+        response = kept_calls_pb2.ListKeptCallsResponse(
+            count=total, may_change=is_operator(current()), knows_parent=True
+        )
         response.calls.extend(self._listed(ListedCall(*row), shows_arguments=response.may_change) for row in rows)
         return response
 
@@ -77,13 +83,10 @@ class KeptCallsServicer:
 
     def _selection(self, request: kept_calls_pb2.ListKeptCallsRequest) -> Selection:
         """Returns a request's filter, with the stored names of a renamed actor and its action."""
-        actor, action = request.actor, request.action
-        system, _, name = actor.partition("/")
-        if name:
-            aliases = self._engine.runtime.instances.aliases
-            stored = aliases.actor(ActorAddress(system, name))
-            actor, action = str(stored), aliases.action(stored, action)
-        return Selection(request.phase, request.kind, actor, action, request.offset)
+        system, name = request.actor.split("/", 1) if "/" in request.actor else ("", request.actor)
+        asked = Selector(system, name, request.action, request.parent)
+        target = resolve_selector(asked, self._engine.runtime, self._announcements)
+        return Selection(request.phase, request.kind, target, request.offset)
 
     async def RetryCalls(  # noqa: N802
         self, request: kept_calls_pb2.KeptCallIds, context: Context

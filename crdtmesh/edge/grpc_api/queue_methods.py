@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import aclosing
 
+from crdtmesh.common.namesakes import Meaning, ambiguity
 from crdtmesh.edge.access import current, is_operator
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.grpc_api.kept_calls import KeptCallsServicer
 from crdtmesh.edge.grpc_api.queues import Batch, Queues
+from crdtmesh.edge.grpc_api.work_selectors import resolve_selector
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import check_name
 from crdtmesh.runtime.durable.call_list import RUNNING, WAITING, fitting, row_of
@@ -44,7 +46,10 @@ class QueuesServicer(KeptCallsServicer):
         selector = self._stored(request.selector)
         if not (any(selector) or request.all):
             raise Failed(ErrorCode.INVALID_REQUEST, "the selector is empty; set `all` to drop the work of all actors")
-        async with aclosing(Queues(self._engine, self._pending).drop(selector, phase)) as batches:
+        queues = Queues(self._engine, self._pending)
+        if selector.may_be_ambiguous:
+            selector = _narrowed(selector, await queues.meanings(selector, phase))
+        async with aclosing(queues.drop(selector, phase)) as batches:
             async for batch in batches:
                 await context.write(self._page(batch))
 
@@ -52,7 +57,9 @@ class QueuesServicer(KeptCallsServicer):
         check_name("system", request.system)
         check_name("actor", request.actor)
         selector = self._stored(request)
-        has_changed, reached = await Queues(self._engine, self._pending).set_paused(selector, is_paused=is_paused)
+        queues = Queues(self._engine, self._pending)
+        has_changed, reached = await queues.set_paused(selector, is_paused=is_paused)
+        meanings = await queues.meanings(selector, None) if is_paused and selector.may_be_ambiguous else set()
         runtime = self._engine.runtime
         older = set(runtime.gate_0_5.older) - reached
         members = self._engine.replica.succession.members() | runtime.instances.remote_offers.live
@@ -60,27 +67,38 @@ class QueuesServicer(KeptCallsServicer):
             has_changed=has_changed,
             unreached=sorted(members - reached - older),
             older=sorted(older),
-            warnings=self._warnings(selector, is_paused=is_paused),
+            warnings=self._pause_warnings(selector, meanings) if is_paused else self._resume_warnings(selector),
         )
 
-    def _warnings(self, selector: Selector, *, is_paused: bool) -> Iterator[str]:
-        runtime = self._engine.runtime
-        actor = runtime.instances.canonical(ActorAddress(selector.system, selector.actor))
-        if not is_paused:
-            if any(each.matches(actor, selector.action) for each in runtime.queues.pauses.since_ms):
-                yield "a pause of the whole actor or of its template still holds this work; resume that too"
-        elif (declared := runtime.instances.described(declared_as(actor))) is None:
+    def _pause_warnings(self, selector: Selector, meanings: Collection[Meaning]) -> Iterator[str]:
+        if problem := ambiguity(selector.actor, meanings):
+            yield f"all of them are paused: {problem}"
+            return
+        actor = declared_as(self._target(selector))
+        if (declared := self._engine.runtime.instances.described(actor)) is None:
             yield f"no host declares actor {actor} now; check the name"
         elif selector.action and selector.action not in declared.actions:
             yield f"actor {actor} has no action {selector.action!r}; check the name"
+
+    def _resume_warnings(self, selector: Selector) -> Iterator[str]:
+        pauses = self._engine.runtime.queues.pauses
+        if any(not each.parent for each in pauses.holding(self._target(selector), selector.action)):
+            yield "a pause of the whole actor or of its template still holds this work; resume that too"
+        for each in sorted(pauses.since_ms):
+            instance = ActorAddress(each.system, each.actor, each.parent)
+            if each.parent and selector.matches(instance, each.action or selector.action):
+                yield f"the instance {each.actor!r} of {each.parent} has a pause of its own; resume that with --parent"
+
+    def _target(self, selector: Selector) -> ActorAddress:
+        actor = ActorAddress(selector.system, selector.actor, selector.parent)
+        return actor if selector.is_declared else self._engine.runtime.instances.canonical(actor)
 
     def _stored(self, request: pb.WorkSelector) -> Selector:
         """Returns a selector with the stored names of a renamed actor and its action."""
         for field, name in request.ListFields():
             check_name(field.name, name)
-        instances = self._engine.runtime.instances
-        actor = instances.aliases.actor(ActorAddress(request.system, request.actor))
-        return Selector(actor.system, actor.name, instances.aliases.action(instances.canonical(actor), request.action))
+        asked = Selector(request.system, request.actor, request.action, request.parent)
+        return resolve_selector(asked, self._engine.runtime, self._announcements)
 
     def _page(self, batch: Batch) -> pb.WorkPage:
         page = pb.WorkPage(undecided=batch.undecided)
@@ -92,6 +110,20 @@ class QueuesServicer(KeptCallsServicer):
         shows_arguments = is_operator(current())
         page.calls.extend(self._listed(row, shows_arguments=shows_arguments) for row in fitting(rows))
         return page
+
+
+def _narrowed(selector: Selector, meanings: Collection[Meaning]) -> Selector:
+    """Restricts the selector of a drop to its only meaning, so that a namesake's work that arrives meanwhile stays.
+
+    Raises:
+        Failed: it has several meanings.
+    """
+    if problem := ambiguity(selector.actor, meanings):
+        raise Failed(ErrorCode.INVALID_REQUEST, f"nothing was dropped: {problem}")
+    only = next(iter(meanings), Meaning())
+    if only.template:
+        return selector._replace(system=only.system, parent=only.template)
+    return selector._replace(is_declared=True)
 
 
 def _phase_in(request: pb.WorkRequest, *allowed: Phase) -> Phase:

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Iterator
 from typing import Any, Final, NamedTuple
 
+from crdtmesh.common.namesakes import Meaning, meaning_of
 from crdtmesh.crdts.core import values
 from crdtmesh.edge.grpc_api.failures import done
 from crdtmesh.edge.unary_calls import PendingCalls
@@ -20,6 +21,9 @@ BATCH: Final = 32
 """The tasks that one step examines. Cancelling as many jobs takes about 70 ms, and they share the voters' commits."""
 
 BATCH_BYTES: Final = 4 << 20
+
+INDEX_BATCH: Final = 256
+"""The entries of the index that one step examines. That takes a few milliseconds."""
 
 CONFIRM_S: Final = 2.0
 """How long a pause may take to reach the linked nodes, before they are reported as not reached."""
@@ -73,6 +77,19 @@ class Queues:
         for tasks in _batches(self._control.scan(selector)):
             yield self._select(tasks, phase, running)
             await asyncio.sleep(0)
+
+    async def meanings(self, selector: Selector, phase: Phase | None) -> set[Meaning]:
+        """Returns what a selector's name stands for in the work that it selects, in one phase or with None in all."""
+        found: set[Meaning] = set()
+        for steps, actor in enumerate(self._control.targets(selector), 1):
+            if actor is not None:
+                found.add(meaning_of(selector.actor, *actor))
+            if steps % INDEX_BATCH == 0:
+                await asyncio.sleep(0)
+        if phase is None or len(found) < 2:
+            return found
+        batches = self.find(selector, phase)
+        return {meaning_of(selector.actor, *task.actor) async for batch in batches for task, _ in batch.tasks}
 
     async def drop(self, selector: Selector, phase: Phase) -> AsyncGenerator[Batch]:
         """Drops the selected work in one phase, and yields each batch once its removal is on disk.

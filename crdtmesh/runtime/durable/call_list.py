@@ -31,6 +31,7 @@ from crdtmesh.runtime.durable.task import ScheduledCall, time_of
 from crdtmesh.runtime.durable.timers import Timers
 from crdtmesh.runtime.messaging.message_blocks import block_of, group_of
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.state.durable_calls import NOTHING, CallKind
 from crdtmesh.runtime.work_counts import WorkCount
 
@@ -120,20 +121,17 @@ class Selection(NamedTuple):
     """A filter for the operators' list of durable work. An empty field matches everything.
 
     Attributes:
-        actor: `system/name` of an actor or of a template.
         offset: how many matching rows to skip.
     """
 
     phase: str = ""
     kind: str = ""
-    actor: str = ""
-    action: str = ""
+    target: Selector = Selector()
     offset: int = 0
 
     def matches(self, kind: str, actor: ActorAddress, action: str) -> bool:
         """Whether a row of this kind and target is selected, whatever its phase."""
-        is_target = not self.actor or self.actor in (str(actor), str(declared_as(actor)))
-        return is_target and self.kind in ("", kind) and self.action in ("", action)
+        return self.kind in ("", kind) and self.target.matches(actor, action)
 
 
 EVERYTHING: Final = Selection()

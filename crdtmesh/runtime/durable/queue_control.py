@@ -15,7 +15,7 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.call_commands import PEER_TIMEOUT_MS
-from crdtmesh.runtime.durable.call_index import id_of
+from crdtmesh.runtime.durable.call_index import Indexed, id_of
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.records import CANCELLED, job_in
 from crdtmesh.runtime.durable.jobs.reply_actions import answer_submission
@@ -100,7 +100,7 @@ class QueueControl:
         if (turn := self._admit(caller, call_id)) is None:
             return
         before = set(self.pauses.since_ms)
-        if is_paused and selector not in before and len(before) >= PAUSES_MAX:
+        if is_paused and selector.names not in before and len(before) >= PAUSES_MAX:
             message = f"{PAUSES_MAX} queues are paused, which is the limit; pause a template instead of its instances"
             self._replies.fail(turn, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, message)
             return
@@ -141,17 +141,21 @@ class QueueControl:
                     found[node] = _strings_in(response.payload)
             self._replies.reply(turn, "", values.encode(found))
 
-        request = Request(RequestKind.POLL_QUEUE, values.encode([poll.value, *selector]))
+        # Nodes of 0.5.0 cannot read a parent. Only `PAUSED` needs it: it is harmless to withhold or report namesakes.
+        parent = [selector.parent] if selector.parent and poll is Poll.PAUSED else []
+        names = [poll.value, selector.system, selector.actor, selector.action, *parent]
+        request = Request(RequestKind.POLL_QUEUE, values.encode(names))
         self._requests.ask_all(request, received, PEER_TIMEOUT_MS)
 
     def polled(self, request: Received) -> Response:
         """Responds to a peer's `POLL_QUEUE`."""
         try:
-            name, system, actor, action = _strings_in(request.payload)
+            name, system, actor, action, *parent = _strings_in(request.payload)
             poll = Poll(name)
         except ValueError:
             return Response()
-        return Response(values.encode([*self._respond(Selector(system, actor, action), poll)]))
+        selector = Selector(system, actor, action, parent[0] if parent else "")
+        return Response(values.encode([*self._respond(selector, poll)]))
 
     def _respond(self, selector: Selector, poll: Poll) -> list[str]:
         withheld = self.pauses.withheld
@@ -189,10 +193,17 @@ class QueueControl:
         """
         matches = self._matcher(selector)
         for key, indexed in self._scheduler.index.scan():
-            is_queued = indexed.kind in _QUEUED_KINDS and indexed.action != CANCEL_COMMAND
-            is_selected = is_queued and matches(indexed.actor, indexed.action)
+            is_selected = _is_queued(indexed) and matches(indexed.actor, indexed.action)
             yield self._scheduler.schedules.find(key) if is_selected else None
         yield from self._messages.scan(matches)
+
+    def targets(self, selector: Selector) -> Iterator[ActorAddress | None]:
+        """Like `scan`, but yields only the targets. It is much faster, because it decodes no task."""
+        matches = self._matcher(selector)
+        for _, indexed in self._scheduler.index.scan():
+            yield indexed.actor if _is_queued(indexed) and matches(indexed.actor, indexed.action) else None
+        for (actor, action), _, _ in list(self._messages.counts()):
+            yield actor if matches(actor, action) else None
 
     def phase_of(self, task: ScheduledCall, running: Collection[str]) -> Phase | None:
         """Returns a task's phase, or None if it has ended. `running` has the responses to `Poll.RUNNING`."""
@@ -236,11 +247,19 @@ class QueueControl:
         self._replies.hold(turn, STATE_CHANGED, b"")
 
     def _matcher(self, selector: Selector) -> Callable[[ActorAddress, str], bool]:
-        return lambda actor, action: selector.matches(self._instances.canonical(actor), action)
+        def matches(actor: ActorAddress, action: str) -> bool:
+            # While no host declares an actor, `canonical` takes its name for that of an instance.
+            return selector.matches(actor, action) or selector.matches(self._instances.canonical(actor), action)
+
+        return matches
 
     def _admit(self, caller: CallerId, call_id: int) -> Turn | None:
         call = (call_id, ActorAddress("", _ACTION), _ACTION, "", b"", 0, None)
         return self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
+
+
+def _is_queued(indexed: Indexed) -> bool:
+    return indexed.kind in _QUEUED_KINDS and indexed.action != CANCEL_COMMAND
 
 
 def _due_ms(call: ScheduledCall) -> int:

@@ -292,12 +292,14 @@ class PauseStatus:
     Attributes:
         action: empty for all actions.
         since_ms: when the pause began, in milliseconds since 1970.
+        parent: the template of the instance `actor`, if the pause names one.
     """
 
     system: str
     actor: str
     action: str
     since_ms: int
+    parent: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from crdtmesh.sdk.actors.effects import invocation
 from crdtmesh.sdk.entries.json_values import payload_json
+from crdtmesh.sdk.errors import InvalidRequest
 from crdtmesh.sdk.modes import OfBoth, method
 from crdtmesh.sdk.transport.messages import message_of, read
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -126,7 +127,7 @@ class KeptCallMethods(OfBoth[Mode]):
 
     @method
     async def pause_calls(
-        self: Any, system: str, actor: str, action: str = "", *, timeout: float | None = None
+        self: Any, system: str, actor: str, action: str = "", *, parent: str = "", timeout: float | None = None
     ) -> PauseResult:
         """Keeps the jobs, durable calls and durable messages of an actor from starting. Needs the role `operator`.
 
@@ -137,23 +138,25 @@ class KeptCallMethods(OfBoth[Mode]):
 
         Args:
             system: name of the actor system.
-            actor: name of an actor, or of a template for all its instances.
+            actor: name of a declared actor, or of a template for all its instances. Any other name pauses the
+                instances with that name.
             action: name of an action; empty for all.
+            parent: the template of the instance `actor`. Needs version 0.6.0 on all nodes.
             timeout: in seconds; the client's default if None.
 
         Raises:
             CallError: one of its subclasses. Pausing is idempotent, so a retry is safe.
         """
-        request = message_of(pb.WorkSelector, system=system, actor=actor, action=action)
-        return read(PauseResult, await self.unary("Actors.PauseCalls", request, timeout))
+        request = message_of(pb.WorkSelector, system=system, actor=actor, action=action, parent=parent)
+        return await change_pause(self.unary, "Actors.PauseCalls", request, timeout)
 
     @method
     async def resume_calls(
-        self: Any, system: str, actor: str, action: str = "", *, timeout: float | None = None
+        self: Any, system: str, actor: str, action: str = "", *, parent: str = "", timeout: float | None = None
     ) -> PauseResult:
         """Ends a pause; see `pause_calls`. Without an action, it also ends the pauses of the actor's actions."""
-        request = message_of(pb.WorkSelector, system=system, actor=actor, action=action)
-        return read(PauseResult, await self.unary("Actors.ResumeCalls", request, timeout))
+        request = message_of(pb.WorkSelector, system=system, actor=actor, action=action, parent=parent)
+        return await change_pause(self.unary, "Actors.ResumeCalls", request, timeout)
 
     @method
     async def cancel_call(self: Any, system: str, call_id: str, *, timeout: float | None = None) -> bool:
@@ -230,6 +233,26 @@ async def kept_calls_of(unary: Unary, limit: int, timeout: float | None) -> Kept
     """Lists the durable calls."""
     response = await unary("Actors.KeptCalls", pb.ListKeptCallsRequest(limit=limit), timeout)
     return KeptCalls([read_call(call) for call in response.calls], response.count, response.may_change)
+
+
+async def change_pause(unary: Unary, method: str, selector: pb.WorkSelector, timeout: float | None) -> PauseResult:
+    """Calls `PauseCalls` or `ResumeCalls`."""
+    await check_parent(unary, selector.parent, timeout)
+    return read(PauseResult, await unary(method, selector, timeout))
+
+
+async def check_parent(unary: Unary, parent: str, timeout: float | None) -> None:
+    """Raises `InvalidRequest` if there is a parent and some node would ignore it, which would select too much."""
+    if parent:
+        await list_page(unary, pb.ListKeptCallsRequest(limit=1, phase="given up", parent=parent), timeout)
+
+
+async def list_page(unary: Unary, request: pb.ListKeptCallsRequest, timeout: float | None) -> pb.ListKeptCallsResponse:
+    """Calls `KeptCalls`. Raises `InvalidRequest` if the node has ignored the request's parent."""
+    response: pb.ListKeptCallsResponse = await unary("Actors.KeptCalls", request, timeout)
+    if request.parent and not response.knows_parent:
+        raise InvalidRequest("selecting work by its parent needs version 0.6.0 on all nodes", outcome="not_applied")
+    return response
 
 
 def read_call(call: pb.KeptCall) -> KeptCall:

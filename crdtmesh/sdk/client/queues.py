@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator
 import grpc.aio
 
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.sdk.client.kept_calls import check_parent
 from crdtmesh.sdk.client.releases import PAGE_TIMEOUT_S
 from crdtmesh.sdk.errors import error_for
 from crdtmesh.sdk.transport.unary import call_error
@@ -22,6 +23,7 @@ async def work_pages(
     Raises:
         CallError: the stream failed before its end.
     """
+    await check_parent(client.unary, request.selector.parent, None)
     stub = actors_pb2_grpc.ActorsStub(await client._dialer(None).channel(None))
     call = stub.DropWork(request) if drops else stub.FindWork(request)
     try:

@@ -3,16 +3,16 @@
 import { html, useState } from "./vendor/preact.js";
 import { ask } from "./store.js";
 
-const titleOf = ({ system, actor, action }) => `${system}/${actor} ${action}`.trim();
+const titleOf = ({ system, parent, actor, action }) => `${system}/${parent ? `${parent}/` : ""}${actor} ${action}`.trim();
 
-export const isPaused = (pauses, row) => pauses.some((each) => each.system === row.system && each.actor === row.actor && ["", row.action].includes(each.action));
+export const isPaused = (pauses, row) => pauses.some((each) => !each.parent && each.system === row.system && each.actor === row.actor && ["", row.action].includes(each.action));
 
 /** Returns a function that takes "pause" or "resume" and a row, and the problems of its last call as text. */
 export function usePausing(node) {
   const [problems, report] = useState("");
-  const change = async (verb, { system, actor, action }) => {
+  const change = async (verb, { system, actor, action, parent }) => {
     try {
-      const { unreached, older, warnings } = await ask(`kept-calls/${verb}?node=${encodeURIComponent(node)}`, { system, actor, action });
+      const { unreached, older, warnings } = await ask(`kept-calls/${verb}?node=${encodeURIComponent(node)}`, { system, actor, action, parent });
       const named = (title, nodes) => (nodes.length ? [`${title}: ${nodes.join(", ")}`] : []);
       report([...named("Not reached", unreached), ...named("Too old to obey", older), ...warnings].join("; "));
     } catch (error) {

@@ -4,6 +4,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.call_list import SHOWN_MS_MAX, Selection
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.state.durable_calls import DELAY_MS_MAX, stored_call
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, Node
 
@@ -49,7 +50,7 @@ def test_counts_and_selections_tell_delayed_waiting_and_running_calls_apart() ->
         store(node, actor, node.wall_ms + delay_ms)
     counts = {row.actor.name: (row.waiting, row.delayed, row.running) for row in node.runtime.calls.counts()}
     assert {"echo": (0, 2, 1), "away": (1, 0, 0)} == counts
-    found, total = rows(node, Selection(phase="waiting", actor="shop/echo", offset=1))
+    found, total = rows(node, Selection(phase="waiting", target=Selector("shop", "echo"), offset=1))
     assert (2, [2]) == (total, [round((row.at_ms - node.wall_ms) / DAY_MS) for row in found])
 
 

@@ -3,11 +3,14 @@
 import pytest
 
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel
 from crdtmesh.runtime.durable.queue_control import WITHHOLD_NS, Poll
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
-from crdtmesh.runtime.registry.pauses import Selector
+from crdtmesh.runtime.registry.pauses import PAUSES, Selector
 from crdtmesh.runtime.workflow import Broadcast, Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.helpers import answer_all, restart
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
@@ -121,6 +124,43 @@ def test_pause_needs_no_majority_and_wins_over_a_concurrent_resume():
     set_paused(cluster["a"], False)
     cluster.deliver()
     assert [0, 1, 0] == cluster.started()
+
+
+def write_as_older_node(node, operation, element):
+    node.replica.update(PAUSES, [Operation(operation, (element,))], ticket=None, wall_ms=node.wall_ms)
+    node.runtime.queues.pauses_changed()
+
+
+def test_pause_of_version_0_5_holds_namesakes_until_it_is_resumed(node):
+    pauses, namesake = node.runtime.queues.pauses, ActorAddress(SYSTEM, ECHO.name, "customer")
+    write_as_older_node(node, "add", [SYSTEM, ECHO.name, "", 1, True])
+    assert pauses.holds(ECHO, "echo")
+    assert pauses.holds(namesake, "echo")
+    node.reply(request(node, node.runtime.queues.set_paused, Selector(SYSTEM, ECHO.name, is_declared=True), False))
+    assert not pauses.holds_any
+
+
+def test_older_node_reads_and_ends_the_pause_of_a_declared_actor(node):
+    pauses, selector = node.runtime.queues.pauses, Selector(SYSTEM, ECHO.name, is_declared=True)
+    node.reply(request(node, node.runtime.queues.set_paused, selector, True))
+    assert not pauses.holds(ActorAddress(SYSTEM, ECHO.name, "customer"), "echo")
+    (readable,) = [each for each in node.replica.read(PAUSES).value() if len(each) == 5]
+    write_as_older_node(node, "remove", readable)
+    assert not pauses.holds_any
+    node.advance(1)
+    set_paused(node, True, STOCK)
+    set_paused(node, False, STOCK)
+    assert [STOCK.name] == [each[1] for each in node.replica.read(PAUSES).value()]
+
+
+def test_peers_confirm_the_pause_of_one_instance():
+    cluster, selector = Cluster(), Selector(SYSTEM, "42", "remind", "order")
+    node = cluster["a"]
+    node.reply(request(node, node.runtime.queues.set_paused, selector, True))
+    cluster.deliver()
+    call = request(node, node.runtime.queues.poll, selector, Poll.PAUSED)
+    cluster.deliver()
+    assert dict.fromkeys("abc", ("remind",)) == values.decode(node.reply(call).payload)
 
 
 def test_applied_call_keeps_its_pin_while_it_is_paused(node):

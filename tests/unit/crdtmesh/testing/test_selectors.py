@@ -1,0 +1,161 @@
+"""Selectors of work, where actors and instances of several templates have the same name."""
+
+import pytest
+
+from crdtmesh.cli.actors import calls
+from crdtmesh.cli.actors.dead_letters import Selection
+from crdtmesh.cli.actors.queues import SelectedWork
+from crdtmesh.runtime.abilities import FeatureGate
+from crdtmesh.sdk import Context, InvalidRequest, Retry, System, action
+from crdtmesh.testing import ActorTestKit
+from crdtmesh.ui import work
+
+TARGETS = {("order", "42"), ("customer", "42"), ("", "mailer"), ("customer", "mailer"), ("order", "7")}
+
+
+@pytest.fixture
+async def kit():
+    system, reminded = System("shop"), set()
+
+    class Actor:
+        @action
+        async def remind(self, ctx: Context) -> None:
+            reminded.add((ctx.ref.parent, ctx.ref.name))
+
+        @action(retry=Retry(attempts=1))
+        async def fail(self, ctx: Context) -> None:
+            raise ValueError
+
+    for name in ("order", "customer", "mailer"):
+        system.actor(name, unnamed=name != "mailer")(Actor)
+
+    async with ActorTestKit.running(system) as kit:
+        kit.reminded = reminded
+        yield kit
+
+
+async def send_to_all(kit, action="remind", delay=60):
+    for parent, name in sorted(TARGETS):
+        await kit.send("shop", name, action, parent=parent, delay=delay)
+
+
+async def dropped(kit):
+    return TARGETS - {(call.parent, call.actor) for call in await kit.kept_calls()}
+
+
+async def drop_delayed(kit, **options):
+    await send_to_all(kit)
+    await SelectedWork(kit, Selection(phase="delayed", **options), "json").drop()
+
+
+async def drop_dead(kit, **options):
+    await send_to_all(kit, "fail", 0)
+    await kit.advance(1)
+    await calls._change(kit, "dropped", kit.drop_calls, Selection(**options), "text")
+
+
+@pytest.mark.parametrize("drop", [drop_delayed, drop_dead])
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({"actor": "shop/mailer"}, {("", "mailer")}),
+        ({"actor": "shop/7"}, {("order", "7")}),
+        ({"actor": "shop/42", "parent": "order"}, {("order", "42")}),
+        ({"actor": "shop/mailer", "parent": "customer"}, {("customer", "mailer")}),
+        ({"system": "shop", "parent": "order"}, {("order", "42"), ("order", "7")}),
+    ],
+)
+async def test_drop_leaves_namesakes(kit, drop, options, expected):
+    await drop(kit, **options)
+    assert expected == await dropped(kit)
+
+
+async def test_declared_name_without_a_system_leaves_namesakes(kit):
+    await drop_dead(kit, actor="mailer")
+    assert {("", "mailer")} == await dropped(kit)
+
+
+async def test_node_refuses_a_drop_that_would_hit_several_templates(kit):
+    with pytest.raises(InvalidRequest, match="shop/customer, shop/order"):
+        await drop_delayed(kit, actor="shop/42")
+    assert set() == await dropped(kit)
+
+
+@pytest.mark.parametrize(("drop", "dry_run"), [(drop_dead, False), (drop_dead, True), (drop_delayed, True)])
+async def test_command_refuses_a_drop_that_would_hit_several_templates(kit, capsys, drop, dry_run):
+    with pytest.raises(SystemExit):
+        await drop(kit, actor="shop/42", dry_run=dry_run)
+    assert "shop/customer, shop/order" in capsys.readouterr().err
+    assert set() == await dropped(kit)
+
+
+async def test_namesake_in_another_phase_does_not_prevent_a_drop(kit):
+    await kit.pause_calls("shop", "customer")
+    await kit.send("shop", "42", "remind", parent="customer", delay=0)
+    await kit.send("shop", "42", "remind", parent="order", delay=60)
+    await SelectedWork(kit, Selection(actor="shop/42", phase="delayed"), "text").drop()
+    assert ["customer"] == [call.parent for call in await kit.kept_calls()]
+
+
+async def test_instance_that_is_called_with_and_without_its_template_is_no_namesake(kit):
+    await kit.invoke("shop", "7", "remind", parent="order")
+    await kit.send("shop", "7", "remind", delay=60)
+    await drop_delayed(kit, actor="shop/7")
+    assert {("order", "7")} == await dropped(kit)
+
+
+@pytest.mark.parametrize(
+    ("actor", "parent", "held"),
+    [
+        ("mailer", "", {("", "mailer")}),
+        ("mailer", "customer", {("customer", "mailer")}),
+        ("42", "order", {("order", "42")}),
+        ("42", "", {("order", "42"), ("customer", "42")}),
+    ],
+)
+async def test_pause_holds_what_it_selects(kit, actor, parent, held):
+    await send_to_all(kit)
+    result = await kit.pause_calls("shop", actor, parent=parent)
+    assert ["shop/customer, shop/order" in each for each in result.warnings] == [True] * (len(held) - 1)
+    await kit.advance(61)
+    assert held == TARGETS - kit.reminded
+    assert () == (await kit.resume_calls("shop", actor, parent=parent)).warnings
+    await kit.advance(1)
+    assert TARGETS == kit.reminded
+
+
+async def test_resume_without_the_parent_names_the_pause_that_remains(kit):
+    await work.set_paused(kit.unary, "Actors.PauseCalls", {"system": "shop", "actor": "42", "parent": "order"})
+    result = await kit.resume_calls("shop", "42")
+    assert not result.has_changed
+    assert "'42' of order" in result.warnings[0]
+
+
+async def test_listings_select_and_show_the_template(kit, capsys):
+    await send_to_all(kit)
+    listed = await work.calls(kit.unary, {"actor": "shop/42", "parent": "order"}, 10)
+    assert ["order"] == [row["parent"] for row in listed["calls"]]
+    calls._echo_calls(await kit.kept_calls())
+    assert 2 == capsys.readouterr().out.count("customer")
+
+
+async def test_parent_is_refused_while_a_member_is_older(kit, monkeypatch):
+    monkeypatch.setattr(FeatureGate, "is_open", property(lambda gate: gate.version != "0.6.0"))
+    with pytest.raises(InvalidRequest, match=r"0\.6\.0 on all nodes"):
+        await kit.pause_calls("shop", "42", parent="order")
+    assert (await kit.pause_calls("shop", "mailer")).has_changed
+
+
+async def test_parent_is_not_sent_to_a_node_that_would_ignore_it(kit, monkeypatch):
+    unary = kit.unary
+
+    async def older_node(*arguments):
+        response = await unary(*arguments)
+        response.ClearField("knows_parent")
+        return response
+
+    await send_to_all(kit)
+    monkeypatch.setattr(kit, "unary", older_node)
+    with pytest.raises(InvalidRequest, match=r"0\.6\.0 on all nodes"):
+        await SelectedWork(kit, Selection(actor="shop/42", parent="order", phase="delayed"), "text").drop()
+    assert set() == await dropped(kit)
