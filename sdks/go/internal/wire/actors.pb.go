@@ -427,8 +427,10 @@ type ReplyBatch struct {
 	Repeats []uint64 `protobuf:"varint,8,rep,packed,name=repeats,proto3" json:"repeats,omitempty"`
 	// The ids of the repeats that have no payload because the first result was not stored. A client should warn of them.
 	MissingResults []uint64 `protobuf:"varint,9,rep,packed,name=missing_results,json=missingResults,proto3" json:"missing_results,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// By id, the template of each traced call that named an instance without it. A span is named after the template.
+	Templates     map[uint64]string `protobuf:"bytes,20,rep,name=templates,proto3" json:"templates,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplyBatch) Reset() {
@@ -520,6 +522,13 @@ func (x *ReplyBatch) GetRepeats() []uint64 {
 func (x *ReplyBatch) GetMissingResults() []uint64 {
 	if x != nil {
 		return x.MissingResults
+	}
+	return nil
+}
+
+func (x *ReplyBatch) GetTemplates() map[uint64]string {
+	if x != nil {
+		return x.Templates
 	}
 	return nil
 }
@@ -4425,7 +4434,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x06caller\x18\x03 \x01(\v2\x15.spawn.actors.ActorIdR\x06caller\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb6\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xba\x03\n" +
 	"\n" +
 	"ReplyBatch\x120\n" +
 	"\bbindings\x18\x01 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x0e\n" +
@@ -4436,7 +4445,11 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04part\x18\x06 \x01(\fR\x04part\x12$\n" +
 	"\x0ehas_more_parts\x18\a \x01(\bR\fhasMoreParts\x12\x18\n" +
 	"\arepeats\x18\b \x03(\x04R\arepeats\x12'\n" +
-	"\x0fmissing_results\x18\t \x03(\x04R\x0emissingResults\"\xdd\x01\n" +
+	"\x0fmissing_results\x18\t \x03(\x04R\x0emissingResults\x12D\n" +
+	"\ttemplates\x18\x14 \x03(\v2&.crdtmesh.v1.ReplyBatch.TemplatesEntryR\ttemplates\x1a<\n" +
+	"\x0eTemplatesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +
 	"\vCallFailure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12*\n" +
 	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +
@@ -4815,7 +4828,7 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
 	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
@@ -4873,184 +4886,186 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*ListCallsResponse)(nil),          // 53: crdtmesh.v1.ListCallsResponse
 	(*OpenCall)(nil),                   // 54: crdtmesh.v1.OpenCall
 	nil,                                // 55: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                                // 56: crdtmesh.v1.HostBatch.StateFormatsEntry
-	nil,                                // 57: crdtmesh.v1.TurnBatch.AliasesEntry
-	nil,                                // 58: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                                // 59: crdtmesh.v1.ChangedKeys.ChangedEntry
-	nil,                                // 60: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                                // 61: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                                // 62: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),                    // 63: spawn.actors.ActorId
-	(ErrorCode)(0),                     // 64: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                       // 65: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),        // 66: spawn.RegistrationRequest
-	(*ActorState)(nil),                 // 67: spawn.actors.ActorState
-	(*Workflow)(nil),                   // 68: spawn.Workflow
-	(*anypb.Any)(nil),                  // 69: google.protobuf.Any
-	(*RegistrationResponse)(nil),       // 70: spawn.RegistrationResponse
-	(*Value)(nil),                      // 71: crdtmesh.v1.Value
-	(*Data)(nil),                       // 72: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),               // 73: spawn.SpawnRequest
-	(*InvocationRequest)(nil),          // 74: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),       // 75: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),                // 76: crdtmesh.v1.KeptCallIds
-	(*WorkSelector)(nil),               // 77: crdtmesh.v1.WorkSelector
-	(*WorkRequest)(nil),                // 78: crdtmesh.v1.WorkRequest
-	(*ForgetSiteRequest)(nil),          // 79: crdtmesh.v1.ForgetSiteRequest
-	(*CancelCallRequest)(nil),          // 80: crdtmesh.v1.CancelCallRequest
-	(*ScheduleRequest)(nil),            // 81: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 82: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 83: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 84: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 85: crdtmesh.v1.KeptCallsChanged
-	(*PauseResponse)(nil),              // 86: crdtmesh.v1.PauseResponse
-	(*WorkPage)(nil),                   // 87: crdtmesh.v1.WorkPage
-	(*ForgetSiteResponse)(nil),         // 88: crdtmesh.v1.ForgetSiteResponse
-	(*CancelCallResponse)(nil),         // 89: crdtmesh.v1.CancelCallResponse
-	(*ScheduleResponse)(nil),           // 90: crdtmesh.v1.ScheduleResponse
+	nil,                                // 56: crdtmesh.v1.ReplyBatch.TemplatesEntry
+	nil,                                // 57: crdtmesh.v1.HostBatch.StateFormatsEntry
+	nil,                                // 58: crdtmesh.v1.TurnBatch.AliasesEntry
+	nil,                                // 59: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 60: crdtmesh.v1.ChangedKeys.ChangedEntry
+	nil,                                // 61: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 62: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 63: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 64: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 65: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 66: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 67: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 68: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 69: spawn.Workflow
+	(*anypb.Any)(nil),                  // 70: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 71: spawn.RegistrationResponse
+	(*Value)(nil),                      // 72: crdtmesh.v1.Value
+	(*Data)(nil),                       // 73: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 74: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 75: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 76: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 77: crdtmesh.v1.KeptCallIds
+	(*WorkSelector)(nil),               // 78: crdtmesh.v1.WorkSelector
+	(*WorkRequest)(nil),                // 79: crdtmesh.v1.WorkRequest
+	(*ForgetSiteRequest)(nil),          // 80: crdtmesh.v1.ForgetSiteRequest
+	(*CancelCallRequest)(nil),          // 81: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 82: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 83: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 84: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 85: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 86: crdtmesh.v1.KeptCallsChanged
+	(*PauseResponse)(nil),              // 87: crdtmesh.v1.PauseResponse
+	(*WorkPage)(nil),                   // 88: crdtmesh.v1.WorkPage
+	(*ForgetSiteResponse)(nil),         // 89: crdtmesh.v1.ForgetSiteResponse
+	(*CancelCallResponse)(nil),         // 90: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 91: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	63,  // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	64,  // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
 	0,   // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
 	4,   // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
 	55,  // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	63,  // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	64,  // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
 	0,   // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
 	6,   // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	64,  // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	65,  // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	66,  // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
-	0,   // 10: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
-	12,  // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
-	9,   // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
-	8,   // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
-	33,  // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	56,  // 15: crdtmesh.v1.HostBatch.state_formats:type_name -> crdtmesh.v1.HostBatch.StateFormatsEntry
-	67,  // 16: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	68,  // 17: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
-	10,  // 18: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
-	11,  // 19: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	69,  // 20: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	69,  // 21: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	70,  // 22: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
-	0,   // 23: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
-	16,  // 24: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
-	14,  // 25: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	57,  // 26: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
-	58,  // 27: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	63,  // 28: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
-	15,  // 29: crdtmesh.v1.TurnExtra.other_fields:type_name -> crdtmesh.v1.FieldPaths
-	71,  // 30: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
-	17,  // 31: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	67,  // 32: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
-	18,  // 33: crdtmesh.v1.StateUpdate.parts:type_name -> crdtmesh.v1.ChangedParts
-	72,  // 34: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	72,  // 35: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	19,  // 36: crdtmesh.v1.ChangedParts.objects:type_name -> crdtmesh.v1.ChangedKeys
-	59,  // 37: crdtmesh.v1.ChangedKeys.changed:type_name -> crdtmesh.v1.ChangedKeys.ChangedEntry
-	69,  // 38: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	69,  // 39: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	60,  // 40: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	61,  // 41: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
-	21,  // 42: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	65,  // 43: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	69,  // 44: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	62,  // 45: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	63,  // 46: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	63,  // 47: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	69,  // 48: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	63,  // 49: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
-	31,  // 50: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	63,  // 51: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
-	32,  // 52: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
-	8,   // 53: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	63,  // 54: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	69,  // 55: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
-	6,   // 56: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	63,  // 57: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
-	63,  // 58: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
-	40,  // 59: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
-	11,  // 60: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	69,  // 61: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	69,  // 62: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
-	44,  // 63: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	69,  // 64: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	69,  // 65: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	63,  // 66: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
-	45,  // 67: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
-	51,  // 68: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
-	63,  // 69: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
-	69,  // 70: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
-	71,  // 71: crdtmesh.v1.StoredItem.crdt_value:type_name -> crdtmesh.v1.Value
-	15,  // 72: crdtmesh.v1.StoredItem.declared_fields:type_name -> crdtmesh.v1.FieldPaths
-	54,  // 73: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	63,  // 74: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	72,  // 75: crdtmesh.v1.ChangedKeys.ChangedEntry.value:type_name -> crdtmesh.v1.Data
-	66,  // 76: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	73,  // 77: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	74,  // 78: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	23,  // 79: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	25,  // 80: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	27,  // 81: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	41,  // 82: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	43,  // 83: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	46,  // 84: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	48,  // 85: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	74,  // 86: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
-	1,   // 87: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	2,   // 88: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
-	29,  // 89: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	38,  // 90: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	36,  // 91: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
-	34,  // 92: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	52,  // 93: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	75,  // 94: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	76,  // 95: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	76,  // 96: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	77,  // 97: crdtmesh.v1.Actors.PauseCalls:input_type -> crdtmesh.v1.WorkSelector
-	77,  // 98: crdtmesh.v1.Actors.ResumeCalls:input_type -> crdtmesh.v1.WorkSelector
-	78,  // 99: crdtmesh.v1.Actors.FindWork:input_type -> crdtmesh.v1.WorkRequest
-	78,  // 100: crdtmesh.v1.Actors.DropWork:input_type -> crdtmesh.v1.WorkRequest
-	79,  // 101: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
-	80,  // 102: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	81,  // 103: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	66,  // 104: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
-	7,   // 105: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	70,  // 106: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	82,  // 107: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	83,  // 108: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	24,  // 109: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	26,  // 110: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	28,  // 111: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	42,  // 112: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	45,  // 113: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	47,  // 114: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	49,  // 115: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	83,  // 116: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	5,   // 117: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	3,   // 118: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
-	30,  // 119: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	39,  // 120: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	37,  // 121: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	35,  // 122: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	53,  // 123: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	84,  // 124: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	85,  // 125: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	85,  // 126: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	86,  // 127: crdtmesh.v1.Actors.PauseCalls:output_type -> crdtmesh.v1.PauseResponse
-	86,  // 128: crdtmesh.v1.Actors.ResumeCalls:output_type -> crdtmesh.v1.PauseResponse
-	87,  // 129: crdtmesh.v1.Actors.FindWork:output_type -> crdtmesh.v1.WorkPage
-	87,  // 130: crdtmesh.v1.Actors.DropWork:output_type -> crdtmesh.v1.WorkPage
-	88,  // 131: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
-	89,  // 132: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	90,  // 133: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	50,  // 134: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
-	13,  // 135: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	106, // [106:136] is the sub-list for method output_type
-	76,  // [76:106] is the sub-list for method input_type
-	76,  // [76:76] is the sub-list for extension type_name
-	76,  // [76:76] is the sub-list for extension extendee
-	0,   // [0:76] is the sub-list for field type_name
+	56,  // 7: crdtmesh.v1.ReplyBatch.templates:type_name -> crdtmesh.v1.ReplyBatch.TemplatesEntry
+	65,  // 8: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	66,  // 9: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	67,  // 10: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	0,   // 11: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
+	12,  // 12: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
+	9,   // 13: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
+	8,   // 14: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
+	33,  // 15: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
+	57,  // 16: crdtmesh.v1.HostBatch.state_formats:type_name -> crdtmesh.v1.HostBatch.StateFormatsEntry
+	68,  // 17: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	69,  // 18: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	10,  // 19: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
+	11,  // 20: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	70,  // 21: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	70,  // 22: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	71,  // 23: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	0,   // 24: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
+	16,  // 25: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
+	14,  // 26: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
+	58,  // 27: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
+	59,  // 28: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	64,  // 29: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	15,  // 30: crdtmesh.v1.TurnExtra.other_fields:type_name -> crdtmesh.v1.FieldPaths
+	72,  // 31: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	17,  // 32: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
+	68,  // 33: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	18,  // 34: crdtmesh.v1.StateUpdate.parts:type_name -> crdtmesh.v1.ChangedParts
+	73,  // 35: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	73,  // 36: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	19,  // 37: crdtmesh.v1.ChangedParts.objects:type_name -> crdtmesh.v1.ChangedKeys
+	60,  // 38: crdtmesh.v1.ChangedKeys.changed:type_name -> crdtmesh.v1.ChangedKeys.ChangedEntry
+	70,  // 39: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	70,  // 40: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	61,  // 41: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	62,  // 42: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	21,  // 43: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
+	66,  // 44: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	70,  // 45: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	63,  // 46: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	64,  // 47: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	64,  // 48: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	70,  // 49: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	64,  // 50: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	31,  // 51: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
+	64,  // 52: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	32,  // 53: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
+	8,   // 54: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
+	64,  // 55: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	70,  // 56: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	6,   // 57: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
+	64,  // 58: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
+	64,  // 59: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	40,  // 60: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
+	11,  // 61: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	70,  // 62: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	70,  // 63: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	44,  // 64: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
+	70,  // 65: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	70,  // 66: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	64,  // 67: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	45,  // 68: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
+	51,  // 69: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
+	64,  // 70: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
+	70,  // 71: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
+	72,  // 72: crdtmesh.v1.StoredItem.crdt_value:type_name -> crdtmesh.v1.Value
+	15,  // 73: crdtmesh.v1.StoredItem.declared_fields:type_name -> crdtmesh.v1.FieldPaths
+	54,  // 74: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	64,  // 75: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	73,  // 76: crdtmesh.v1.ChangedKeys.ChangedEntry.value:type_name -> crdtmesh.v1.Data
+	67,  // 77: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	74,  // 78: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	75,  // 79: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	23,  // 80: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	25,  // 81: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	27,  // 82: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	41,  // 83: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	43,  // 84: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	46,  // 85: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	48,  // 86: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	75,  // 87: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	1,   // 88: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
+	2,   // 89: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
+	29,  // 90: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	38,  // 91: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	36,  // 92: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	34,  // 93: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	52,  // 94: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	76,  // 95: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	77,  // 96: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	77,  // 97: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	78,  // 98: crdtmesh.v1.Actors.PauseCalls:input_type -> crdtmesh.v1.WorkSelector
+	78,  // 99: crdtmesh.v1.Actors.ResumeCalls:input_type -> crdtmesh.v1.WorkSelector
+	79,  // 100: crdtmesh.v1.Actors.FindWork:input_type -> crdtmesh.v1.WorkRequest
+	79,  // 101: crdtmesh.v1.Actors.DropWork:input_type -> crdtmesh.v1.WorkRequest
+	80,  // 102: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
+	81,  // 103: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	82,  // 104: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	67,  // 105: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	7,   // 106: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	71,  // 107: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	83,  // 108: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	84,  // 109: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	24,  // 110: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	26,  // 111: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	28,  // 112: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	42,  // 113: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	45,  // 114: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	47,  // 115: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	49,  // 116: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	84,  // 117: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	5,   // 118: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	3,   // 119: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
+	30,  // 120: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	39,  // 121: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	37,  // 122: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	35,  // 123: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	53,  // 124: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	85,  // 125: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	86,  // 126: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	86,  // 127: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	87,  // 128: crdtmesh.v1.Actors.PauseCalls:output_type -> crdtmesh.v1.PauseResponse
+	87,  // 129: crdtmesh.v1.Actors.ResumeCalls:output_type -> crdtmesh.v1.PauseResponse
+	88,  // 130: crdtmesh.v1.Actors.FindWork:output_type -> crdtmesh.v1.WorkPage
+	88,  // 131: crdtmesh.v1.Actors.DropWork:output_type -> crdtmesh.v1.WorkPage
+	89,  // 132: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
+	90,  // 133: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	91,  // 134: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	50,  // 135: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	13,  // 136: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	107, // [107:137] is the sub-list for method output_type
+	77,  // [77:107] is the sub-list for method input_type
+	77,  // [77:77] is the sub-list for extension type_name
+	77,  // [77:77] is the sub-list for extension extendee
+	0,   // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_actors_proto_init() }
@@ -5080,7 +5095,7 @@ func file_crdtmesh_v1_actors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   63,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -77,7 +77,14 @@ class CallExtra(_message.Message):
     def __init__(self, id: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., caller: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ...) -> None: ...
 
 class ReplyBatch(_message.Message):
-    __slots__ = ("bindings", "id", "type_url", "payload", "failures", "part", "has_more_parts", "repeats", "missing_results")
+    __slots__ = ("bindings", "id", "type_url", "payload", "failures", "part", "has_more_parts", "repeats", "missing_results", "templates")
+    class TemplatesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: str
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[str] = ...) -> None: ...
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     TYPE_URL_FIELD_NUMBER: _ClassVar[int]
@@ -87,6 +94,7 @@ class ReplyBatch(_message.Message):
     HAS_MORE_PARTS_FIELD_NUMBER: _ClassVar[int]
     REPEATS_FIELD_NUMBER: _ClassVar[int]
     MISSING_RESULTS_FIELD_NUMBER: _ClassVar[int]
+    TEMPLATES_FIELD_NUMBER: _ClassVar[int]
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
     id: _containers.RepeatedScalarFieldContainer[int]
     type_url: _containers.RepeatedScalarFieldContainer[int]
@@ -96,7 +104,8 @@ class ReplyBatch(_message.Message):
     has_more_parts: bool
     repeats: _containers.RepeatedScalarFieldContainer[int]
     missing_results: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[CallFailure, _Mapping]]] = ..., part: _Optional[bytes] = ..., has_more_parts: _Optional[bool] = ..., repeats: _Optional[_Iterable[int]] = ..., missing_results: _Optional[_Iterable[int]] = ...) -> None: ...
+    templates: _containers.ScalarMap[int, str]
+    def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[CallFailure, _Mapping]]] = ..., part: _Optional[bytes] = ..., has_more_parts: _Optional[bool] = ..., repeats: _Optional[_Iterable[int]] = ..., missing_results: _Optional[_Iterable[int]] = ..., templates: _Optional[_Mapping[int, str]] = ...) -> None: ...
 
 class CallFailure(_message.Message):
     __slots__ = ("id", "code", "outcome", "message", "refusal", "is_invalid_argument")
