@@ -151,7 +151,7 @@ class Turns:
     def pump(self, activation: Activation, *, now_ns: int) -> None:
         """Starts turns from an actor's mailbox, in order, until one has to wait."""
         mailbox, in_flight = activation.mailbox, activation.in_flight
-        if mailbox and not in_flight and activation.phase is Phase.ACTIVE and not activation.claim.is_fresh(now_ns):
+        if mailbox and not in_flight and activation.phase is Phase.ACTIVE and self._must_reload(activation, now_ns):
             self._ask_again(activation, now_ns)
             return
         if activation.resolves and mailbox and not in_flight:
@@ -188,6 +188,20 @@ class Turns:
                     self._ask_again(activation, now_ns)
                 break
             mailbox.popleft()
+
+    def _must_reload(self, activation: Activation, now_ns: int) -> bool:
+        """Whether an activation must ask a majority before it starts the first turn of its mailbox.
+
+        A rival may take a ballot and write nothing. Only this node's voter then knows that a turn would be lost.
+        """
+        claim, key = activation.claim, activation.key
+        if not claim.is_fresh(now_ns):
+            return True
+        if not claim.has_ballot or key is None or activation.mailbox[0].kind is not TurnKind.HANDLER:
+            return False
+        if self._kernel.replica.promised(key).preempts(claim.ballot):
+            claim.refused()
+        return claim.needs_reload
 
     def _refuse_missing(self, activation: Activation, turn: Turn, now_ns: int) -> None:
         """Refuses a call of an instance that does not exist. Like any read, this waits for a majority if necessary."""
