@@ -373,7 +373,14 @@ class Bootstrapper:
                 logs.event(_LOG, logging.INFO, "mesh.founded", node=self._node)
             return
         again_s = _AGAIN_S if self._searched_s < 2 * DISCOVERY_WAIT_S else _SELDOM_S
-        self._timer = asyncio.get_running_loop().call_later(again_s, self._search)
+        loop = asyncio.get_running_loop()
+        self._timer = loop.call_later(again_s, self._resume_search, loop.time() + again_s)
+
+    def _resume_search(self, due_s: float) -> None:
+        """Continues the search. A stall does not count as search time, because the node read no responses meanwhile."""
+        assert self._began_s is not None
+        self._began_s += max(0.0, asyncio.get_running_loop().time() - due_s)
+        self._search()
 
     def _is_first(self) -> bool:
         """Returns whether this node should bootstrap: the search found no mesh, and no node that should go first."""

@@ -77,6 +77,8 @@ class Bootstrap:
         self._voters = voters
         self._recovery = recovery
         self._coordinator = coordinator
+        # Whether this node was the voter of a single-node mesh at the last `follow`.
+        self._was_single = False
 
     def status(self) -> BootstrapStatus:
         """Returns which kind of mesh this node is in: none, a single-node mesh of some age, or a larger mesh.
@@ -159,6 +161,7 @@ class Bootstrap:
         """
         if self._kernel.read_only_reason is not None or self._kernel.is_identity_lost:
             return
+        self._renew_registration()
         voters, record = self._voters.of(MESH_SYSTEM), self._read_record()
         if len(voters) > 1:
             is_mine = record.first_voter == self._kernel.node or (
@@ -168,6 +171,16 @@ class Bootstrap:
                 self._write_record(SEVERAL, record.disk_tag)
         elif not record.first_voter and self.is_sole_voter and not self._recovery.is_new_without_majority:
             self._write_record(LONG_STEP)
+
+    def _renew_registration(self) -> None:
+        """Registers the voter of a single-node mesh again when a second voter appears.
+
+        An older copy of its disk is still a single-node mesh, which yields and removes its registration. That must not
+        remove a voter of the grown mesh. With a new registration, the copy counts as a lost disk.
+        """
+        was_single, self._was_single = self._was_single, self.is_sole_voter and bool(self.status().first_voter)
+        if was_single and self._voters.of(MESH_SYSTEM) > {self._kernel.node}:
+            register(self._updates, self._kernel.node, wall_ms=self._kernel.wall_ms)
 
     # --- yielding
 
