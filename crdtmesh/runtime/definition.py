@@ -15,8 +15,9 @@ from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.common.levels import LevelKind
 from crdtmesh.common.rates import Rate
 from crdtmesh.common.retry_policy import RetryPolicy
+from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.replication.levels import Level
-from crdtmesh.replication.options import SYSTEM_BYTES_MAX
+from crdtmesh.replication.options import SYSTEM_BYTES_MAX, TTL_MS_MAX
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
@@ -193,6 +194,7 @@ class ActorDefinition:
         revisions_max: earlier opaque states to keep; 0 for none.
         snapshot_interval_ms: the minimum time between two revisions; 0 or less means the default.
         history_ms: the retention time of its events; 0 for an actor without a history.
+        ttl_ms: how long an instance lives after the last change of its state; 0 for no limit.
         follows: the actors whose events it consumes, if it is a projection.
         handlers: details of the actions in `follows`.
         event_only: the actions that are declared only to receive events; empty if the host does not say.
@@ -225,6 +227,7 @@ class ActorDefinition:
     revisions_max: int = 0
     snapshot_interval_ms: int = SNAPSHOT_INTERVAL_MS
     history_ms: int = 0
+    ttl_ms: int = 0
     follows: tuple[Follow, ...] = ()
     handlers: tuple[Handler, ...] = ()
     event_only: frozenset[str] = field(default=frozenset(), compare=False)
@@ -340,6 +343,7 @@ def check_definitions(definitions: Iterable[ActorDefinition]) -> None:
             )
         for action in definition.actions:
             check_name(f"action of actor {definition.address}", action)
+        _check_ttl(definition)
         _check_channels(definition)
         _check_follows(definition)
         _check_history(definition)
@@ -356,6 +360,26 @@ def check_name(label: str, name: str, size_bytes_max: int = NAME_SIZE_BYTES_MAX)
         raise RegistrationRefused(f"{label} name of 1 to {size_bytes_max} bytes expected, got {size} bytes")
     if not name.isprintable():
         raise RegistrationRefused(f"{label} name of printable characters expected, got {name[:64]!r}")
+
+
+def _check_ttl(definition: ActorDefinition) -> None:
+    if not definition.ttl_ms:
+        return
+    if definition.follows or definition.kind is Kind.PROJECTION:
+        problem = "a projection cannot have a ttl"
+    elif not definition.is_template:
+        problem = "a ttl needs a template, because only instances expire"
+    elif definition.state is StateKind.NONE:
+        problem = "a ttl counts from the last change of the state, and this actor has no state"
+    elif definition.history_ms:
+        problem = "an actor with a history cannot have a ttl, because its events would be lost"
+    elif definition.type_name == BOUNDED_COUNTER.name:
+        problem = "a BoundedCounter can't be removed, so it cannot have a ttl"
+    elif definition.ttl_ms > TTL_MS_MAX:
+        problem = f"a ttl of at most {TTL_MS_MAX} ms expected, got {definition.ttl_ms}"
+    else:
+        return
+    raise RegistrationRefused(f"actor {definition.address}: {problem}")
 
 
 def _check_history(definition: ActorDefinition) -> None:

@@ -62,6 +62,9 @@ REVISIONS_MAX: Final = 32
 HISTORY_TAG: Final = "crdtmesh.history"
 """How long the events of an actor with an opaque state are kept, such as `90d`."""
 
+TTL_TAG: Final = "crdtmesh.ttl"
+"""How long an instance of a template lives after the last change of its state, such as `30m`."""
+
 ON_OPEN_METADATA: Final = "crdtmesh.on-open"
 ON_CANCEL_METADATA: Final = "crdtmesh.on-cancel"
 """Metadata of `Actors.Watch`: the actions to call before the first result, and after the reader has gone."""

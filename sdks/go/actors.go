@@ -23,6 +23,7 @@ type ActorType[S State] struct {
 	newState   func() S
 	isTemplate bool
 	writeLevel string
+	ttl        time.Duration
 	handlers   map[string]*handler
 	timers     []*wire.FixedTimerAction
 	crons      [][3]string // action, times, zone
@@ -240,6 +241,9 @@ func (a *ActorType[S]) definition(system string) (*definition, error) {
 		return nil, err
 	}
 	if err := a.was.declare(declared); err != nil {
+		return nil, err
+	}
+	if err := a.declareTTL(declared); err != nil {
 		return nil, err
 	}
 	if a.writeLevel != "" {

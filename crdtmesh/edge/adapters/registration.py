@@ -37,6 +37,7 @@ from crdtmesh.wire.tags import (
     RETRY_TAG,
     REVISIONS_MAX,
     REVISIONS_TAG,
+    TTL_TAG,
     TYPE_TAG,
     WAS_TAG,
     WRITE_TAG,
@@ -153,7 +154,8 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
         is_available=_is_available(name, tags.get(PLACEMENT_TAG, _PLACEMENTS[0])),
         revisions_max=_revisions_max(name, tags.get(REVISIONS_TAG, "0")),
         snapshot_interval_ms=settings.snapshot_strategy.timeout.timeout,
-        history_ms=_history_ms(name, tags.get(HISTORY_TAG, "")),
+        history_ms=_duration_ms(name, tags, HISTORY_TAG),
+        ttl_ms=_duration_ms(name, tags, TTL_TAG),
         limits=_limits(name, tags.get(LIMITS_TAG, "[]")),
         rates=_rates(name, tags.get(RATES_TAG, "{}")),
         retries=_retries(name, tags.get(RETRY_TAG, "{}")),
@@ -302,11 +304,12 @@ def _prefetch(name: str, text: str) -> int:
     return int(text)
 
 
-def _history_ms(name: str, text: str) -> int:
+def _duration_ms(name: str, tags: dict[str, str], tag: str) -> int:
+    text = tags.get(tag, "")
     try:
         return duration_ms(text) if text else 0
     except ValueError as error:
-        raise RegistrationRefused(f"actor {name!r:.64}: tag {HISTORY_TAG}: {error}") from None
+        raise RegistrationRefused(f"actor {name!r:.64}: tag {tag}: {error}") from None
 
 
 def _is_available(name: str, placement: str) -> bool:

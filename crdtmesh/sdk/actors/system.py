@@ -22,6 +22,7 @@ import re
 import warnings
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
+from datetime import timedelta
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple, TypeAlias, TypeVar, get_origin
 
@@ -39,12 +40,13 @@ from crdtmesh.sdk.actors.object_states import holds_objects, object_state
 from crdtmesh.sdk.actors.opaque import OpaqueType, unstored_fields
 from crdtmesh.sdk.actors.specs import ActionSpec as ActionSpec  # noqa: PLC0414 - exported for type checkers
 from crdtmesh.sdk.actors.specs import ActorSpec as ActorSpec  # noqa: PLC0414 - exported for type checkers
+from crdtmesh.sdk.actors.ttl import ttl_text
 from crdtmesh.sdk.actors.type_aliases import without_aliases
 from crdtmesh.sdk.actors.type_hints import excluded_fields
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.live.registry import live_type
-from crdtmesh.wire.tags import HISTORY_TAG, PLACEMENT_TAG, REVISIONS_MAX, REVISIONS_TAG, WRITE_TAG
+from crdtmesh.wire.tags import HISTORY_TAG, PLACEMENT_TAG, REVISIONS_MAX, REVISIONS_TAG, TTL_TAG, WRITE_TAG
 
 C = TypeVar("C", bound=type)
 
@@ -99,6 +101,7 @@ class System:
         revisions: int = 0,
         history: str | None = None,
         was: str | Iterable[str] = (),
+        ttl: str | float | timedelta | None = None,
     ) -> Callable[[C], C]:
         """Declares a class as one actor for each name.
 
@@ -124,6 +127,9 @@ class System:
                 single-writer state.
             was: earlier names of the actor. It keeps its state, instances, timers, history and queued work, and callers
                 may use any of its names, even after a rollback.
+            ttl: an instance of a template is deleted once its state has not changed for this long: seconds, a
+                `timedelta`, or a text such as "30d". Not for actors with a history, projections, stateless actors and a
+                `BoundedCounter`.
 
         Raises:
             DefinitionError: a name is taken or malformed, the state is no known type, an option doesn't fit it, or the
@@ -131,6 +137,9 @@ class System:
         """
         state = without_aliases(state)
         settings = _settings(write, placement, revisions, history)
+        if ttl is not None:
+            kind = _state_class(state)
+            settings[TTL_TAG] = ttl_text(ttl, state=kind, is_template=unnamed, has_history=history is not None)
         options = _Options.checked(state, initial, tags, settings, channels, idle_timeout)
         for name in unstored_fields(state):
             warnings.warn(f"state: {name} has init=False, so it is not stored and its changes are lost", stacklevel=2)
@@ -304,6 +313,8 @@ def _projection_state(actor_class: type, options: _Options) -> tuple[OpaqueType,
 
     A stateless actor gets an empty dict, because its offset in each followed history is stored with its state.
     """
+    if TTL_TAG in options.settings:
+        raise DefinitionError(f"{actor_class.__name__}: an actor that uses @follows cannot have a ttl")
     if options.state is None:
         return (kind := OpaqueType(dict)), kind.initial()
     if isinstance(options.state, OpaqueType) and PLACEMENT_TAG not in options.settings:

@@ -1,6 +1,7 @@
 /** Actor definitions for hosts. */
 
 import type { ActionTypes } from './action-types.js'
+import { BoundedCounter } from './bounded.js'
 import { warn } from './logging.js'
 import { Opaque } from './opaque.js'
 import { checkRates } from './rate.js'
@@ -31,6 +32,11 @@ export interface Hosted<_State extends AnyState = AnyState> {
 export interface ActorOptions {
   /** Makes it a template, whose instances have names and states of their own. */
   template?: boolean
+  /**
+   * An instance of a template is deleted once its state has not changed for this many seconds. Not for `Stateless` and
+   * `BoundedCounter`.
+   */
+  ttl?: number
   /**
    * The consistency level that a turn's changes reach before its caller gets the reply: `local`, `to(n)`, `majority` or
    * `all`. The default is `majority` for an opaque state, and `local` for a CRDT.
@@ -97,6 +103,7 @@ export function actor<S extends AnyState>(
   const { timers = {}, crons = {}, listens = {}, schemas = {}, retries = {}, limits = {}, rates = {} } = options
   retryTag(retries)
   checkRates(rates)
+  checkTtl(name, State, options)
   for (const action of [
     ...Object.keys(timers),
     ...Object.keys(crons),
@@ -133,6 +140,21 @@ export function actor<S extends AnyState>(
     }
   }
   return { name, State, handlers, options: withValidatorSchemas(handlers, options) }
+}
+
+function checkTtl(name: string, State: new () => AnyState, { ttl, template }: ActorOptions): void {
+  if (ttl === undefined) return
+  if (!Number.isFinite(ttl) || ttl < 0.001) {
+    throw new RangeError(`ttl of ${name}: expected a number of seconds, 0.001 or more, got ${String(ttl)}`)
+  }
+  if (!template) throw new TypeError(`ttl of ${name}: only the instances of a template expire; add template: true`)
+  const state = new State()
+  if (stateType(state) === '') {
+    throw new TypeError(`ttl of ${name}: it counts from the last change of the state, and this actor has no state`)
+  }
+  if (state instanceof BoundedCounter) {
+    throw new TypeError(`ttl of ${name}: a BoundedCounter can't be removed, so it can't expire`)
+  }
 }
 
 /** Gives each action the JSON Schema of its validator, unless the options declare another. */

@@ -199,6 +199,7 @@ export class Host {
           options.retries ||
           options.limits ||
           options.rates ||
+          options.ttl ||
           write ||
           was) && {
           metadata: {
@@ -210,6 +211,7 @@ export class Host {
               ...(options.limits && { 'crdtmesh.limits': JSON.stringify(Object.entries(options.limits)) }),
               ...(options.rates && { 'crdtmesh.rates': JSON.stringify(options.rates) }),
               ...(options.crons && { 'crdtmesh.cron': cronTag(options.crons) }),
+              ...(options.ttl && { 'crdtmesh.ttl': `${options.ttl.toFixed(3)}s` }),
               ...(write && { 'crdtmesh.write': write }),
               ...(was && { 'crdtmesh.was': was }),
             },
