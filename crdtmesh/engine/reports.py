@@ -19,6 +19,7 @@ from crdtmesh.replication.outputs import (
     ShardTaken,
 )
 from crdtmesh.runtime.events import (
+    CallsQueued,
     DefinitionsConflict,
     Event,
     OffersChanged,
@@ -106,6 +107,8 @@ class Reports:
             fields = call_fields(event.actor, event.action, event.metadata)
             if self._may_log_call(fields, "abandoned"):
                 logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message, **fields)
+        elif isinstance(event, CallsQueued):
+            logs.event(_LOG, logging.WARNING, "actor.calls_queued", actor=str(event.actor), detail=event.message)
         elif isinstance(event, PeerLost):
             if self._limit():
                 reason = "refused" if event.is_refused else "silent"

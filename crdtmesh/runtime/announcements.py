@@ -92,6 +92,13 @@ def announcement(
     ]
     if event_only:
         entry["event_only"] = event_only
+    concurrent: list[PlainValue] = [
+        [offer.address.system, offer.address.name, sorted(offer.concurrent_actions)]
+        for offer in offers
+        if offer.concurrent_actions
+    ]
+    if concurrent:
+        entry["concurrent"] = concurrent
     slots: list[PlainValue] = [
         [offer.address.system, offer.address.name, offer.job_hosts, [list(limit) for limit in offer.limits]]
         for offer in offers
@@ -276,6 +283,7 @@ def _read(value: Any) -> _Entry | None:
             limits[system, name] = tuple((str(action), max(0, int(limit))) for action, limit in pairs)
         events = {(system, name): tuple(map(str, names)) for system, name, names in value.get("events", ())}
         event_only = {(system, name): names for system, name, names in value.get("event_only", ())}
+        concurrent = {(system, name): names for system, name, names in value.get("concurrent", ())}
         retries = {(system, name): parse_policies(text) for system, name, text in value.get("retries", ())}
         formats = {(system, name): tuple(map(str, texts)) for system, name, texts in value.get("formats", ())}
         offers = [
@@ -291,6 +299,7 @@ def _read(value: Any) -> _Entry | None:
                 job_hosts=job_hosts.get((system, name)),
                 events=events.get((system, name), ()),
                 event_only=frozenset(map(str, event_only.get((system, name), ()))),
+                concurrent_actions=frozenset(map(str, concurrent.get((system, name), ()))),
                 formats=formats.get((system, name), ("",)),
                 limits=limits.get((system, name), ()),
                 consumers=tuple(consumers.get((system, name), ())),

@@ -191,6 +191,8 @@ class ActorDefinition:
         is_exclusive: one host gets all messages, and the others stand by.
         prefetch: the most durable calls and messages that the host holds; 0 for the node's limit. Hosts that differ
             only in this share the work.
+        is_concurrent: its calls overlap, and run at any node that has a host (`turns.overlapping_calls`).
+        calls_max: how many such calls the host runs at once. Hosts that differ only in this share the work.
         revisions_max: earlier opaque states to keep; 0 for none.
         snapshot_interval_ms: the minimum time between two revisions; 0 or less means the default.
         history_ms: the retention time of its events; 0 for an actor without a history.
@@ -224,6 +226,8 @@ class ActorDefinition:
     in_order: frozenset[str] = frozenset()
     is_exclusive: bool = False
     prefetch: int = field(default=0, compare=False)
+    is_concurrent: bool = False
+    calls_max: int = field(default=1, compare=False)
     revisions_max: int = 0
     snapshot_interval_ms: int = SNAPSHOT_INTERVAL_MS
     history_ms: int = 0
@@ -287,8 +291,13 @@ class ActorDefinition:
 
     @property
     def runs_concurrently(self) -> bool:
-        """Whether the actor's turns run concurrently, as those of Spawn's stateless TASK actors do."""
-        return self.kind is Kind.TASK and self.state is StateKind.NONE
+        """Whether the actor's turns run concurrently, as those of concurrent actors and stateless TASK actors do."""
+        return self.is_concurrent or (self.kind is Kind.TASK and self.state is StateKind.NONE)
+
+    @property
+    def concurrent_actions(self) -> frozenset[str]:
+        """The actions whose calls may run at any node. An ordered subscriber stays at the actor's owner."""
+        return self.actions - self.in_order if self.is_concurrent else frozenset()
 
     def handler(self, action: str) -> Handler:
         """Returns the `Handler` record of a projection's action, or an empty record if none was declared."""
@@ -344,6 +353,11 @@ def check_definitions(definitions: Iterable[ActorDefinition]) -> None:
         for action in definition.actions:
             check_name(f"action of actor {definition.address}", action)
         _check_ttl(definition)
+        if definition.is_concurrent and definition.is_stateful:
+            raise RegistrationRefused(
+                f"actor {definition.address}: only a stateless actor can be concurrent, because the turns of a state "
+                "run one at a time"
+            )
         _check_channels(definition)
         _check_follows(definition)
         _check_history(definition)

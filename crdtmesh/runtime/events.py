@@ -67,6 +67,18 @@ class TurnAbandoned(NamedTuple):
     metadata: Mapping[str, str]
 
 
+class CallsQueued(NamedTuple):
+    """Calls of a stateless actor fail because they wait for each other. `message` names the option that helps.
+
+    Attributes:
+        hosts: the host to notify.
+    """
+
+    actor: ActorAddress
+    hosts: tuple[HostId, ...]
+    message: str
+
+
 class OneWayCallFailed(NamedTuple):
     """A call that has no waiting caller has failed: a side effect, a topic's message, a timer or a delayed call."""
 
@@ -88,6 +100,7 @@ Event = (
     | RemoteCallsQueued
     | DefinitionsConflict
     | TurnAbandoned
+    | CallsQueued
     | PeerRejected
     | PeerLost
     | StateConflict

@@ -347,6 +347,7 @@ class ActorOffer:
         events: the present and earlier names of the event classes that it applies; empty if they are unknown.
         event_only: the actions that are declared only to receive events; empty if they are unknown.
         limits: (action, how many jobs one host runs at once), where that is not the default.
+        concurrent_actions: the actions whose calls may run at any node that hosts it.
         formats: the distinct formats of its state among the node's hosts; an empty text for hosts that declare none.
     """
 
@@ -363,6 +364,7 @@ class ActorOffer:
     events: tuple[str, ...] = ()
     event_only: frozenset[str] = frozenset()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
+    concurrent_actions: frozenset[str] = frozenset()
     formats: tuple[str, ...] = ("",)
 
 

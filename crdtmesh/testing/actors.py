@@ -45,6 +45,7 @@ from crdtmesh.sdk.host.turns import TIMEOUT_DEFAULT_S, Turns
 from crdtmesh.sdk.modes import ANY_CLASS
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.testing.actor_states import ActorStates
+from crdtmesh.testing.call_slots import CallSlots
 from crdtmesh.testing.system import kit as system_kit
 from crdtmesh.testing.system.kit import SystemKit
 from crdtmesh.wire import payloads
@@ -81,6 +82,7 @@ class _Call(NamedTuple):
         deadline: on the event loop's clock.
         one_way: the unfinished one-way calls that the test's call has caused. All calls that it causes share this.
         hops: how many pipes and forwards have led to this call.
+        is_init: the kit makes the call itself, to activate the actor.
     """
 
     actor: ActorRef
@@ -91,6 +93,7 @@ class _Call(NamedTuple):
     caller: ActorRef | None
     one_way: deque[asyncio.Task[None]]
     hops: int = 0
+    is_init: bool = False
 
 
 class _Delivery(NamedTuple):
@@ -132,6 +135,7 @@ class ActorTestKit:
         self._active: set[ActorRef] = set()
         self._templates: dict[str, str] = {}  # the template of each spawned instance
         self._states = ActorStates()
+        self._slots = CallSlots(system.actors.values())
         self._type_urls = {0: ""}
         self._places: dict[ActorRef, int] = {}  # the sequence number of each actor's latest event
         self._undelivered: deque[_Delivery] = deque()
@@ -275,22 +279,36 @@ class ActorTestKit:
             CallError: the actor is unknown, or the call would deadlock.
         """
         actor = self._resolve(call.actor)
-        if any(each in self._calls and actor == self._calls[each].actor for each in _waiting(call.metadata)):
-            message = f"actor {actor} waits for this call, which would wait for it in turn"
-            raise error_for("invalid_request", message, "not_applied")
         spec = self._system.actors[actor.parent or actor.name]
         action = next((each.name for each in spec.actions.values() if call.action in each.was), call.action)
         call = call._replace(actor=actor, action=action)
+        if any(self._blocks(each, call) for each in self._waiting_for(call)):
+            message = f"actor {actor} waits for this call, which would wait for it in turn"
+            raise error_for("invalid_request", message, "not_applied")
         if actor not in self._active:
             self._active.add(actor)
             self._states.activate(actor, spec)
             if (init := init_action_in(spec.actions)) is not None:
-                self._send(call._replace(action=init, argument=("", b""), metadata={}, caller=None))
+                self._send(call._replace(action=init, argument=("", b""), metadata={}, caller=None, is_init=True))
         number = next(self._numbers)
         self._calls[number] = call
         self._waiting[number] = asyncio.get_running_loop().create_future()
         self._turns.spawn(self._run(number, call))
         return number
+
+    def _waiting_for(self, call: _Call) -> list[_Call]:
+        return [self._calls[each] for each in _waiting(call.metadata) if each in self._calls]
+
+    def _blocks(self, running: _Call, call: _Call) -> bool:
+        """Whether a call cannot start before a running call has ended."""
+        return running.actor == call.actor and (
+            running.is_init or not (self._overlaps(running) or self._overlaps(call))
+        )
+
+    def _overlaps(self, call: _Call) -> bool:
+        spec = self._system.actors[call.actor.parent or call.actor.name]
+        action = spec.actions.get(call.action)
+        return spec.concurrency > 0 and action is not None and not action.is_in_order
 
     def _send(self, call: _Call) -> None:
         """Starts a one-way call, whose failure is ignored."""
@@ -317,7 +335,7 @@ class ActorTestKit:
             del self._waiting[number], self._calls[number]
         self._record(call.actor, call.action, call.caller, effects, call.argument)
         workflow = effects.workflow
-        call = call._replace(caller=call.actor)
+        call = call._replace(caller=call.actor, is_init=False)
         for effect in workflow.effects:
             self._effect(effect.request, call)
         if workflow.HasField("broadcast"):
@@ -418,6 +436,16 @@ class ActorTestKit:
         )
 
     async def _run(self, number: int, call: _Call) -> None:
+        """Runs a turn. The host orders the turns of an ordinary actor, and a node limits those of a concurrent one."""
+        if not self._overlaps(call):
+            await self._hand_over(number, call)
+            return
+        waiting = [each.actor for each in self._waiting_for(call)]
+        async with self._slots.initializing(call.actor) if call.is_init else self._slots.slot(call.actor, waiting):
+            if number in self._waiting:  # otherwise its deadline has passed
+                await self._hand_over(number, call)
+
+    async def _hand_over(self, number: int, call: _Call) -> None:
         """Gives a turn to the host."""
         actor, (type_url, payload) = call.actor, call.argument
         extra = pb.TurnExtra(turn=number, metadata=call.metadata)

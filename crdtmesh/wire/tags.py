@@ -47,6 +47,12 @@ PREFETCH_TAG: Final = "crdtmesh.prefetch"
 LIMITS_TAG: Final = "crdtmesh.limits"
 """Concurrent jobs per action and host, as JSON: `[["encode", 2]]`. It also limits the calls of a `TASK` actor."""
 
+CONCURRENT_TAG: Final = "crdtmesh.concurrent"
+"""The calls of a stateless actor overlap. The value is how many one host runs at once, up to `LIMIT_MAX`."""
+
+CONCURRENT_DEFAULT: Final = 256
+"""The limit that SDKs declare unless the author sets one. At 0.2 s for each call, it allows 1,280 calls a second."""
+
 RATES_TAG: Final = "crdtmesh.rates"
 """How often the jobs of each action may start in the whole mesh, as JSON: `{"send": "5/s"}`."""
 

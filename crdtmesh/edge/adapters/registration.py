@@ -22,6 +22,7 @@ from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.version import __version__
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.tags import (
+    CONCURRENT_TAG,
     CRON_TAG,
     EVENT_ONLY_TAG,
     EVENTS_TAG,
@@ -150,6 +151,8 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
         event_only=_actions_in(name, tags, EVENT_ONLY_TAG, actions),
         in_order=_actions_in(name, tags, IN_ORDER_TAG, actions),
         prefetch=_prefetch(name, tags.get(PREFETCH_TAG, "0")),
+        is_concurrent=CONCURRENT_TAG in tags,
+        calls_max=_calls_max(name, tags.get(CONCURRENT_TAG, "1")),
         is_eager=_is_eager(actor),
         is_available=_is_available(name, tags.get(PLACEMENT_TAG, _PLACEMENTS[0])),
         revisions_max=_revisions_max(name, tags.get(REVISIONS_TAG, "0")),
@@ -310,6 +313,14 @@ def _duration_ms(name: str, tags: dict[str, str], tag: str) -> int:
         return duration_ms(text) if text else 0
     except ValueError as error:
         raise RegistrationRefused(f"actor {name!r:.64}: tag {tag}: {error}") from None
+
+
+def _calls_max(name: str, text: str) -> int:
+    if not (text.isascii() and text.isdecimal() and len(text) < 10 and 1 <= int(text) <= LIMIT_MAX):
+        raise RegistrationRefused(
+            f"actor {name!r:.64}: tag {CONCURRENT_TAG} of 1 to {LIMIT_MAX} expected, got {text!r:.64}"
+        )
+    return int(text)
 
 
 def _is_available(name: str, placement: str) -> bool:

@@ -146,6 +146,10 @@ class Hosts:
         """
         return min(self.with_latest_definition(address), key=lambda host: len(host.activations), default=None)
 
+    def least_busy(self, address: ActorAddress) -> Host | None:
+        """Chooses the host for a call of a named concurrent actor: the host with the fewest calls for its limit."""
+        return min(self.with_latest_definition(address), key=lambda host: _utilisation(host, address), default=None)
+
     def with_latest_definition(self, address: ActorAddress) -> list[Host]:
         """Returns the hosts that may run an actor: those that declare it exactly as its latest registration does.
 
@@ -189,11 +193,18 @@ class Hosts:
                 limits=definition.limits,
                 events=definition.events,
                 event_only=definition.event_only,
+                concurrent_actions=definition.concurrent_actions,
                 formats=self.formats(address),
             )
             for address, definition in sorted(self._definitions.items(), key=lambda item: item[0])
             if address in self._hosts_of
         ]
+
+
+def _utilisation(host: Host, address: ActorAddress) -> float:
+    activation = host.activations.get(address)
+    count = 0 if activation is None else len(activation.mailbox) + len(activation.overlapping)
+    return (count + 1) / host.definitions[address].calls_max
 
 
 def check_types(definitions: Sequence[ActorDefinition]) -> None:

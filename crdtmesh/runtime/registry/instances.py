@@ -90,10 +90,8 @@ class Instances:
         if activation is None:
             return None
         address, concurrent = activation.definition.address, activation.host.concurrent
-        is_called = not activation.is_idle or any(
-            (address, each) in concurrent for each in activation.definition.actions
-        )
-        return address.parent if is_called else None
+        has_job = any((address, each) in concurrent for each in activation.definition.actions)
+        return address.parent if has_job or activation.overlapping or not activation.is_idle else None
 
     def _template_by_state(self, bare: ActorAddress) -> str | None:
         """Returns the template of an instance that has an opaque state but no record. Complexity: O(templates).

@@ -6,7 +6,8 @@ it. Nodes that see the same members therefore agree on the owner without communi
 only the actors that it gains or loses move. The key keeps an attacker from choosing names that all map to one node.
 
 An opaque state cannot be merged, so its calls wait if the owner is unreachable. Calls of a stateless actor, or of an
-actor that is declared as available, fall back to the next reachable node in hash order.
+actor that is declared as available, fall back to the next reachable node in hash order. The calls of a concurrent actor
+need no owner (`routing.targets`).
 """
 
 import enum

@@ -5,7 +5,7 @@ its calls. A call's `caller` is set to None as soon as the caller has its reply 
 twice. `phases` describes the phases of calls and activations.
 """
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from types import MappingProxyType
@@ -30,6 +30,7 @@ from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, HostId, 
 from crdtmesh.runtime.origins import Origin, origin_of, route_id_source
 from crdtmesh.runtime.registry.claims import Claim
 from crdtmesh.runtime.registry.phases import TRANSITIONS, LifecycleEvent, Phase, TurnKind, TurnPhase
+from crdtmesh.runtime.registry.queue_times import Shedder
 from crdtmesh.runtime.registry.start_window import ActionPaces, Handler, StartWindow
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress, UnconfirmedEvents
@@ -265,6 +266,9 @@ class Activation:
         deferred_init: the changes of its init action, while they wait for a successful call (`turns.first_calls`).
         resolves: the actor has a `resolve` action, which receives the values that lost to a concurrent write.
         runs_concurrently: its turns run concurrently (`Turns.dispatch_concurrent`).
+        slots: for a concurrent actor, the slots of its calls at the host; otherwise None.
+        overlapping: the calls that it has started in temporary activations, by activation.
+        parent: for such a temporary activation, the activation that started it.
         resolved_version: the entry version that was last checked for values to pass to `resolve`.
         write_level: the default consistency level of its writes; None for the local disk.
         unconfirmed: the latest write that has not reached its level. Replies that depend on it wait for it too.
@@ -302,7 +306,9 @@ class Activation:
         "memory",
         "needs_init",
         "offsets",
+        "overlapping",
         "paces",
+        "parent",
         "phase",
         "resolved_version",
         "resolves",
@@ -310,6 +316,7 @@ class Activation:
         "rows",
         "runs_concurrently",
         "seen_version",
+        "slots",
         "spare",
         "state",
         "touched",
@@ -358,6 +365,9 @@ class Activation:
         self.late_answers: tuple[tuple[int, str, bytes, Operations], ...] = ()
         self.resolves = definition.resolves
         self.runs_concurrently = definition.runs_concurrently
+        self.slots = host.slots_of(definition) if definition.is_concurrent else None
+        self.overlapping: dict[Activation, Turn] = {}
+        self.parent: Activation | None = None
         self.resolved_version = STALE
         self.revised_ms = 0
         self.memory: OpaqueState = definition.initial
@@ -461,6 +471,29 @@ class Activation:
         return self.used_ns + self.definition.idle_timeout_ns
 
 
+class CallSlots:
+    """The capacity of one host for the calls of a concurrent actor, or of all instances of a concurrent template.
+
+    Attributes:
+        limit: the number of slots.
+        running: the calls that hold a slot, by their temporary activation.
+        waiting: the activations whose next call waits for a slot, in the order of service.
+        paces, shedder: shared by these activations, because their calls form one queue (`turns.backlogs`).
+    """
+
+    def __init__(self, limit: int) -> None:
+        self.limit = limit
+        self.running: dict[Activation, Turn] = {}
+        self.waiting: OrderedDict[Activation, None] = OrderedDict()
+        self.paces = ActionPaces()
+        self.shedder: Shedder | None = None
+
+    @property
+    def is_full(self) -> bool:
+        """Whether a further call has to wait."""
+        return len(self.running) >= self.limit
+
+
 class Host:
     """A connected host: a process that runs the handlers of actors.
 
@@ -470,6 +503,7 @@ class Host:
         activations: the activations that are bound to it.
         turn_count: number of turns that it has not answered.
         concurrent: a temporary activation for each concurrent turn, by actor and action (`Turns.dispatch_concurrent`).
+        call_slots: the slots of its concurrent actors, by declared actor.
         blocked: the activations that wait until it can take a turn, in the order of service. One may be listed for each
             of its calls.
         starts: its flow control; None if it does not report which turns it has started.
@@ -486,6 +520,7 @@ class Host:
         "activations",
         "applies_parts",
         "blocked",
+        "call_slots",
         "concurrent",
         "definitions",
         "id",
@@ -509,6 +544,7 @@ class Host:
         self.activations: dict[ActorAddress, Activation] = {}
         self.turn_count = 0
         self.concurrent: dict[tuple[ActorAddress, str], list[Activation]] = {}
+        self.call_slots: dict[ActorAddress, CallSlots] = {}
         self.blocked: deque[Activation] = deque()
         self.starts: StartWindow | None = None
         self.out: TurnColumns | None = None
@@ -517,6 +553,15 @@ class Host:
         """Returns the host's definition of an actor. An instance gets the definition of its template."""
         definition = self.definitions[declared_as(address)]
         return replace(definition, address=address) if address.parent else definition
+
+    def slots_of(self, definition: ActorDefinition) -> CallSlots:
+        """Returns the slots of a concurrent actor, with the limit of this definition."""
+        declared = declared_as(definition.address)
+        slots = self.call_slots.get(declared)
+        if slots is None:
+            slots = self.call_slots[declared] = CallSlots(definition.calls_max)
+        slots.limit = definition.calls_max
+        return slots
 
 
 class Peer:

@@ -50,7 +50,7 @@ class CallCancellation:
                 if turn.is_void:  # its caller has already got `undone`, but the host may still hang on it
                     self._abandon(turn)
                 continue
-            self._end(turn, ErrorCode.TIMEOUT, self._timeout_message(turn))
+            self._end(turn, ErrorCode.TIMEOUT, self._timeout_message(turn) + self._turns.advice.for_timeout(turn))
         self._resume_unblocked()
 
     def fail_waiting(self, message: str) -> None:
@@ -98,6 +98,7 @@ class CallCancellation:
             if turn is None:
                 continue
             turn.caller = None
+            self._turns.advice.cancelled(turn)
             if turn.phase is TurnPhase.QUEUED:
                 self._take_out(turn)
                 turn.phase = TurnPhase.DONE

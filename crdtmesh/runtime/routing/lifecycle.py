@@ -25,6 +25,7 @@ from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TimedTask, T
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.routing.state_wait import StateWait, must_wait
 from crdtmesh.runtime.state.opaque_state import NO_STATE
+from crdtmesh.runtime.turns import overlapping_calls
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.responses import Responses
@@ -314,12 +315,12 @@ class Lifecycle:
     def owners_changed(self) -> None:
         """Schedules a check of which activations must move to another node, after hosts or nodes came or went.
 
-        Activations with a CRDT state are exempt, because they may run on any node.
+        Concurrent actors and those with a CRDT state are exempt, because they may run on any node.
         """
         self._suspects = deque(
             activation
             for activation in self.activations.values()
-            if activation.definition.state is not StateKind.MERGED
+            if activation.definition.state is not StateKind.MERGED and activation.slots is None
         )
         if self._suspects:
             self._kernel.timers.arm(TimedTask.MOVE, 0)
@@ -427,6 +428,8 @@ class Lifecycle:
         if activation.is_provisional:
             self._end_provisional(activation)
         self._turns.failed_inits.discard(activation)
+        if activation.slots is not None:
+            activation.slots.waiting.pop(activation, None)
         activation.mailbox.clear()
         activation.in_flight.clear()
         self._turns.close_view(activation)
@@ -444,6 +447,10 @@ class Lifecycle:
 
     def _deactivate_concurrent(self, activation: Activation) -> None:
         """Removes the temporary activation in which one concurrent call ran, and starts the actor's next call."""
+        if activation.parent is not None:
+            for waiting in overlapping_calls.ended(activation, activation.parent, self._kernel.now_ns):
+                self._turns.pump(waiting, now_ns=self._kernel.now_ns)
+            return
         address, host = activation.definition.address, activation.host
         for kind in [kind for kind, group in host.concurrent.items() if activation in group]:
             host.concurrent[kind].remove(activation)
@@ -464,7 +471,7 @@ class Lifecycle:
         return activation is not None and self._passivate_if_idle(activation)
 
     def _passivate_if_idle(self, activation: Activation) -> bool:
-        if activation.phase is not Phase.ACTIVE or not activation.is_idle:
+        if activation.phase is not Phase.ACTIVE or not activation.is_idle or activation.overlapping:
             return False
         activation.transition(LifecycleEvent.IDLE)
         self._deactivate(activation)

@@ -11,7 +11,13 @@ running it, because that peer has no host for the actor or is shutting down.
 from collections.abc import Iterable
 from typing import Final
 
-from crdtmesh.common.call_metadata import CONSUMER_METADATA, EXISTING_METADATA, JOB_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import (
+    CONSUMER_METADATA,
+    EXISTING_METADATA,
+    JOB_METADATA,
+    STREAM_METADATA,
+    WAITING_METADATA,
+)
 from crdtmesh.common.levels import (
     NODE_METADATA,
     OPERATION_METADATA,
@@ -50,6 +56,7 @@ from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED, Unplaced
 from crdtmesh.runtime.routing.validation import TERMS, Validator, terms_problem
 from crdtmesh.runtime.state.durable_calls import DurableCall, problem_of
 from crdtmesh.runtime.state.state_lineage import NO_STAMP
+from crdtmesh.runtime.turns import overlapping_calls
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.turnless_updates import TurnlessUpdates
@@ -113,7 +120,8 @@ class Router:
             if turn is None:
                 continue
             activation = activations.get(turn.actor)
-            is_known = activation is not None and turn.action in activation.definition.actions
+            # A concurrent actor is active on any node and host, so each of its calls is placed.
+            is_known = activation is not None and turn.action in activation.definition.actions and not activation.slots
             extra = turn.extra
             if activation is not None and is_known and (extra is None or not (extra.scheduled_ms or turn.node)):
                 self.enqueue(activation, turn, now_ns=now_ns)
@@ -197,10 +205,11 @@ class Router:
         )
         if is_full and not self._turns.backlogs.make_room(activation, turn):
             message = f"{count} calls wait for actor {activation.definition.address} (mailbox_max); call later"
+            message += self._turns.advice.for_queue(activation)
             self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
             return
         extra = turn.extra
-        if extra is not None and WAITING_METADATA in extra.metadata and self._waits_for(activation, extra):
+        if extra is not None and WAITING_METADATA in extra.metadata and self._waits_for(activation, turn, extra):
             message = f"actor {activation.definition.address} waits for this call, which would wait for it in turn"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, f"{message}; use an effect")
             return
@@ -213,11 +222,14 @@ class Router:
         activation.used_ns = now_ns
         self._turns.offer(activation, turn, now_ns=now_ns)
 
-    def _waits_for(self, activation: Activation, extra: CallExtra) -> bool:
+    def _waits_for(self, activation: Activation, called: Turn, extra: CallExtra) -> bool:
         """Whether a running turn of this activation waits for the new call. Queueing the call would then deadlock."""
         run = self._kernel.replica.replica_id.hex()
         waiting = {each.partition("/")[2] for each in extra.metadata[WAITING_METADATA].split() if each.startswith(run)}
-        return bool(waiting) and any(str(turn.number) in waiting for turn in activation.in_flight)
+        blocking = list(activation.in_flight) if waiting else []
+        if overlapping_calls.overlaps(activation, called):
+            blocking = [turn for turn in blocking if turn.kind is TurnKind.OWN]
+        return any(str(turn.number) in waiting for turn in blocking)
 
     def take_without_turn(self, caller: Caller, number: int, update: Update, *, now_ns: int) -> bool:
         """Handles a client's update that needs no turn (`turnless_updates`). Returns False for any other update.
@@ -385,9 +397,21 @@ class Router:
         if activation is None:
             self._refuse_activation(turn)
         else:
-            self.enqueue(activation, turn, now_ns=now_ns)
+            self.enqueue(self._balanced(activation, turn, now_ns), turn, now_ns=now_ns)
             if turn.kind is TurnKind.RESTORE:
                 self._lifecycle.settle_drained(now_ns=now_ns)
+
+    def _balanced(self, activation: Activation, turn: Turn, now_ns: int) -> Activation:
+        """Spreads the calls of a named concurrent actor over the local hosts. The steps of a stream stay together."""
+        if turn.actor.parent or not overlapping_calls.overlaps(activation, turn) or STREAM_METADATA in turn.metadata:
+            return activation
+        host = self._hosts.least_busy(turn.actor)
+        if host is None or host is activation.host:
+            return activation
+        if activation.is_provisional:
+            self._lifecycle.create(activation, now_ns)
+        activation.used_ns = now_ns
+        return self._lifecycle.consumer(host.definition(turn.actor), host, now_ns=now_ns) or activation
 
     def _place_consumer(self, turn: Turn, now_ns: int) -> bool:
         """Routes a topic's message to the host that load balancing chose for it. Returns False for other calls."""

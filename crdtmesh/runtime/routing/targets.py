@@ -4,6 +4,8 @@
 node it names, and which peers have declined it.
 """
 
+from crdtmesh.common.call_metadata import STREAM_METADATA
+from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.placement import LOCAL, NOWHERE, Place, Placement, Site
@@ -33,6 +35,8 @@ class TargetSelector:
         is_routed = turn.caller is not None and turn.caller.peer is not None
         if turn.node and not is_routed:
             return self._named(turn, has_local_host=has_local_host)
+        if state is StateKind.NONE and (place := self._concurrent(turn, has_local_host=has_local_host)) is not None:
+            return NOWHERE if is_routed and place != LOCAL else place
         if is_routed and (turn.node or state is StateKind.MERGED or is_active or not has_local_host):
             return LOCAL if has_local_host else NOWHERE
         if state is StateKind.OPAQUE and turn.tried:
@@ -52,6 +56,31 @@ class TargetSelector:
         # itself.
         is_guarded = turn.extra is not None and turn.extra.guard is not None
         return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
+
+    def _concurrent(self, turn: Turn, *, has_local_host: bool) -> Place | None:
+        """Returns where a call of a concurrent actor runs; None for other calls, or if no such host is reachable.
+
+        A node without a host spreads its calls over the peers. It keeps the steps of a stream, and the calls of an
+        instance, on one peer.
+        """
+        address, action = turn.actor, turn.action
+        if has_local_host:
+            own = self._instances.hosts.definition(declared_as(address))
+            return LOCAL if own is not None and own.is_concurrent and action not in own.in_order else None
+        peers = [
+            name
+            for name, offer in self._remote_offers.by_node(address).items()
+            if action in offer.concurrent_actions and name in self._routes.reachable and name not in turn.tried
+        ]
+        if not peers:
+            return None
+        if address.parent or STREAM_METADATA in turn.metadata:
+            return Place(Site.PEER, self._placement.winner(address, peers))
+        return Place(Site.PEER, min(peers, key=self._load))
+
+    def _load(self, name: str) -> int:
+        peer = self._routes.peer(name)
+        return len(peer.sent) + len(peer.unsent)
 
     def _named(self, turn: Turn, *, has_local_host: bool) -> Place:
         """Returns where a turn runs if its caller has named the node to run it on."""

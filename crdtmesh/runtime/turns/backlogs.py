@@ -18,9 +18,10 @@ from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnKind
 from crdtmesh.runtime.registry.queue_times import CALM_NS, CHECK_NS, QueueStats, Shedder, refusal_message
-from crdtmesh.runtime.registry.records import Activation, Host, Turn
+from crdtmesh.runtime.registry.records import Activation, CallSlots, Host, Turn
 from crdtmesh.runtime.registry.start_window import SIZE_INITIAL, ActionPaces, StartWindow
 from crdtmesh.runtime.turns.fair_order import FairOrder
+from crdtmesh.runtime.turns.queue_advice import QueueAdvice
 from crdtmesh.runtime.turns.replies import Replies
 
 # A check takes a few microseconds for each waiting call. This pause for each keeps it at a few percent of the loop.
@@ -67,7 +68,8 @@ class Backlogs:
         stats: the queue delay and the refusals of the node.
     """
 
-    def __init__(self, kernel: Kernel, replies: Replies) -> None:
+    def __init__(self, kernel: Kernel, replies: Replies, advice: QueueAdvice) -> None:
+        self._advice = advice
         self._kernel = kernel
         self._replies = replies
         self._by_host: dict[Host, _Backlog] = {}
@@ -81,8 +83,12 @@ class Backlogs:
             return
         if host not in self._by_host:
             self._by_host[host] = _Backlog(self.stats, now_ns)
-        self._by_host[host].activations[activation] = Shedder(self.stats)
-        activation.paces = ActionPaces()
+        shedder, paces, slots = Shedder(self.stats), ActionPaces(), activation.slots
+        if slots is not None:
+            slots.shedder = slots.shedder or shedder
+            shedder, paces = slots.shedder, slots.paces
+        self._by_host[host].activations[activation] = shedder
+        activation.paces = paces
         self._kernel.timers.arm_by(TimedTask.SHED, max(self._next_ns, now_ns + CHECK_NS))
 
     def make_room(self, activation: Activation, turn: Turn) -> bool:
@@ -149,17 +155,19 @@ class Backlogs:
         blocked = dict.fromkeys(host.blocked)
         host.blocked = deque([each for each in blocked if each not in backlog.activations])
         host_ns = unstarted_ns = starts.paces.remaining_ns(list(starts.unstarted), now_ns)
-        actors_ns: dict[Activation, int] = {}
+        actors_ns: dict[Activation | CallSlots, int] = {}
+        for activation in backlog.activations:
+            if activation.mailbox and activation.paces is not None and _queue_of(activation) not in actors_ns:
+                running = [each.handler for each in _running(activation)]
+                actors_ns[_queue_of(activation)] = activation.paces.remaining_ns(running, now_ns)
+            activation.mailbox.clear()
         for turn in turns:
             activation = turn.activation
             assert activation is not None
             paces = activation.paces
             assert paces is not None
-            if activation not in actors_ns:
-                actors_ns[activation] = paces.remaining_ns([each.handler for each in _running(activation)], now_ns)
-                activation.mailbox.clear()
             host_ends_ns = host_ns + starts.paces.cost_ns(turn.handler) if activation in blocked else 0
-            actor_ends_ns = actors_ns[activation] + paces.cost_ns(turn.handler)
+            actor_ends_ns = actors_ns[_queue_of(activation)] + paces.cost_ns(turn.handler)
             wait_ns, left_ns = max(host_ends_ns, actor_ends_ns), turn.deadline_ns - now_ns
             timeout_ns = turn.deadline_ns - turn.queued_ns
             if activation in blocked and backlog.shedder.is_overloaded(now_ns):
@@ -174,7 +182,7 @@ class Backlogs:
                 self._refuse(backlog, shedder, turn, refusal_message(what, wait_ns, left_ns))
                 continue
             activation.mailbox.append(turn)
-            actors_ns[activation] = actor_ends_ns
+            actors_ns[_queue_of(activation)] = actor_ends_ns
             if activation in blocked:
                 host_ns = host_ends_ns
                 host.blocked.append(activation)
@@ -183,6 +191,8 @@ class Backlogs:
 
     def _refuse(self, backlog: _Backlog, shedder: Shedder, turn: Turn, message: str) -> None:
         backlog.order.forget(turn)
+        if turn.activation is not None:
+            message += self._advice.for_queue(turn.activation)
         shedder.record_refusals(1, message, self._kernel.now_ns)
         self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
 
@@ -194,10 +204,17 @@ def _patience_ns(turn: Turn, host: Host) -> int:
     return min((turn.deadline_ns - turn.queued_ns) // _PATIENCE_DIVISOR, _PATIENCE_NS_MAX)
 
 
+def _queue_of(activation: Activation) -> Activation | CallSlots:
+    """Returns what an actor's calls wait for. The instances of a concurrent template wait for the same slots."""
+    return activation.slots or activation
+
+
 def _running(activation: Activation) -> list[Turn]:
     """Returns an actor's turns in flight, including those that run concurrently."""
     if not activation.runs_concurrently:
         return list(activation.in_flight)
+    if activation.slots is not None:
+        return list(activation.slots.running.values())
     handler = activation.mailbox[0].handler
     return [turn for own in activation.host.concurrent.get(handler, ()) for turn in own.in_flight]
 

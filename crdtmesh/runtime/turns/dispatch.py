@@ -32,6 +32,7 @@ from typing import Final
 from crdtmesh.common.call_metadata import FOLD_METADATA, MIGRATE_ACTION, UNKNOWN_INSTANCE
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.definition import FOLD_ACTION, RESOLVE_ACTION, ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import (
@@ -49,8 +50,10 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
+from crdtmesh.runtime.registry.start_window import Handler
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
+from crdtmesh.runtime.turns import overlapping_calls
 from crdtmesh.runtime.turns.backlogs import Backlogs
 from crdtmesh.runtime.turns.built_in_turns import has_stored_state, is_outdated
 from crdtmesh.runtime.turns.deadlines import Deadlines
@@ -59,6 +62,7 @@ from crdtmesh.runtime.turns.failed_inits import FailedInits
 from crdtmesh.runtime.turns.first_calls import FirstCalls
 from crdtmesh.runtime.turns.host_copies import bring_up_to_date
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
+from crdtmesh.runtime.turns.queue_advice import QueueAdvice
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, refusal
 from crdtmesh.runtime.turns.state_access import StateAccess, StateEncoder
@@ -110,7 +114,8 @@ class Turns:
         self._replies = replies
         self._live = live
         self.results = Results(kernel, replies, outbox)
-        self.backlogs = Backlogs(kernel, replies)
+        self.advice = QueueAdvice(kernel, instances)
+        self.backlogs = Backlogs(kernel, replies, self.advice)
         self.failed_inits = FailedInits()
         self.first_calls = FirstCalls(kernel, instances, self.results)
         self.state_access = StateAccess(kernel, replies, self.results, encode_state)
@@ -141,7 +146,10 @@ class Turns:
         is_special = activation.resolves or activation.runs_concurrently or is_starting
         is_late = turn.deadline_ns <= now_ns  # it is routed again after a stall, and `pump` fails it
         if mailbox or not is_plain or is_special or is_late or not self._has_capacity(activation, now_ns):
-            mailbox.append(turn)
+            if activation.slots is not None and overlapping_calls.is_reentrant(self._kernel, activation, turn):
+                mailbox.appendleft(turn)
+            else:
+                mailbox.append(turn)
             self.pump(activation, now_ns=now_ns)
         elif activation.key is None or self._prepare(activation, turn):
             self._dispatch(activation, turn, now_ns)
@@ -159,10 +167,10 @@ class Turns:
         while mailbox and activation.phase is Phase.ACTIVE:
             turn = mailbox[0]
             if turn.deadline_ns <= now_ns:
-                message = "the deadline passed before the call reached a host"
+                message = "the deadline passed before the call reached a host" + self.advice.for_timeout(turn)
                 self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             elif turn.is_existing_only and not self._instances.exists(activation):
-                if in_flight:  # an earlier call may create the instance
+                if in_flight or activation.overlapping:  # an earlier call may create the instance
                     break
                 self._refuse_missing(activation, turn, now_ns)
             elif activation.deferred_init is not None and not self.first_calls.can_build_on_init(activation, turn):
@@ -227,10 +235,12 @@ class Turns:
         if is_task and not (self._kernel.takes_tasks and activation.host.takes_tasks):
             self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, "the host is shutting down")
             return True
+        if overlapping_calls.overlaps(activation, turn):
+            return self._overlap(activation, turn, now_ns)
         is_full = is_task and 0 < activation.definition.prefetch <= len(activation.in_flight)
         if is_full or not self._has_capacity(activation, now_ns):
             return False
-        if activation.runs_concurrently and turn.kind is TurnKind.HANDLER:
+        if activation.runs_concurrently and activation.slots is None and turn.kind is TurnKind.HANDLER:
             definition, host = activation.definition, activation.host
             # Each concurrent call runs in a temporary activation. So a turn in flight on this activation is an internal
             # turn, such as the init action, and must finish first.
@@ -243,9 +253,9 @@ class Turns:
             turn.activation.paces = activation.paces
             return True
         # One-way calls that nobody retries are not pipelined, because all in flight would be lost with the host.
-        if activation.in_flight and (
-            (turn.is_one_way and not is_task) or (turn.operation_id and self._may_be_done(activation, turn))
-        ):
+        # A concurrent actor accepts that, so that messages for an ordered subscriber do not hold up its other calls.
+        runs_alone = turn.is_one_way and not is_task and activation.slots is None
+        if activation.in_flight and (runs_alone or (turn.operation_id and self._may_be_done(activation, turn))):
             return False
         if turn.operation_id:
             verdict = self.state_access.deduplicate(activation, turn, now_ns=now_ns)
@@ -253,6 +263,21 @@ class Turns:
                 return verdict is not Verdict.WAIT
         if activation.key is None or self._prepare(activation, turn):
             self._dispatch(activation, turn, now_ns)
+        return True
+
+    def _overlap(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
+        """Dispatches a call of a concurrent actor. Returns False if it must wait."""
+        slots, host = activation.slots, activation.host
+        assert slots is not None
+        is_counted = overlapping_calls.needs_slot(self._kernel, activation, turn)
+        if overlapping_calls.must_wait(activation, turn, slots, is_counted=is_counted):
+            return False
+        if self._is_full(host):
+            self._block(activation)
+            return False
+        group = declared_as(turn.actor), overlapping_calls.CALLS
+        self._dispatch(self._temporary(activation.definition, host, turn, group, now_ns), turn, now_ns)
+        overlapping_calls.started(activation, turn, slots, is_counted=is_counted)
         return True
 
     def _may_be_done(self, activation: Activation, turn: Turn) -> bool:
@@ -306,7 +331,7 @@ class Turns:
         return True
 
     def _stop(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
-        if activation.in_flight:
+        if activation.in_flight or activation.overlapping:
             return False
         self._replies.reply(turn, STATE_CHANGED, b"")
         self._end_activation(activation)
@@ -370,10 +395,7 @@ class Turns:
         if activation.phase is not Phase.ACTIVE or len(activation.in_flight) >= activation.window_max:
             return False
         if self._is_full(host):
-            if not activation.is_blocked:
-                activation.is_blocked = True
-                host.blocked.append(activation)
-                self._ask_for_report(host)
+            self._block(activation)
             return False
         view = activation.view
         if view is None:  # `is_fresh`, inlined because this runs for every call
@@ -383,6 +405,13 @@ class Turns:
         if not activation.claim.fresh_until_ns:  # discarded, as after a sleep
             return False
         return not view.is_detached and activation.copy_version != STALE
+
+    def _block(self, activation: Activation) -> None:
+        """Queues an activation for `unblock`."""
+        if not activation.is_blocked:
+            activation.is_blocked = True
+            activation.host.blocked.append(activation)
+            self._ask_for_report(activation.host)
 
     def _is_full(self, host: Host) -> bool:
         starts = host.starts
@@ -454,19 +483,25 @@ class Turns:
 
         The turn gets a temporary activation, which ends with it (`Host.concurrent`). A one-way turn gets no deadline.
         """
-        own = Activation(definition, host, now_ns=now_ns)
-        own.transition(LifecycleEvent.BOUND)
-        own.transition(LifecycleEvent.REDEFINED)
-        turn.activation = own
-        turn.queued_ns = turn.queued_ns or now_ns
-        host.concurrent.setdefault((definition.address, turn.action), []).append(own)
-        self._dispatch(own, turn, now_ns)
+        self._dispatch(self._temporary(definition, host, turn, (definition.address, turn.action), now_ns), turn, now_ns)
         if turn.is_one_way:
             turn.deadline_ns = NEVER_NS
         if turn.deadline_ns == NEVER_NS:
             self.columns(host).timeouts_ms[-1] = 0
         else:
             self.deadlines.add(turn.deadline_ns, turn.number)
+
+    def _temporary(
+        self, definition: ActorDefinition, host: Host, turn: Turn, group: Handler, now_ns: int
+    ) -> Activation:
+        """Creates the activation for one concurrent turn, and lists it under `group` in `Host.concurrent`."""
+        own = Activation(definition, host, now_ns=now_ns)
+        own.transition(LifecycleEvent.BOUND)
+        own.transition(LifecycleEvent.REDEFINED)
+        turn.activation = own
+        turn.queued_ns = turn.queued_ns or now_ns
+        host.concurrent.setdefault(group, []).append(own)
+        return own
 
     def recall(self, turn: Turn) -> None:
         """Fails a task with `no_host` if it is still queued, and otherwise asks its local host to give it back."""

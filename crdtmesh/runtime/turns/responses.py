@@ -197,7 +197,9 @@ class Responses:
             elif code == ErrorCode.UNKNOWN_ACTION:
                 self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
             elif is_expired:  # the host skipped the turn
-                self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
+                self._replies.fail(
+                    turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message + self._turns.advice.for_timeout(turn)
+                )
             elif activation.key is None:
                 self._replies.fail(turn, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
             elif activation.is_preempted:

@@ -12,7 +12,7 @@ from crdtmesh.sdk.actors.binding import Signature
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.live.base import LiveState
-from crdtmesh.wire.tags import HISTORY_TAG
+from crdtmesh.wire.tags import CONCURRENT_TAG, HISTORY_TAG
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,6 +108,11 @@ class ActorSpec:
     appliers: Appliers = field(default_factory=lambda: NO_APPLIERS)
     folding: Mapping[str, ActionSpec] = field(default_factory=dict)
     was: tuple[str, ...] = ()
+
+    @property
+    def concurrency(self) -> int:
+        """How many of its calls one host runs at once; 0 if the actor is not concurrent."""
+        return int(self.settings.get(CONCURRENT_TAG, 0))
 
     @property
     def has_history(self) -> bool:

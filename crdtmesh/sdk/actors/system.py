@@ -31,6 +31,7 @@ from crdtmesh.common.levels import LevelInvalid, parse_level
 from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.applies import appliers_of
 from crdtmesh.sdk.actors.binding import MISSING, Signature
+from crdtmesh.sdk.actors.concurrency import NEEDS_NO_STATE, concurrency_of
 from crdtmesh.sdk.actors.context_hints import contradiction
 from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, marks_of
 from crdtmesh.sdk.actors.evolution import earlier_names
@@ -46,7 +47,15 @@ from crdtmesh.sdk.actors.type_hints import excluded_fields
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.live.registry import live_type
-from crdtmesh.wire.tags import HISTORY_TAG, PLACEMENT_TAG, REVISIONS_MAX, REVISIONS_TAG, TTL_TAG, WRITE_TAG
+from crdtmesh.wire.tags import (
+    CONCURRENT_TAG,
+    HISTORY_TAG,
+    PLACEMENT_TAG,
+    REVISIONS_MAX,
+    REVISIONS_TAG,
+    TTL_TAG,
+    WRITE_TAG,
+)
 
 C = TypeVar("C", bound=type)
 
@@ -101,6 +110,7 @@ class System:
         revisions: int = 0,
         history: str | None = None,
         was: str | Iterable[str] = (),
+        concurrent: bool | int = False,
         ttl: str | float | timedelta | None = None,
     ) -> Callable[[C], C]:
         """Declares a class as one actor for each name.
@@ -127,6 +137,10 @@ class System:
                 single-writer state.
             was: earlier names of the actor. It keeps its state, instances, timers, history and queued work, and callers
                 may use any of its names, even after a rollback.
+            concurrent: lets the calls of a stateless actor overlap. Each host runs up to this many at once, for all
+                actions and instances together; True means 256, and the maximum is 4,096. Synchronous handlers then run
+                in threads. A call runs at the node that received it, if that node has a host. Ordered subscribers
+                still take one message at a time.
             ttl: an instance of a template is deleted once its state has not changed for this long: seconds, a
                 `timedelta`, or a text such as "30d". Not for actors with a history, projections, stateless actors and a
                 `BoundedCounter`.
@@ -140,6 +154,8 @@ class System:
         if ttl is not None:
             kind = _state_class(state)
             settings[TTL_TAG] = ttl_text(ttl, state=kind, is_template=unnamed, has_history=history is not None)
+        if concurrency := concurrency_of(concurrent, has_state=state is not None):
+            settings[CONCURRENT_TAG] = str(concurrency)
         options = _Options.checked(state, initial, tags, settings, channels, idle_timeout)
         for name in unstored_fields(state):
             warnings.warn(f"state: {name} has init=False, so it is not stored and its changes are lost", stacklevel=2)
@@ -315,6 +331,8 @@ def _projection_state(actor_class: type, options: _Options) -> tuple[OpaqueType,
     """
     if TTL_TAG in options.settings:
         raise DefinitionError(f"{actor_class.__name__}: an actor that uses @follows cannot have a ttl")
+    if CONCURRENT_TAG in options.settings:
+        raise DefinitionError(f"{actor_class.__name__}: @follows gives an actor a state, and {NEEDS_NO_STATE}")
     if options.state is None:
         return (kind := OpaqueType(dict)), kind.initial()
     if isinstance(options.state, OpaqueType) and PLACEMENT_TAG not in options.settings:

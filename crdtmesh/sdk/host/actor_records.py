@@ -93,13 +93,21 @@ class ActorRecord:
 class Route:
     """One action of one actor. The node refers to the actor and the action by numbers (handles) on the stream."""
 
-    __slots__ = ("action", "arguments", "record", "takes_steps")
+    __slots__ = ("action", "arguments", "is_threaded", "overlaps", "record", "takes_steps")
 
     def __init__(self, record: ActorRecord, action: ActionSpec) -> None:
         self.record = record
         self.action = action
         self.takes_steps = action.takes_steps  # cached because each turn reads it twice
+        is_concurrent = record.spec.concurrency > 0
+        self.overlaps = is_concurrent and not (action.is_in_order or action.takes_steps)
+        self.is_threaded = is_concurrent and not (action.is_async or action.wraps_async or action.takes_steps)
         self.arguments: dict[bytes, tuple[Any, ...]] = {}
+
+    def with_own_queue(self) -> Route:
+        """Returns a route on which one turn of a stateless actor neither waits for other turns nor blocks them."""
+        record = self.record
+        return Route(ActorRecord(record.spec, record.ref, record.user), self.action)
 
     def bind(self, type_url: str, payload: bytes, extra: pb.TurnExtra | None = None) -> tuple[Any, ...]:
         """Returns the handler's arguments for a payload. Small, immutable arguments are cached.

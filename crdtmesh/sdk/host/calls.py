@@ -29,6 +29,7 @@ from crdtmesh.sdk.actors.typed_proxy import commands_of, proxy_of
 from crdtmesh.sdk.entries.history import history_pages
 from crdtmesh.sdk.host.call_ids import CallIds
 from crdtmesh.sdk.host.surroundings import Surroundings
+from crdtmesh.sdk.host.threads import CallThreads
 from crdtmesh.sdk.modes import ANY_CLASS
 from crdtmesh.sdk.transport.node_stream import NodeStream
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -69,11 +70,13 @@ class HostCalls:
     Attributes:
         run: identifies the node's current process, received at registration; empty if an older node sends none.
         aliases: the stored names of renamed actors and actions, received at registration.
+        threads: runs the synchronous handlers of concurrent actors.
         is_node_older: the node has version 0.2.0, which ignores the options that came later.
     """
 
     def __init__(self, endpoint: str, now: Callable[[], datetime] = utc_now) -> None:
         self.run = ""
+        self.threads = CallThreads()
         self.is_node_older = False
         self.aliases: dict[str, str] = {}
         self._endpoint = endpoint

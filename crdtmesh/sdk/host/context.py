@@ -45,13 +45,15 @@ class Context(context.Context[StateT]):
         """
         surroundings = self._of_host()
         if self.calls is None:
-            advice = "declare it by `async def`, or use ctx.blocking_client in a synchronous job"
+            advice = "declare it by `async def`, or use ctx.blocking_client in a synchronous job or concurrent actor"
             raise RuntimeError(f"action {self.action}: only an async action can use ctx.client; {advice}")
         return surroundings.client()
 
     @property
     def blocking_client(self) -> BlockingClient:
-        """Like `client`, with methods that block. It is for a synchronous job, or another thread of a handler.
+        """Like `client`, with methods that block. It is for a handler that runs in a thread.
+
+        That is a synchronous job, a synchronous action of a concurrent actor, or a thread that a handler has started.
 
         Raises:
             RuntimeError: the action runs in a test without a node. A call raises it on the host's event loop.

@@ -62,7 +62,7 @@ class JobHandlers:
 
         async def run(user: object, context: Context[Any], *arguments: Any) -> Any:
             kind = await self._acquire(context, limit)
-            result = await _outcome(self._start(kind, lambda: call(user, context, *arguments)), context)
+            result = await outcome_of(self._start(kind, lambda: call(user, context, *arguments)), context)
             if type(result) is types.CoroutineType:  # from an `async` method under a synchronous decorator
                 return await self.on_loop(lambda *_: result, limit)(user, context)
             return result
@@ -80,7 +80,7 @@ class JobHandlers:
             try:
                 outcome = variables.run(call), None
             except BaseException as error:
-                outcome = None, _as_exception(error)
+                outcome = None, as_exception(error)
             with contextlib.suppress(RuntimeError):  # the host has ended
                 loop.call_soon_threadsafe(self._release, kind)
                 loop.call_soon_threadsafe(done.set_result, outcome)
@@ -118,7 +118,7 @@ class JobHandlers:
         self._on_count(self._count)
 
 
-def _as_exception(error: BaseException) -> Exception:
+def as_exception(error: BaseException) -> Exception:
     """Returns a job's error in a form that is safe to raise on the event loop.
 
     `SystemExit` and the like would end the host, and `StopIteration` cannot pass through `await`, so these are wrapped
@@ -129,7 +129,7 @@ def _as_exception(error: BaseException) -> Exception:
     return RuntimeError(repr(error)).with_traceback(error.__traceback__)
 
 
-async def _outcome(done: asyncio.Future[tuple[Any, Exception | None]], context: Context[Any]) -> Any:
+async def outcome_of(done: asyncio.Future[tuple[Any, Exception | None]], context: Context[Any]) -> Any:
     """Waits for a thread. A cancellation is passed to the handler, and raised here after the thread has ended.
 
     A cancellation with `STREAM_CLOSED` is raised at once.

@@ -1,13 +1,17 @@
-"""Keeps a host from registering at a node that would ignore one of its declarations."""
+"""Refuses or warns if a host's node would ignore one of its declarations."""
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 from typing import Any
 
+from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import RegistrationRefused
 from crdtmesh.sdk.transport.versions import is_node_older, status_of
+
+log = logging.getLogger("crdtmesh.sdk.host")
 
 
 async def require_support(channel: Any, system: System) -> None:
@@ -21,6 +25,14 @@ async def require_support(channel: Any, system: System) -> None:
     has_rate = any(action.rate for actor in system.actors.values() for action in actor.actions.values())
     if has_rate and not (await status_of(channel)).knows_rates:
         raise RegistrationRefused(f"the actors of {system.name!r}: rate= needs a node of version 0.5.0")
+
+
+def warn_of_serial_actors(system: System) -> None:
+    """Logs the concurrent actors of a host whose node is too old for them."""
+    for actor in system.actors.values():
+        if actor.concurrency:
+            why = "it takes one call at a time, because concurrent= needs a node of version 0.6.0"
+            logs.event(log, logging.WARNING, "host.not_concurrent", actor=actor.name, why=why)
 
 
 def _newer_options(system: System) -> Iterator[str]:

@@ -17,16 +17,17 @@ import asyncio
 import contextlib
 import copy
 import functools
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Generator
 from typing import Any, Final
 
 from crdtmesh.common.call_metadata import STREAM_METADATA
 from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.responses import put
-from crdtmesh.sdk.host.actor_records import ActorRecord, Route
+from crdtmesh.sdk.host.actor_records import Route
 from crdtmesh.sdk.host.handler_task import HandlerTask
 from crdtmesh.sdk.host.requests import WANTED, Requests, outputs_of
+from crdtmesh.sdk.host.threads import CallThreads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
 STREAMS_MAX: Final = 1_024
@@ -63,7 +64,8 @@ class _Stream:
 class Streams:
     """The open streams of one host."""
 
-    def __init__(self) -> None:
+    def __init__(self, threads: CallThreads | None = None) -> None:
+        self._threads = threads or CallThreads()
         # In order of last use, oldest first.
         self._open: dict[str, _Stream] = {}
         self._closing: set[asyncio.Task[None]] = set()
@@ -77,12 +79,7 @@ class Streams:
         command, _, name = extra.metadata.get(STREAM_METADATA, "").partition(":")
         stream = self._open.get(name)
         if stream is None and command == "open":
-            record = route.record
-            own = (
-                route
-                if record.spec.state is not None
-                else Route(ActorRecord(record.spec, record.ref, record.user), route.action)
-            )
+            own = route if route.record.spec.state is not None else route.with_own_queue()
             stream = self._open[name] = _Stream(own)
             self._make_room()
         # For a stateful actor, use the current route. The one saved in the stream is stale if the actor was passivated
@@ -133,7 +130,9 @@ class Streams:
         action = stream.route.action
         if stream.handler is None or stream.context is None:
             stream.context = copy.copy(context)
-            stream.handler = _start(stream, action.call(user, stream.context, *arguments), stream.context)
+            stream.handler = _start(
+                stream, action.call(user, stream.context, *arguments), stream.context, self._threads
+            )
         own = stream.context
         own.state, own.tags, own.metadata = context.state, context.tags, context.metadata
         own.calls, own.journal = context.calls, context.journal
@@ -198,9 +197,14 @@ def _take(requests: Requests, command: str, arguments: tuple[Any, ...]) -> tuple
     return (requests,) if command == "open" else ()
 
 
-def _start(stream: _Stream, made: Any, own: Context[Any]) -> HandlerTask | AsyncGenerator[Any, None]:
+def _start(
+    stream: _Stream, made: Any, own: Context[Any], threads: CallThreads
+) -> HandlerTask | AsyncGenerator[Any, None]:
     if stream.requests is not None:
         return outputs_of(made, stream.requests)
+    if stream.route.record.spec.concurrency and isinstance(made, Generator):
+        # Without batching, the thread runs only during a turn. It could otherwise add to effects that are being sent.
+        return HandlerTask(threads.steps(made, own), own, may_batch=False)
     return HandlerTask(made, own, may_batch=stream.route.record.spec.state is None)
 
 

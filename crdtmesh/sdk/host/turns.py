@@ -80,6 +80,7 @@ class Turns:
     Attributes:
         shutdown: set when the host or its node begins to shut down; handlers can read it.
         jobs: the turns of jobs that are running and not cancelled.
+        may_overlap: the node enforces the limits of concurrent actors, so their turns need not wait for each other.
         unstarted_count: the turns of the last batch that are neither started nor queued at their actor.
     """
 
@@ -95,6 +96,7 @@ class Turns:
         name_calls_in_records()
         self.shutdown = threading.Event()
         self.jobs: set[int] = set()
+        self.may_overlap = True
         self._handlers = handlers or JobHandlers()
         self._threaded: set[int] = set()
         self.answers = Answers()
@@ -112,7 +114,7 @@ class Turns:
         self._cancelled: set[int] = set()
         self._running: dict[int, asyncio.Task[None] | None] = {}
         self._suspended: dict[int, RunningCall] = {}
-        self._streams = Streams()
+        self._streams = Streams(calls.threads)
         # A dict, so that `close` cancels in a reproducible order. The order of a set depends on memory addresses.
         self._tasks: dict[asyncio.Task[None], None] = {}
 
@@ -208,9 +210,11 @@ class Turns:
             if extra is not None:
                 if JOB_METADATA in extra.metadata and route.record.spec.state is None:
                     # A job may run for days, so it gets its own turn queue and does not block the actor.
-                    route = Route(ActorRecord(route.record.spec, route.record.ref, route.record.user), route.action)
+                    route = route.with_own_queue()
                 elif route.takes_steps:
                     route = self._streams.route(route, extra)
+            if route.overlaps and self.may_overlap:
+                route = route.with_own_queue()
             if route.record.is_busy:
                 deadline = None if timeout_s is None else now_s + timeout_s
                 route.record.queue.append(Turn(route, turn, type_url, payload, deadline, extra))
@@ -337,7 +341,7 @@ class Turns:
         context: Context[Any] | None = None
         token = RUNNING_CALL.set((record.ref, route.action.name, extra))
         try:
-            call = route.action.call
+            call = self._in_thread(route, extra) if route.is_threaded else route.action.call
             if route.takes_steps:
                 call, arguments = self._streams.step(route, type_url, payload, extra)
             else:
@@ -384,6 +388,11 @@ class Turns:
             RUNNING_CALL.reset(token)
         return None
 
+    def _in_thread(self, route: Route, extra: pb.TurnExtra | None) -> Callable[..., Any]:
+        if extra is not None and JOB_METADATA in extra.metadata:  # `_as_job` gives it a thread of its own
+            return route.action.call
+        return self._calls.threads.wrap(route.action.call, route.record.spec)
+
     def _as_job(self, route: Route, call: Callable[..., Any]) -> Callable[..., Any]:
         if route.takes_steps:
             return call
@@ -414,7 +423,9 @@ class Turns:
         else:
             deadline = self._now_s() + (TIMEOUT_DEFAULT_S if timeout_s is None else timeout_s)
         # for deadlock detection; jobs and stateless streams do not block their actor, so they pass 0
-        waits = turn if self._table.records.get(record.ref) is record else 0
+        is_blocking = self._table.records.get(record.ref) is record
+        holds_slot = self.may_overlap and record.spec.concurrency > 0
+        waits = turn if is_blocking or holds_slot else 0
         action = record.spec.actions.get(context.action)
         return TurnCalls(self._calls, context, deadline, waits, waiting, retry=None if action is None else action.retry)
 

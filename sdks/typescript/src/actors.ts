@@ -2,6 +2,7 @@
 
 import type { ActionTypes } from './action-types.js'
 import { BoundedCounter } from './bounded.js'
+import { concurrencyOf } from './concurrent.js'
 import { warn } from './logging.js'
 import { Opaque } from './opaque.js'
 import { checkRates } from './rate.js'
@@ -32,6 +33,13 @@ export interface Hosted<_State extends AnyState = AnyState> {
 export interface ActorOptions {
   /** Makes it a template, whose instances have names and states of their own. */
   template?: boolean
+  /**
+   * Lets the calls of a `Stateless` actor overlap. This host runs up to this many at once, for all actions and
+   * instances together; `true` means 256, and the maximum is 4,096. A call runs at the node that received it, if that
+   * node has a host. Actions in `inOrder` still take one call at a time. On a node before version 0.6.0 all actions do,
+   * and the host logs a warning.
+   */
+  concurrent?: boolean | number
   /**
    * An instance of a template is deleted once its state has not changed for this many seconds. Not for `Stateless` and
    * `BoundedCounter`.
@@ -86,8 +94,9 @@ const PERIOD_MS_MAX = 2 ** 31 - 1 // the protocol's limit
 /**
  * Defines an actor: `actor('visits', PNCounter, { count(state, n = 1) { state.increment(n); return state.value } })`.
  *
- * On each node, the turns of one actor run one at a time, even if a handler is async. If a handler throws, its turn is
- * rolled back, and the caller gets the error's message. The error is also logged, unless it is a `Refused`.
+ * On each node, the turns of one actor run one at a time, even if a handler is async, unless the actor is
+ * `concurrent`. If a handler throws, its turn is rolled back, and the caller gets the error's message. The error is
+ * also logged, unless it is a `Refused`.
  *
  * The node runs an action named `init`, `Init`, `setup` or `Setup` by itself, each time it activates the actor.
  *
@@ -103,6 +112,10 @@ export function actor<S extends AnyState>(
   const { timers = {}, crons = {}, listens = {}, schemas = {}, retries = {}, limits = {}, rates = {} } = options
   retryTag(retries)
   checkRates(rates)
+  if (concurrencyOf(options) && stateType(new State())) {
+    const why = 'because the turns of a state run one at a time; use a template, whose instances run in parallel'
+    throw new TypeError(`actor ${name}: concurrent is for stateless actors, ${why}`)
+  }
   checkTtl(name, State, options)
   for (const action of [
     ...Object.keys(timers),

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { create, toBinary } from '@bufbuild/protobuf'
 import { type Hosted, stateType, wasTag } from './actors.js'
 import { Backoff } from './backoff.js'
+import { concurrencyOf } from './concurrent.js'
 import type { Connection } from './connection.js'
 import { type MeshError, notApplied } from './errors.js'
 import { warnOfInitName } from './init-action.js'
@@ -199,6 +200,7 @@ export class Host {
           options.retries ||
           options.limits ||
           options.rates ||
+          options.concurrent ||
           options.ttl ||
           write ||
           was) && {
@@ -210,6 +212,7 @@ export class Host {
               ...(options.retries && { 'crdtmesh.retry': retryTag(options.retries) }),
               ...(options.limits && { 'crdtmesh.limits': JSON.stringify(Object.entries(options.limits)) }),
               ...(options.rates && { 'crdtmesh.rates': JSON.stringify(options.rates) }),
+              ...(options.concurrent && { 'crdtmesh.concurrent': String(concurrencyOf(options)) }),
               ...(options.crons && { 'crdtmesh.cron': cronTag(options.crons) }),
               ...(options.ttl && { 'crdtmesh.ttl': `${options.ttl.toFixed(3)}s` }),
               ...(write && { 'crdtmesh.write': write }),

@@ -4,6 +4,7 @@ import { Answers } from './answers.js'
 import type { Call } from './calls.js'
 import { Cell } from './cell.js'
 import { codeNamesOf } from './code-names.js'
+import { overlaps } from './concurrent.js'
 import { notApplied } from './errors.js'
 import type { ActorName } from './handles.js'
 import { TIME_MS_MIN } from './invocations.js'
@@ -85,8 +86,9 @@ export class TestActor<S extends AnyState> {
     this.#showState()
   }
 
-  /** Runs one turn, after the earlier turns have ended. Rejects with what the handler threw. */
+  /** Runs one turn, after the earlier turns unless the actor is concurrent. Rejects with what the handler threw. */
   call(action: string, argument?: unknown, options: TestCallOptions = {}): Promise<TestTurn> {
+    if (overlaps(this.hosted, action)) return this.#run(action, argument, options)
     const turn = this.#lastTurn.then(() => this.#run(action, argument, options))
     this.#lastTurn = turn.catch(() => undefined)
     return turn

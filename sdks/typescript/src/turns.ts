@@ -4,6 +4,7 @@ import { setMaxListeners } from 'node:events'
 import { type Hosted, Stateless } from './actors.js'
 import { Answers } from './answers.js'
 import { Cell, type Task } from './cell.js'
+import { overlaps, warnOfSerialActors } from './concurrent.js'
 import { type ActorName, actorKey } from './handles.js'
 import { type Arrival, Inbox } from './inbox.js'
 import { JOB_METADATA } from './jobs.js'
@@ -30,6 +31,8 @@ export class Turns {
   readonly #shutdown = new AbortController()
   #stage: 'serving' | 'finishing' | 'leaving' = 'serving'
   #isNodeOlder = false
+  /** Whether the node enforces the limits of concurrent actors. */
+  #mayOverlap = false
   /** Whether the drain timeout is over. */
   #isOverdue = false
   #drainTimer: NodeJS.Timeout | undefined
@@ -109,6 +112,8 @@ export class Turns {
   #begin(batch: TurnBatch): void {
     if (batch.registered) {
       this.#isNodeOlder = !batch.knowsRenames
+      this.#mayOverlap = batch.knowsConcurrent
+      if (!this.#mayOverlap) warnOfSerialActors(this.#actors.values())
       this.#link.run = batch.node
       this.#link.aliases = batch.aliases
     }
@@ -137,6 +142,7 @@ export class Turns {
     if (isJob) this.#jobs.add(turn)
     const progress = isJob ? new Progress((...step) => this.answers.step(turn, ...step)) : undefined
     const action = this.#actions.get(batch.action[index] ?? 0) ?? ''
+    if (this.#mayOverlap && overlaps(cell.hosted, action)) cell = new Cell(cell.actor, cell.hosted, this.answers)
     const timeoutMs = batch.timeoutMs[index]
     const deadline = timeoutMs && !extra?.isQueued ? at + timeoutMs : undefined
     const repeatCalls = cell.hosted?.options.retries?.[action]?.repeatCalls

@@ -1,0 +1,100 @@
+"""Decides when a call of a concurrent actor may start.
+
+The actor's activation keeps the mailbox and runs the init action. Each call then runs in a temporary activation
+(`Turns.dispatch_concurrent`), and holds one of its host's slots until the handler has really ended. All actions and
+all instances of a declared actor share the slots (`CallSlots`). Jobs have their own.
+
+Three kinds of turn need no slot:
+
+- A message for an ordered subscriber. It runs in the actor's own activation, one at a time.
+- A step of a stream, because an idle stream would hold its slot for hours.
+- A nested call from a handler that holds a slot. If all slots were held by such handlers, none of them could end.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from crdtmesh.common.call_metadata import STREAM_METADATA, WAITING_METADATA
+from crdtmesh.runtime.address import declared_as
+from crdtmesh.runtime.origins import Origin
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import Phase, TurnKind
+from crdtmesh.runtime.registry.records import Activation, CallSlots, Turn
+
+CALLS: Final = ""
+"""Stands for the action in the key of `Host.concurrent`, so that calls do not count toward the limit of jobs."""
+
+
+def overlaps(activation: Activation, turn: Turn) -> bool:
+    """Whether a turn of this activation runs beside the actor's other calls."""
+    is_call = activation.slots is not None and turn.kind is TurnKind.HANDLER
+    return is_call and turn.action not in activation.definition.in_order
+
+
+def is_reentrant(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
+    """Whether a handler that shares this activation's slots waits for the turn, directly or through other actors."""
+    run = kernel.replica.replica_id.hex()
+    for waiting in turn.metadata.get(WAITING_METADATA, "").split():
+        node, _, number = waiting.partition("/")
+        is_local = node == run and number.isdecimal() and len(number) < 20
+        caller = kernel.live.get(int(number)) if is_local else None
+        own = None if caller is None else caller.activation
+        if own is not None and own.parent is not None and own.parent.slots is activation.slots:
+            return True
+    return False
+
+
+def needs_slot(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
+    """Whether an overlapping turn counts toward the limit of its host."""
+    return turn.extra is None or not (STREAM_METADATA in turn.metadata or is_reentrant(kernel, activation, turn))
+
+
+def must_wait(activation: Activation, turn: Turn, slots: CallSlots, *, is_counted: bool) -> bool:
+    """Whether an overlapping turn must stay in the mailbox. If it lacks a slot, the activation is queued for one."""
+    if activation.in_flight and activation.in_flight[0].kind is TurnKind.OWN:  # the init action
+        return True
+    prefetch = activation.definition.prefetch
+    if prefetch and turn.origin is Origin.TASK:
+        held = [each for each in activation.overlapping.values() if each.origin is Origin.TASK]
+        if len(held) >= prefetch:
+            return True
+    if is_counted and slots.is_full:
+        slots.waiting[activation] = None
+        return True
+    return False
+
+
+def started(activation: Activation, turn: Turn, slots: CallSlots, *, is_counted: bool) -> None:
+    """Records that an overlapping turn was dispatched in a temporary activation."""
+    own = turn.activation
+    assert own is not None
+    own.parent = activation
+    own.is_provisional = activation.is_provisional
+    activation.overlapping[own] = turn
+    if is_counted:
+        own.paces = slots.paces
+        slots.running[own] = turn
+        slots.waiting.pop(activation, None)
+
+
+def ended(own: Activation, parent: Activation, now_ns: int) -> Iterator[Activation]:
+    """Frees the slot of a temporary activation. Yields the activations whose mailbox the caller must resume.
+
+    Instances get the free slots in turn, so that a busy instance does not starve the others.
+    """
+    slots, concurrent = parent.slots, own.host.concurrent
+    assert slots is not None
+    key = declared_as(own.definition.address), CALLS
+    concurrent[key].remove(own)
+    if not concurrent[key]:
+        del concurrent[key]
+    del parent.overlapping[own]
+    parent.used_ns = now_ns
+    slots.running.pop(own, None)
+    if not slots.waiting:  # the pace is measured only while calls wait for a slot
+        slots.paces.since_ns = 0
+    while slots.waiting and not slots.is_full:
+        waiting, _ = slots.waiting.popitem(last=False)
+        yield waiting
+    if parent.mailbox and parent.phase is Phase.ACTIVE:
+        yield parent
