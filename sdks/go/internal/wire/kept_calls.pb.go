@@ -344,7 +344,10 @@ func (x *KeptCall) GetArgumentBytes() uint64 {
 type KeptCallIds struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 1,000.
-	Ids           []string `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	Ids []string `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	// For RetryCalls: also run work that an actor may have applied without still having a record of it. Such work may
+	// then be applied twice.
+	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -384,6 +387,13 @@ func (x *KeptCallIds) GetIds() []string {
 		return x.Ids
 	}
 	return nil
+}
+
+func (x *KeptCallIds) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 type KeptCallsChanged struct {
@@ -1048,9 +1058,10 @@ const file_crdtmesh_v1_kept_calls_proto_rawDesc = "" +
 	" \x01(\v2\x14.google.protobuf.AnyR\bargument\x12\x1a\n" +
 	"\bfraction\x18\v \x01(\x01R\bfraction\x12\x12\n" +
 	"\x04text\x18\f \x01(\tR\x04text\x12%\n" +
-	"\x0eargument_bytes\x18\r \x01(\x04R\rargumentBytes\"\x1f\n" +
+	"\x0eargument_bytes\x18\r \x01(\x04R\rargumentBytes\"5\n" +
 	"\vKeptCallIds\x12\x10\n" +
-	"\x03ids\x18\x01 \x03(\tR\x03ids\"(\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"(\n" +
 	"\x10KeptCallsChanged\x12\x14\n" +
 	"\x05found\x18\x01 \x03(\bR\x05found\"l\n" +
 	"\fWorkSelector\x12\x16\n" +

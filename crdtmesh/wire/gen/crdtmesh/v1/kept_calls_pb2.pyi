@@ -70,10 +70,12 @@ class KeptCall(_message.Message):
     def __init__(self, id: _Optional[str] = ..., kind: _Optional[str] = ..., phase: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., at_ms: _Optional[int] = ..., times: _Optional[str] = ..., reason: _Optional[str] = ..., by: _Optional[str] = ..., argument: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., fraction: _Optional[float] = ..., text: _Optional[str] = ..., argument_bytes: _Optional[int] = ...) -> None: ...
 
 class KeptCallIds(_message.Message):
-    __slots__ = ("ids",)
+    __slots__ = ("ids", "force")
     IDS_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, ids: _Optional[_Iterable[str]] = ...) -> None: ...
+    force: bool
+    def __init__(self, ids: _Optional[_Iterable[str]] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class KeptCallsChanged(_message.Message):
     __slots__ = ("found",)
