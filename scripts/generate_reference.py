@@ -16,6 +16,7 @@ ROOT: Final = Path(__file__).resolve().parent.parent
 sys.path.append(str(ROOT))  # for `simulations` and `tests`, which are not installed
 
 from reference.commands import commands, settings  # noqa: E402
+from reference.contracts import contracts  # noqa: E402
 from reference.data_types import data_types  # noqa: E402
 from reference.durable_work import durable_work  # noqa: E402
 from reference.evidence import evidence  # noqa: E402
@@ -44,6 +45,7 @@ def pages() -> dict[str, str]:
         "python.md": ("Python SDK", python_sdk),
         "python-states.md": ("Python state classes", python_states),
         "values.md": ("Rare cases of values", value_rules),
+        "contracts.md": ("Rare cases of contracts", contracts),
         "views.md": ("SQL views", views),
         "durable-work.md": ("Rare cases of durable work", durable_work),
         "grpc.md": ("gRPC services", services),

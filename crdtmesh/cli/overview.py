@@ -58,6 +58,7 @@ GROUPS: Final = {
     "Generate code": {
         "new": ("actors.new", "Create a project with an actor and a test."),
         "types": ("actors.types", "Print TypeScript types for a Python actor system."),
+        "classes": ("actors.classes", "Generate the Python classes of your .proto files."),
         "openapi": ("actors.openapi", "Print an OpenAPI document for your .proto services."),
     },
 }

@@ -309,7 +309,7 @@ _WORDS: Final[Mapping[str, bool]] = {
 }
 _BOOLEANS: Final = (
     *("insecure", "reload", "votes", "document_gc", "store_claim", "certificate_renewal"),
-    *("disk_never_copied", "keep_stock", "voter_preferred"),
+    *("disk_never_copied", "keep_stock", "voter_preferred", "strict_contracts"),
 )
 
 _CONVERTERS: Final[Mapping[str, Any]] = {

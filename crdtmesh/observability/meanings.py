@@ -297,6 +297,19 @@ contract.left_out
     `.proto` files below a folder named `google` cannot be compiled. The other files are served.
   > See `reason`. You can delete copies of Google's own files.
 
+contract.no_instance
+    A request to a template's method names no instance. Such requests share one actor, which has the template's name.
+    With `strict_contracts`, they are refused.
+  > Give a field the option [`actor_id`](reference/contracts.md#instance-names), or move the method to another service.
+
+contract.not_strict
+    A method was served in a way that [`strict_contracts`](reference/contracts.md#strict-contracts) would change.
+  > See `difference`. Turn the setting on once your clients do not depend on it.
+
+contract.operation_ignored
+    A request had an operation id, but its method streams or its actor has no state. A retry runs again.
+  > Make the action idempotent, or give the actor a state.
+
 views.process_ended
     The process that answers [views](reference/views.md) has ended. The node starts it again, and views are
     unavailable until then.

@@ -6,7 +6,6 @@ and clients that send more than they need keep working.
 
 from __future__ import annotations
 
-import hashlib
 import json
 import logging
 from collections.abc import Iterator, Mapping
@@ -14,14 +13,14 @@ from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
 from crdtmesh.common.entry_keys import entry_key, split_entry_key
+from crdtmesh.edge import idempotency_keys
 from crdtmesh.edge.http_api.request import Reply, Request
 from crdtmesh.edge.http_api.routes import Unusable
 from crdtmesh.observability import logs
-from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX
 
 _LOG: Final = logging.getLogger(__name__)
 
-KEY_HEADER: Final = "Idempotency-Key"
+KEY_HEADER: Final = idempotency_keys.KEY_HEADER
 IGNORED_HEADER: Final = "Crdtmesh-Ignored"
 
 # These limits keep the header near 1 KiB. Proxies allow about 4 KiB for all headers of a response.
@@ -84,13 +83,9 @@ class Inputs:
 
     def operation_id(self) -> str:
         """Returns the `Idempotency-Key` as an operation id; empty if there is none."""
-        key = self.headers.get(KEY_HEADER, "").strip()
-        if key.startswith('"') and key.endswith('"'):  # the header's specification quotes it, and most clients do not
-            key = key[1:-1]
+        key = idempotency_keys.key_in(self.headers.get(KEY_HEADER, ""))
         self.is_key_used = bool(key)
-        if len(key) <= OPERATION_ID_CHARS_MAX and key.isprintable():
-            return key
-        return "sha256:" + hashlib.sha256(key.encode(errors="surrogatepass")).hexdigest()
+        return idempotency_keys.operation_id_of(key)
 
     async def body(self) -> Any:
         """Parses the JSON body. Returns None if it is empty.

@@ -11,8 +11,11 @@ from typing import Final, NamedTuple, TypeAlias
 
 import grpc
 
+from crdtmesh.common.call_metadata import TRACE_KEYS, trace_context
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.edge.adapters.rollbacks import STREAM_ITEM
 from crdtmesh.edge.grpc_api.errors import STATUS
-from crdtmesh.observability.tracing import TRACEPARENT
+from crdtmesh.edge.idempotency_keys import KEY_HEADER, key_in
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
@@ -35,7 +38,9 @@ CALL_STATUS: Final[Mapping[ErrorCode, grpc.StatusCode]] = {
 ERROR_INFO: Final = "type.googleapis.com/google.rpc.ErrorInfo"
 
 _DEADLINE: Final = "grpc-timeout"
-_ITEM: Final = "type.googleapis.com/crdtmesh.v1.StreamItem"
+_KEY: Final = KEY_HEADER.lower()
+# The headers that the node interprets. The action receives them too.
+_INTERPRETED: Final = frozenset({*TRACE_KEYS, OPERATION_METADATA, _KEY})
 _STATUSES: Final = {status.value[0]: status for status in grpc.StatusCode if status is not grpc.StatusCode.OK}
 
 
@@ -60,6 +65,7 @@ class ContractCall:
     Args:
         send: sends headers to the caller before the first answer; None if the protocol sends them with the answer.
         left_ms: the time until the caller's gRPC deadline; None if it is in the headers, or there is none.
+        verb: the request's HTTP method; empty for gRPC.
 
     Attributes:
         received: the request's headers for the action, as JSON.
@@ -68,20 +74,43 @@ class ContractCall:
         status: the error status that the action reported, if any.
         reads_requests: whether the action consumes the stream of requests itself.
         instance: the name of the called instance, for an UNNAMED actor.
-        traceparent: the caller's span; empty if there is none.
+        trace: the headers that continue the caller's trace.
+        operation, idempotency_key: the values of `crdtmesh.operation` and `Idempotency-Key`; empty if there is none.
+        is_get: whether the request is an HTTP `GET` or `HEAD`.
 
     Raises:
         HeadersTooLarge: the headers exceed `HEADERS_SIZE_BYTES_MAX`.
     """
 
-    __slots__ = ("_send", "headers", "instance", "reads_requests", "received", "status", "traceparent", "trailers")
+    __slots__ = (
+        "_send",
+        "headers",
+        "idempotency_key",
+        "instance",
+        "is_get",
+        "operation",
+        "reads_requests",
+        "received",
+        "status",
+        "trace",
+        "trailers",
+    )
 
     def __init__(
-        self, headers: Iterable[tuple[str, str | bytes]] = (), left_ms: int | None = None, send: Send | None = None
+        self,
+        headers: Iterable[tuple[str, str | bytes]] = (),
+        left_ms: int | None = None,
+        send: Send | None = None,
+        *,
+        verb: str = "",
     ) -> None:
         self._send = send
         given = tuple([field for field in headers if field[0].lower() not in CREDENTIALS])
-        self.traceparent = next((str(value) for name, value in given if name.lower() == TRACEPARENT), "")
+        own = {name.lower(): str(value) for name, value in reversed(given) if name.lower() in _INTERPRETED}
+        self.trace = trace_context(own)
+        self.operation = own.get(OPERATION_METADATA, "")
+        self.idempotency_key = key_in(own.get(_KEY, ""))
+        self.is_get = verb in ("GET", "HEAD")
         received = _written(given)
         if left_ms is not None:  # differs for each call, so it is not cached
             received = f'{received[:-1]}{", " if len(received) > len("{}") else ""}"{_DEADLINE}": "{left_ms}m"}}'
@@ -103,7 +132,7 @@ class ContractCall:
 
         If a header or a trailer is invalid, the returned item has only the status INTERNAL.
         """
-        if answer.type_url != _ITEM:
+        if answer.type_url != STREAM_ITEM:
             return None
         item = actors_pb2.StreamItem.FromString(answer.value)
         try:

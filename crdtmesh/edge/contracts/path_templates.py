@@ -54,6 +54,15 @@ class Template(NamedTuple):
         """A sort key that puts `/orders/{id}:cancel` and `/orders/latest` before the more general `/orders/{id}`."""
         return -len(_WILD.sub("", self.text)), "**" in self.text
 
+    def omits_slash(self, path: str) -> bool:
+        """Whether a matching path lacks a slash of the template, because `**` matched no segment."""
+        return path.count("/") < self.text.count("/")
+
+    def generality_for(self, path: str) -> tuple[int, bool]:
+        """Returns the `generality` for a matching path. A slash that the path omits is not literal text."""
+        length, has_rest = self.generality
+        return length + self.omits_slash(path), has_rest
+
 
 def read_template(text: str) -> Template:
     """Parses a template.

@@ -116,20 +116,27 @@ def _compiled(folder: Path, own: Sequence[Path]) -> FileDescriptorSet:
         try:
             # The prefix `./` keeps a name such as `-shop.proto` from being read as a flag.
             names = [os.path.join(os.curdir, _in_utf8(folder, path, copies)) for path in own]
-            done = subprocess.run(  # noqa: S603  # the user's compiler, on the user's files
-                [*_compiler(), *flags, *names],
-                cwd=folder,
-                capture_output=True,
-                text=True,
-                timeout=_TIMEOUT_S,
-                check=False,
-            )
-        except (OSError, UnreadableText, subprocess.TimeoutExpired) as error:
+        except (OSError, UnreadableText) as error:
             raise ConfigError(f"protos: {folder} can't be compiled: {error}") from None
+        done = run_protoc([*flags, *names], folder)
         if done.returncode != 0:
             said = "\n".join(line for line in done.stderr.splitlines() if not _REMARK.match(line))
             raise ConfigError(f"protos: {folder} can't be compiled: {said or done.stderr.strip()}{_hint(said, folder)}")
         return FileDescriptorSet.FromString(output.read_bytes())
+
+
+def run_protoc(arguments: Sequence[str], folder: Path) -> subprocess.CompletedProcess[str]:
+    """Runs protoc in a folder, and returns its exit code and output.
+
+    Raises:
+        ConfigError: protoc is missing, or did not finish in time.
+    """
+    try:
+        return subprocess.run(  # noqa: S603  # the user's compiler, on the user's files
+            [*_compiler(), *arguments], cwd=folder, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise ConfigError(f"protos: {folder} can't be compiled: {error}") from None
 
 
 def _in_utf8(folder: Path, name: Path, copies: Path) -> Path:
@@ -151,7 +158,10 @@ def _googles_place() -> list[str]:
     """The folder of Google's other common files, such as `google/type/date.proto`, if their package is installed."""
     found = importlib.util.find_spec("google.type")
     places = None if found is None else found.submodule_search_locations
-    return [str(Path(place).parents[1]) for place in places or ()]
+    roots = [Path(place).parents[1] for place in places or ()]
+    # The package stores this file under another name than the one that contracts import.
+    renamed = [path for root in roots if (path := root / "google/longrunning/operations_proto.proto").is_file()]
+    return [*map(str, roots), *(f"google/longrunning/operations.proto={path}" for path in renamed)]
 
 
 def _hint(said: str, folder: Path) -> str:

@@ -8,37 +8,39 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Container, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.descriptor_pool import DescriptorPool
-from google.protobuf.message import EncodeError, Message
+from google.protobuf.message import Message
 
 from crdtmesh.common.call_metadata import HEADERS_METADATA, STREAM_METADATA
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.edge.contracts.actor_options import option_warning, with_option
+from crdtmesh.edge.contracts.call_rules import CallRules
 from crdtmesh.edge.contracts.contract_call import Answer, ContractCall
 from crdtmesh.edge.contracts.grpc_calls import handler
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.reloading import FilesState, state_of, watch
-from crdtmesh.edge.contracts.streams import answers, last_of
-from crdtmesh.edge.contracts.transcoding import Transcoding, Unreadable
+from crdtmesh.edge.contracts.streams import answers, last_of, until
+from crdtmesh.edge.contracts.strictness import Strictness
+from crdtmesh.edge.contracts.transcoding import Transcoding, Unreadable, serialize
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.call_guard import GuardedServer
-from crdtmesh.edge.spawn_api import TIMEOUT_MS_MAX, SpawnApi
+from crdtmesh.edge.spawn_api import HOST_TIMEOUT_S, TIMEOUT_MS_MAX, SpawnApi
 from crdtmesh.edge.views.service import Views
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
-from crdtmesh.observability.tracing import TRACEPARENT
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition, Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure
+from crdtmesh.runtime.routing.unplaced import PLACE_WAIT_NS
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import RegistrationRequest
-from crdtmesh.wire.payloads import decode, is_json, is_nothing
+from crdtmesh.wire.payloads import decode, is_json
 
 _LOG: Final = logging.getLogger(__name__)
 _URL: Final = "type.googleapis.com/"
@@ -67,8 +69,10 @@ class Contracts:
         schemas: the schemas of actions, as the hosts of this node declare them.
         system: the actor system of the actors that implement the services.
         origins: the origins of the web pages that may call the services.
+        is_strict: the setting `strict_contracts`.
 
     Attributes:
+        strictness: applies that setting.
         transcoding: the parsed files and their HTTP bindings.
         fault: why the files on disk could not be loaded; empty if they are in use.
         methods: the methods of the user's services and of Google's services in the files, by gRPC path.
@@ -83,7 +87,10 @@ class Contracts:
         schemas: ActionSchemas,
         system: str,
         origins: Sequence[str] = (),
+        is_strict: bool = False,
     ) -> None:
+        self.strictness = Strictness(is_on=is_strict)
+        self._rules = CallRules(engine, self.strictness)
         self._schemas = schemas
         self._engine = engine
         self._api = api
@@ -107,7 +114,15 @@ class Contracts:
             return None
         seen = state_of(path)
         transcoding = Transcoding(await asyncio.to_thread(read_protos, path))
-        made = cls(engine, api, transcoding, schemas=schemas, system=config.system, origins=config.origin_allow)
+        made = cls(
+            engine,
+            api,
+            transcoding,
+            schemas=schemas,
+            system=config.system,
+            origins=config.origin_allow,
+            is_strict=config.strict_contracts,
+        )
         made._files = path, seen
         return made
 
@@ -166,7 +181,16 @@ class Contracts:
 
     def definitions(self, request: RegistrationRequest) -> list[ActorDefinition]:
         """Like `definitions_from`, but applies the services' projection options to the actors of a gRPC host."""
-        return [with_option(each, self._options.get(each.address)) for each in definitions_from(request)]
+        found = [with_option(each, self._options.get(each.address)) for each in definitions_from(request)]
+        self._check_templates({each.address for each in found if each.kind is Kind.UNNAMED})
+        return found
+
+    def _check_templates(self, templates: Container[ActorAddress]) -> None:
+        """Warns about the methods that can name no instance. For other hosts' templates, the first call warns."""
+        for method in self.methods.values():
+            is_template = ActorAddress(self._system, method.containing_service.name) in templates
+            if is_template and (problem := self.transcoding.instance_field(method).problem):
+                self.strictness.warn_no_instance(method, problem)
 
     def add_to(self, server: GuardedServer) -> None:
         """Serves the services by gRPC. Each call looks up the current handler, so that reloads take effect."""
@@ -217,11 +241,11 @@ class Contracts:
             left_ms = timeout_ms() or (TIMEOUT_MS_MAX if is_streaming else 0)
             return await self._ask(method, request, call, timeout_ms=left_ms, stream=stream)
 
-        actor, kind = method.containing_service.name, method.input_type
-        # An actor template cannot be called before the first request, which names the instance.
-        is_early = not self.transcoding.actor_id(kind) and self._schemas.reads_requests(
-            self._system, actor, method.name
-        )
+        is_early = self._schemas.reads_requests(self._system, method.containing_service.name, method.name)
+        if is_early:
+            # An actor template cannot be called before the first request, which names the instance.
+            field = self.transcoding.instance_field(method)
+            is_early = not (field.is_top_level or (field.path and self._is_template(method)))
         found = answers(ask, requests, call, is_early=is_early)
         return found if is_streaming else last_of(found)
 
@@ -244,23 +268,26 @@ class Contracts:
         """
         kind = method.input_type
         actor = ActorAddress(self._system, method.containing_service.name)
-        field = self.transcoding.actor_id(kind)
-        if field and self._engine.runtime.instances.kind(actor) is Kind.UNNAMED:
-            if message is not None and not stream.startswith(("next:", "send:")):
-                call.instance = str(getattr(message, field))
-            if not call.instance:
-                words = f"{field} is empty; it names the instance of {actor.name} to call"
-                return Answer(failure=CallFailure(0, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, words))
-            actor = ActorAddress(self._system, call.instance, actor.name)
+        if self._engine.runtime.awaits_host and not self._is_known(method):
+            timeout_ms = await self._await_host(actor, timeout_ms)
+            if self._engine.runtime.awaits_host and not self._is_known(method):
+                return _refused(
+                    ErrorCode.NO_HOST, f"actor {actor} is unknown so far: this node's host has not connected"
+                )
         try:
-            payload = b"" if message is None else _bytes_of(message)
+            if stream.partition(":")[0] in ("", "open") and self._is_template(method):
+                call.instance = self._rules.instance(method, self.transcoding.instance_field(method), message)
+            payload = b"" if message is None else serialize(message)
         except Unreadable as error:
-            return Answer(failure=CallFailure(0, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(error)))
-        metadata = {STREAM_METADATA: stream} if stream else {}
+            return _refused(ErrorCode.INVALID_REQUEST, str(error))
+        if call.instance:
+            actor = ActorAddress(self._system, call.instance, actor.name)
+        metadata = self._rules.terms(method, actor, call)
+        if stream:
+            metadata[STREAM_METADATA] = stream
         if not stream.startswith("next:"):  # an open stream already has the headers
             metadata[HEADERS_METADATA] = call.received
-            if call.traceparent:
-                metadata[TRACEPARENT] = call.traceparent
+            metadata.update(call.trace)
         reply = await self._api.call(
             actor,
             method.name,
@@ -275,6 +302,28 @@ class Contracts:
         if reply.refusal:
             call.refused(reply, self._system)
         return Answer(failure=reply)
+
+    def _is_template(self, method: MethodDescriptor) -> bool:
+        actor = ActorAddress(self._system, method.containing_service.name)
+        return self._engine.runtime.instances.kind(actor) is Kind.UNNAMED
+
+    def _is_known(self, method: MethodDescriptor) -> bool:
+        """Whether a host has declared the method's actor, or the method is a view, which needs none."""
+        actor = ActorAddress(self._system, method.containing_service.name)
+        if self._engine.runtime.instances.kind(actor) is not None:
+            return True
+        return any(view.method == method.full_name for view in self.transcoding.views.views)
+
+    async def _await_host(self, actor: ActorAddress, timeout_ms: int) -> int:
+        """Waits while this node's host is starting. Returns what remains of the timeout, or 0 if there was none.
+
+        The runtime would hold the call too. But only the actor's declaration says whether the request names an
+        instance, and whether its operation id can be stored.
+        """
+        left_ms = until(timeout_ms)
+        wait_s = min(timeout_ms / 1_000, PLACE_WAIT_NS / 1e9) if timeout_ms else HOST_TIMEOUT_S
+        await self._api.host_awaited(actor, timeout_s=wait_s)
+        return left_ms()
 
     def translate(self, actor: ActorAddress, action: str, type_url: str, payload: bytes) -> tuple[str, bytes]:
         """Converts a JSON payload to the input message that the user's `.proto` file declares for the action.
@@ -291,35 +340,20 @@ class Contracts:
             return type_url, payload
         document = decode(type_url, payload)
         message = self.transcoding.message(kind, {} if document is None else document)
-        return _URL + kind.full_name, _bytes_of(message)
+        return _URL + kind.full_name, serialize(message)
 
     def output(self, method: MethodDescriptor, answer: Answer) -> bytes | CallFailure:
         """Serializes an answer as the method's output type. Returns a failure for a failed call or a wrong type."""
         type_url, value, failure = answer
         if failure is not None:
             return failure
-        expected = method.output_type.full_name
-        if type_url == _URL + expected:
+        if type_url == _URL + method.output_type.full_name:
             return value
-        if is_json(type_url):
-            try:
-                document = decode(type_url, value)
-                return _bytes_of(self.transcoding.message(method.output_type, document))
-            except ValueError as error:
-                return CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, f"the actor's answer: {error}")
-        if not is_nothing(type_url) and type_url.rpartition("/")[2] != expected:
-            words = f"the actor answered with {type_url[:128]}, {expected} expected"
-            return CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, words)
-        return value
+        try:
+            return self.transcoding.serialized(method.output_type, type_url, value)
+        except Unreadable as error:
+            return CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, str(error))
 
 
-def _bytes_of(message: Message) -> bytes:
-    """Serializes a message.
-
-    Raises:
-        Unreadable: it lacks a field that proto2 requires.
-    """
-    try:
-        return message.SerializeToString()
-    except EncodeError as error:
-        raise Unreadable(str(error)) from None
+def _refused(code: ErrorCode, message: str) -> Answer:
+    return Answer(failure=CallFailure(0, code, Outcome.NOT_APPLIED, message))

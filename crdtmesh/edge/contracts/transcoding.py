@@ -8,7 +8,7 @@ from __future__ import annotations
 import base64
 import json
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -17,17 +17,18 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor, MethodDescri
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.json_format import Error, MessageToDict, ParseDict
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import DecodeError, EncodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from crdtmesh.edge.contracts.contract_call import ERROR_INFO
 from crdtmesh.edge.contracts.fields import GOOGLES, put_text
+from crdtmesh.edge.contracts.instance_fields import InstanceField, instance_field
 from crdtmesh.edge.contracts.path_templates import Template, normalized, read_template
 from crdtmesh.edge.views.declarations import VIEW_OPTION, declarations_of
 from crdtmesh.errors import ConfigError
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
-from crdtmesh.wire.payloads import decode, is_json
+from crdtmesh.wire.payloads import decode, is_json, is_nothing
 
 _HTTP: Final = "google.api.http"
 _ACTOR: Final = "spawn.actors.actor"
@@ -150,7 +151,7 @@ class Transcoding:
 
     def __init__(self, files: FileDescriptorSet) -> None:
         self.pool = DescriptorPool()
-        self._actor_ids: dict[str, str] = {}
+        self._instance_fields: dict[MethodDescriptor, InstanceField] = {}
         try:
             for file in files.file:
                 self.pool.AddSerializedFile(file.SerializeToString())
@@ -186,24 +187,49 @@ class Transcoding:
         path = normalized(path)
         # HEAD is answered as GET would be.
         verbs = (verb, _ANY_VERB, "GET") if verb == "HEAD" else (verb, _ANY_VERB)
-        for binding in self.bindings:
-            if binding.verb in verbs and (values := binding.template.match(path)) is not None:
-                return RouteMatch(binding, values)
-        return None
+        matches = (
+            RouteMatch(binding, values)
+            for binding in self.bindings
+            if binding.verb in verbs and (values := binding.template.match(path)) is not None
+        )
+        first = next(matches, None)
+        if first is None or not first.binding.template.omits_slash(path):
+            return first
+        return min((first, *matches), key=lambda each: each.binding.template.generality_for(path))
 
     def verbs(self, path: str) -> set[str]:
         """Returns the HTTP methods that are bound to a path. O(bindings)."""
         path = normalized(path)
         return {binding.verb for binding in self.bindings if binding.template.match(path) is not None}
 
-    def actor_id(self, kind: Descriptor) -> str:
-        """Returns the message field that names the actor instance; empty if there is none. The result is cached."""
-        name = kind.full_name
-        found = self._actor_ids.get(name)
+    def instance_field(self, method: MethodDescriptor) -> InstanceField:
+        """Returns the field that names the instance in a method's requests. The result is cached."""
+        found = self._instance_fields.get(method)
         if found is None:
-            ids = (field.name for field in kind.fields if any(self._option(field, option) for option in _ACTOR_ID))
-            found = self._actor_ids[name] = next(ids, "")
+            try:
+                in_paths = [field for binding in self._bindings(method) for field in binding.template.fields]
+            except ConfigError:  # the rule of a request stream is not served, so loading has not checked it
+                in_paths = []
+            found = self._instance_fields[method] = instance_field(method.input_type, self._is_id, in_paths)
         return found
+
+    def _is_id(self, field: FieldDescriptor) -> bool:
+        return field.has_options and any(self._option(field, option) for option in _ACTOR_ID)
+
+    def serialized(self, kind: Descriptor, type_url: str, value: bytes) -> bytes:
+        """Returns an action's result as a serialized message of this type. A result in JSON is converted.
+
+        Raises:
+            Unreadable: the result has another type, or does not fit.
+        """
+        if is_json(type_url):
+            try:
+                return serialize(self.message(kind, decode(type_url, value)))
+            except ValueError as error:
+                raise Unreadable(f"the actor's answer: {error}") from None
+        if not is_nothing(type_url) and type_url.rpartition("/")[2] != kind.full_name:
+            raise Unreadable(f"the actor answered with {type_url[:128]}, {kind.full_name} expected")
+        return value
 
     def message(self, kind: Descriptor, document: Any) -> Message:
         """Parses a JSON object as a message.
@@ -245,7 +271,13 @@ class Transcoding:
             return {"@type": message.type_url, "value": base64.b64encode(message.value).decode()}
 
     def read(
-        self, wanted: RouteMatch, query: Iterable[tuple[str, str]], body: bytes, *, content_type: str = ""
+        self,
+        wanted: RouteMatch,
+        query: Iterable[tuple[str, str]],
+        body: bytes,
+        *,
+        content_type: str = "",
+        check: Callable[[MethodDescriptor, Any], None] | None = None,
     ) -> Message:
         """Builds the message of a request. As in Spawn, unknown fields are ignored.
 
@@ -253,6 +285,7 @@ class Transcoding:
             wanted: the result of `find`.
             query: the query parameters.
             body: JSON, or raw bytes for an `HttpBody`.
+            check: is called with the method and the body as the JSON of the whole message, and may raise `Unreadable`.
 
         Raises:
             Unreadable: a value has the wrong type for its field, or the body is too large.
@@ -268,7 +301,10 @@ class Transcoding:
                 content.content_type, content.data = content_type, body
             elif binding.body and body:
                 given = json.loads(body)
-                self._merge(given if binding.body == "*" else {binding.body: given}, message)
+                document = given if binding.body == "*" else {binding.body: given}
+                self._merge(document, message)
+                if check is not None:
+                    check(binding.method, document)
             texts: dict[str, Any] = {}
             for path, text in () if binding.body == "*" else query:
                 put_text(texts, kind, path, text)
@@ -403,6 +439,18 @@ class Transcoding:
         extended: Any = extension.containing_type
         options: Any = GetMessageClass(extended).FromString(of.GetOptions().SerializeToString())
         return options.Extensions[extension] if options.HasExtension(extension) else None
+
+
+def serialize(message: Message) -> bytes:
+    """Serializes a message.
+
+    Raises:
+        Unreadable: it lacks a field that proto2 requires.
+    """
+    try:
+        return message.SerializeToString()
+    except EncodeError as error:
+        raise Unreadable(str(error)) from None
 
 
 def _with_largest_floats(document: Any) -> Any:

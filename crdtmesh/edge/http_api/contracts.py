@@ -29,7 +29,6 @@ from crdtmesh.edge.grpc_api.errors import trailers
 from crdtmesh.edge.http_api.request import Fields, Reply, Request, parse_accepted
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.wire.payloads import is_nothing
 
 _JSON: Final = (("Content-Type", JSON_TYPE),)
 _LINES: Final = "application/x-ndjson"
@@ -78,14 +77,19 @@ async def serve(contracts: Contracts, wanted: RouteMatch, request: Request) -> R
     try:
         left_ms = timeout_ms(request.headers.get("Connect-Timeout-Ms", ""), request.headers.get("Grpc-Timeout", ""))
         message = await asyncio.to_thread(
-            transcoding.read, wanted, request.query.items(), body, content_type=content_type
+            transcoding.read,
+            wanted,
+            request.query.items(),
+            body,
+            content_type=content_type,
+            check=contracts.strictness.check_request,
         )
     except Unreadable as error:
         if request.headers.get("Content-Encoding", "identity") != "identity":
             return tell(415, "content encoding identity expected; send the body as it is")
         return _failed(CallFailure(0, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(error)))
     try:
-        call = ContractCall(request.headers.items())
+        call = ContractCall(request.headers.items(), verb=request.method)
     except HeadersTooLarge as error:
         return tell(431, str(error))
     if binding.method.server_streaming:
@@ -94,27 +98,22 @@ async def serve(contracts: Contracts, wanted: RouteMatch, request: Request) -> R
     if answer.failure is not None:
         return _failed(answer.failure, transcoding, call)
     try:
-        content_type, text = await _written(contracts.transcoding, binding, answer)
+        content_type, text = await _written(contracts, binding, answer)
     except Unreadable as error:
         return _failed(_unreadable(error))
     return Reply(200, (*_fields(content_type), *call.headers.items(), *trailing(call)), text)
 
 
-async def _written(transcoding: Transcoding, binding: Binding, answer: Answer) -> HttpBody:
+async def _written(contracts: Contracts, binding: Binding, answer: Answer) -> HttpBody:
     """Converts an answer to an HTTP body.
 
     Raises:
         Unreadable: the answer is not of the type that it names, or too large.
     """
-    type_url, value = _type_of(binding, answer), b"" if is_nothing(answer.type_url) else answer.value
-    if len(value) <= _SIZE_AT_ONCE_BYTES_MAX:
-        return transcoding.write(binding, type_url, value)
-    return await asyncio.to_thread(transcoding.write, binding, type_url, value)
-
-
-def _type_of(binding: Binding, answer: Answer) -> str:
-    """Returns the type of an answer. An answer without a value is the empty message of the method's output type."""
-    return binding.method.output_type.full_name if is_nothing(answer.type_url) else answer.type_url
+    write = contracts.strictness.response
+    if len(answer.value) <= _SIZE_AT_ONCE_BYTES_MAX:
+        return write(contracts.transcoding, binding, answer)
+    return await asyncio.to_thread(write, contracts.transcoding, binding, answer)
 
 
 def _fields(content_type: str) -> Fields:
@@ -183,19 +182,23 @@ async def _serve_stream(
     if first is not None and first.failure is not None:
         return _failed(first.failure, contracts.transcoding, call)
     try:
-        start = None if first is None else await _written(contracts.transcoding, binding, first)
+        start = None if first is None else await _written(contracts, binding, first)
     except Unreadable as error:
         await found.aclose()
         return _failed(_unreadable(error))
     content_type = form
-    if first is not None and start is not None and binding.gives_bytes(_type_of(binding, first)):
+    if (
+        first is not None
+        and start is not None
+        and binding.gives_bytes(contracts.strictness.response_type(binding, first))
+    ):
         form, content_type = _RAW, start.content_type
     fields = (*_fields(content_type), *call.headers.items())
-    return Reply(200, fields, b"", _pieces(contracts.transcoding, binding, form, start, found, call))
+    return Reply(200, fields, b"", _pieces(contracts, binding, form, start, found, call))
 
 
 async def _pieces(
-    transcoding: Transcoding,
+    contracts: Contracts,
     binding: Binding,
     form: str,
     start: HttpBody | None,
@@ -208,13 +211,13 @@ async def _pieces(
         async for answer in found:
             failure = answer.failure
             try:
-                text = b"" if failure is not None else (await _written(transcoding, binding, answer)).body
+                text = b"" if failure is not None else (await _written(contracts, binding, answer)).body
             except Unreadable as error:
                 failure = _unreadable(error)
             if failure is not None:
                 number, _ = call.code(CALL_STATUS[failure.code]).value
                 told = {"code": number, "message": failure.message, "outcome": failure.outcome.name.lower()}
-                told |= _details(transcoding, call)
+                told |= _details(contracts.transcoding, call)
                 text = json.dumps(told if form == _EVENTS else {"error": told}).encode()
                 if form in (_EVENTS, _LINES):
                     yield (b"event: error\n" if form == _EVENTS else b"") + _piece(form, text)

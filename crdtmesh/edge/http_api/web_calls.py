@@ -85,7 +85,7 @@ async def serve(contracts: Contracts, method: MethodDescriptor, form: WireFormat
         status = error.status if isinstance(error, Misframed) else grpc.StatusCode.INVALID_ARGUMENT
         return _refused(form, Error(status, str(error), trailers(ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED)))
     try:
-        call = ContractCall(request.headers.items())
+        call = ContractCall(request.headers.items(), verb=request.method)
     except HeadersTooLarge as error:
         return _refused(form, Error(grpc.StatusCode.RESOURCE_EXHAUSTED, str(error)))
     answers = _answers(contracts, method, messages, call, left_ms)
@@ -156,7 +156,10 @@ def _message(contracts: Contracts, method: MethodDescriptor, form: WireFormat, d
     kind = method.input_type
     try:
         if form.is_json:
-            return contracts.transcoding.message(kind, json.loads(data) if data else {})
+            document = json.loads(data) if data else {}
+            message = contracts.transcoding.message(kind, document)
+            contracts.strictness.check_request(method, document)
+            return message
         return GetMessageClass(kind).FromString(data)
     except Unreadable:
         raise

@@ -29,7 +29,14 @@ NOBODY: Final[Any] = None
 def contracts_of(folder: Path, text: str) -> Contracts:
     """Builds the services of a file, without a node."""
     (folder / "hall.proto").write_text(text)
-    return Contracts(NOBODY, NOBODY, Transcoding(read_protos(folder)), schemas=ActionSchemas(), system="hall")
+    runtime = SimpleNamespace(awaits_host=False, instances=SimpleNamespace(kind={}.get))
+    return Contracts(
+        SimpleNamespace(runtime=runtime),
+        NOBODY,
+        Transcoding(read_protos(folder)),
+        schemas=ActionSchemas(),
+        system="hall",
+    )
 
 
 def test_google_service_is_served_if_an_actor_has_its_name(tmp_path: Path) -> None:
@@ -67,10 +74,11 @@ async def test_a_call_belongs_to_the_trace_of_its_request(tmp_path: Path) -> Non
     contracts._api = SimpleNamespace(call=call)
     method = contracts.methods["/Hall/Take"]
     request = contracts.transcoding.message(method.input_type, {"seat": 4})
-    for headers in ((), [("Traceparent", "00-1-2-01")]):
+    for headers in ((), [("Traceparent", "00-1-2-01"), ("Tracestate", "shop=1")]):
         await contracts.call(method, request, ContractCall(headers))
 
     assert [None, "00-1-2-01"] == [each.metadata.get("traceparent") for each in calls]
+    assert [None, "shop=1"] == [each.metadata.get("tracestate") for each in calls]
 
 
 @pytest.mark.slow

@@ -200,8 +200,7 @@ def test_views_and_projections_without_sources_are_reported(tmp_path: Path) -> N
 def test_the_field_that_names_an_instance_is_known(shop: Transcoding) -> None:
     find = shop.bindings[0].method
 
-    assert "id" == shop.actor_id(find.input_type)
-    assert "" == shop.actor_id(find.output_type)
+    assert ("id",) == shop.instance_field(find).path
 
 
 def test_an_answer_is_written_by_its_own_type(shop: Transcoding) -> None:

@@ -10,6 +10,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from crdtmesh.edge.contracts.contract_call import Answer, ContractCall
 from crdtmesh.edge.contracts.proto_files import read_protos
+from crdtmesh.edge.contracts.strictness import Strictness
 from crdtmesh.edge.contracts.transcoding import Transcoding
 from crdtmesh.edge.http_api.contracts import _serve_stream
 
@@ -41,7 +42,8 @@ async def test_raw_chunks_are_sent_unchanged_whatever_their_content_type(files: 
             body = GetMessageClass(kind)(content_type=content_type, data=chunk)
             yield Answer(f"type.googleapis.com/{kind.full_name}", body.SerializeToString())
 
-    contracts, request = Mock(transcoding=files, answers=answers), Mock(headers={}, method="GET")
+    contracts = Mock(transcoding=files, answers=answers, strictness=Strictness(is_on=False))
+    request = Mock(headers={}, method="GET")
     reply = await _serve_stream(contracts, binding, Mock(), ContractCall(), request, lambda: 0)
 
     assert reply.pieces is not None

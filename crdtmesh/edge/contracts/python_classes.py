@@ -1,0 +1,109 @@
+"""Generates the Python classes of a contract, so that a program can import them beside the SDK.
+
+Protobuf allows one declaration of each type in a process, and the SDK has loaded Spawn's types already. Generated code
+must therefore not import classes of its own for Spawn's files. Their imports are removed: options need none, because
+they stay in the descriptors as unknown fields. A file that uses one of Spawn's types imports it from the SDK.
+"""
+
+from __future__ import annotations
+
+import re
+import tempfile
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+from google.protobuf.descriptor import FileDescriptor
+from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto, FileDescriptorSet
+
+from crdtmesh.edge.contracts.proto_files import run_protoc
+from crdtmesh.errors import ConfigError
+from crdtmesh.wire import gen
+from crdtmesh.wire.gen.spawn.actors import actor_pb2, healthcheck_pb2, protocol_pb2
+
+_SPAWN: Final = "spawn.actors"
+_SDK_FILES: Final = (actor_pb2.DESCRIPTOR, healthcheck_pb2.DESCRIPTOR, protocol_pb2.DESCRIPTOR)
+# The package and base name of Spawn's files. A user's copies may be in any folder.
+_SPAWN_FILES: Final = frozenset(
+    {(_SPAWN, "extensions.proto"), *((file.package, PurePosixPath(file.name).name) for file in _SDK_FILES)}
+)
+_SDK_IMPORT: Final = re.compile(
+    rf"^from {re.escape(_SPAWN)}(?= import (?:actor|healthcheck|protocol)_pb2)", re.MULTILINE
+)
+# The classes of these files are in the packages `protobuf` and `googleapis-common-protos`.
+_INSTALLED: Final = tuple(f"google/{name}/" for name in ("api", "longrunning", "protobuf", "rpc", "type"))
+
+
+def generated(files: FileDescriptorSet, *, with_clients: bool = False) -> dict[Path, str]:
+    """Returns the modules of a contract's messages and their type stubs, by relative path.
+
+    Args:
+        files: the descriptors, each after the files that it imports.
+        with_clients: whether to add the modules of gRPC clients.
+
+    Raises:
+        ConfigError: the classes cannot be generated.
+    """
+    spawns = {file.name for file in files.file if _is_spawns(file)}
+    kept = {file.name: _without_imports(file, spawns) for file in files.file if file.name not in spawns}
+    own = [name for name in kept if not name.startswith(_INSTALLED)]
+    if not own:
+        raise ConfigError("protos: files of your own expected, got only Google's and Spawn's")
+    with tempfile.TemporaryDirectory() as folder:
+        descriptors = FileDescriptorSet(file=(_with_imports(_SDK_FILES) | kept).values())
+        Path(folder, "descriptors").write_bytes(descriptors.SerializeToString())
+        outputs = ("python", "pyi", "grpc_python") if with_clients else ("python", "pyi")
+        flags = ["--descriptor_set_in=descriptors", *(f"--{output}_out=." for output in outputs)]
+        done = run_protoc([*flags, *own], Path(folder))
+        if done.returncode != 0:
+            raise ConfigError(f"protos: the classes can't be generated: {done.stderr.strip()}")
+        return {
+            path.relative_to(folder): _SDK_IMPORT.sub(f"from {gen.__name__}.{_SPAWN}", path.read_text(encoding="utf-8"))
+            for path in sorted(Path(folder).rglob("*.py*"))
+        }
+
+
+def _is_spawns(file: FileDescriptorProto) -> bool:
+    return (file.package, PurePosixPath(file.name).name) in _SPAWN_FILES
+
+
+def _without_imports(file: FileDescriptorProto, removed: set[str]) -> FileDescriptorProto:
+    """Returns a copy of a file that imports the SDK's files in place of `removed`, if it needs their types."""
+    public = {file.dependency[index] for index in file.public_dependency}
+    imports = [name for name in file.dependency if name not in removed]
+    used = set(_types_used(file)) if removed else set()
+    imports += [each.name for each in _SDK_FILES if not used.isdisjoint(_types_declared(each))]
+    copy = FileDescriptorProto()
+    copy.CopyFrom(file)
+    copy.dependency[:] = imports
+    copy.public_dependency[:] = [index for index, name in enumerate(imports) if name in public]
+    copy.option_dependency[:] = [name for name in file.option_dependency if name not in removed]
+    copy.ClearField("weak_dependency")
+    return copy
+
+
+def _types_used(file: FileDescriptorProto) -> Iterator[str]:
+    for service in file.service:
+        for method in service.method:
+            yield from (method.input_type, method.output_type)
+    yield from (field.type_name for field in file.extension)
+    yield from _field_types(file.message_type)
+
+
+def _field_types(messages: Iterable[DescriptorProto]) -> Iterator[str]:
+    for message in messages:
+        yield from (field.type_name for field in (*message.field, *message.extension))
+        yield from _field_types(message.nested_type)
+
+
+def _types_declared(file: FileDescriptor) -> Iterator[str]:
+    return (f".{file.package}.{name}" for name in (*file.message_types_by_name, *file.enum_types_by_name))
+
+
+def _with_imports(files: Sequence[FileDescriptor]) -> dict[str, FileDescriptorProto]:
+    """Returns the descriptors of loaded files and of all that they import, by name."""
+    found: dict[str, FileDescriptorProto] = {}
+    for file in files:
+        found |= _with_imports(file.dependencies)
+        found[file.name] = FileDescriptorProto.FromString(file.serialized_pb)
+    return found

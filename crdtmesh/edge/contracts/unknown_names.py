@@ -1,0 +1,70 @@
+"""Finds the names in a JSON document that its message type lacks, and that parsing therefore drops. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from google.protobuf.descriptor import Descriptor, EnumDescriptor
+
+from crdtmesh.edge.contracts.fields import GOOGLES
+
+_ANY: Final = f"{GOOGLES}Any"
+_TYPE_KEY: Final = "@type"
+# Protobuf parses no deeper document.
+_DEPTH_MAX: Final = 100
+
+
+class UnknownName(NamedTuple):
+    """An unknown field, or an unknown value of an enum.
+
+    Attributes:
+        path: the field's path, without the positions in lists and the keys of maps.
+        enum: the field's type, if its value is unknown; None if the field itself is unknown.
+        value: the unknown value of that enum.
+    """
+
+    path: str
+    enum: EnumDescriptor | None = None
+    value: str = ""
+
+
+def unknown_names(kind: Descriptor, document: Any, prefix: str = "") -> Iterator[UnknownName]:
+    """Yields the unknown names. Parts of the document that do not have the shape of their type are skipped."""
+    if not isinstance(document, dict) or prefix.count(".") > _DEPTH_MAX:
+        return
+    if kind.full_name == _ANY:
+        kind = _packed_type(kind, document)
+        document = {name: value for name, value in document.items() if name != _TYPE_KEY}
+    if kind.full_name.startswith(GOOGLES):
+        return
+    fields = {**kind.fields_by_name, **{field.json_name: field for field in kind.fields}}
+    for name, value in document.items():
+        field, path = fields.get(name), prefix + name
+        if field is None:
+            if not name.startswith("["):  # an extension
+                yield UnknownName(path)
+            continue
+        values = value if field.is_repeated and isinstance(value, list) else [value]
+        if field.message_type is not None and field.message_type.GetOptions().map_entry and isinstance(value, dict):
+            field, values = field.message_type.fields_by_name["value"], list(value.values())
+        if field.message_type is not None:
+            for each in values:
+                yield from unknown_names(field.message_type, each, f"{path}.")
+        elif field.enum_type is not None:
+            yield from (UnknownName(path, field.enum_type, each) for each in values if _lacks(field.enum_type, each))
+
+
+def _packed_type(kind: Descriptor, document: dict[str, Any]) -> Descriptor:
+    """Returns the type that the JSON of an `Any` names, or `kind` if no file declares it."""
+    try:
+        found: Descriptor = kind.file.pool.FindMessageTypeByName(str(document.get(_TYPE_KEY)).rpartition("/")[2])
+    except (KeyError, ValueError):
+        return kind
+    return found
+
+
+def _lacks(enum: EnumDescriptor, value: Any) -> bool:
+    if not isinstance(value, str) or value in enum.values_by_name:
+        return False
+    return not value.removeprefix("-").isdecimal()  # a number may be quoted
