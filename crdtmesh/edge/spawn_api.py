@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import JOB_METADATA, TIMEOUT_METADATA
+from crdtmesh.common.repeats import split_repeat
 from crdtmesh.edge.access import Access, current
 from crdtmesh.edge.adapters.invocations import address_from, invocation_from, set_payload
 from crdtmesh.edge.adapters.registration import ACCEPTED
@@ -47,10 +48,14 @@ _SPAWN_PAUSE_S: Final = 0.005
 
 
 class Invoked(NamedTuple):
-    """The result of a call: Spawn's response, and the precise failure if there was one."""
+    """The result of a call: Spawn's response, and the precise failure if there was one.
+
+    `repeat` is empty unless an earlier attempt of the call was applied; see `common.repeats`.
+    """
 
     response: protocol_pb2.InvocationResponse
     failure: CallFailure | None
+    repeat: str = ""
 
 
 class Spawned(NamedTuple):
@@ -106,13 +111,15 @@ class SpawnApi:
         if isinstance(reply, CallFailure):
             return _failed(request, reply)
         response = _response(request, protocol_pb2.OK, "")
+        repeat = ""
         if reply is not None:
-            type_url, payload = reply
+            marked, payload = reply
+            repeat, type_url = split_repeat(marked)
             if is_json(type_url):
                 # An SDK knows only one type URL for JSON. It would fail on another, after the call took effect.
                 type_url = asked.type_url if is_json(asked.type_url) else json_type_url or type_url
             set_payload(response, type_url, payload)
-        return Invoked(response, None)
+        return Invoked(response, None, repeat)
 
     async def call(
         self,
@@ -126,6 +133,8 @@ class SpawnApi:
         is_enqueued: bool = False,
     ) -> Reply | CallFailure | None:
         """Makes one call from plain values, if the current caller may make it.
+
+        If the call has an operation id, the type URL of its reply may mark a repeat; see `split_repeat`.
 
         Args:
             payload: the argument of the action.

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from mypy_extensions import mypyc_attr
 
+from crdtmesh.common.repeats import RESULT_MISSING, RESULT_STORED, mark_repeat
 from crdtmesh.edge.access import LOCAL, current
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs, tracing
@@ -38,9 +39,14 @@ class PendingCalls:
         self._may_log = CallLogLimit(logs.RateLimit(5.0))
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
-        """Completes the futures of the calls that have a reply."""
+        """Completes the futures of the calls that have a reply. A repeat's type URL is marked (`common.repeats`)."""
+        repeats = set(columns.repeats)
         for call, type_url, payload in zip(columns.ids, columns.type_urls, columns.payloads, strict=True):
-            self._wake(call, (NO_PAYLOAD if type_url == STATE_REPEATED else type_url, payload))
+            is_missing = type_url == STATE_REPEATED
+            url = NO_PAYLOAD if is_missing else type_url
+            if call in repeats:
+                url = mark_repeat(RESULT_MISSING if is_missing else RESULT_STORED, url)
+            self._wake(call, (url, payload))
         for failure in columns.failures:
             self._wake(failure.id, failure)
 

@@ -466,6 +466,8 @@ class Updates:
     def _report_outgrown(self) -> None:
         for entry in self._outgrown:
             entry.is_over_soft_limit = True
+            if entry.key.key.endswith(operation_ids.IDS_MARK):  # it has its own limits, and users cannot split it
+                continue
             self._kernel.alarm(
                 "entry_large", f"entry {key_text(entry.key.key)} has {entry.size_bytes} bytes; split it over keys"
             )

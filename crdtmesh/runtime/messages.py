@@ -56,8 +56,7 @@ STATE_REPEATED: Final = "repeated"
 """The outcomes of a state update (`Runtime.update`). Its reply carries one of these strings in place of a type URL.
 
 `STATE_REPEATED` means that a linearizable register had already applied the update's operation id. It is also the reply
-to a retried call whose original result was not stored. That happens if the result was too large, or if the actor passed
-the call on to another actor.
+to a retried call whose original result this node does not have, usually because it was too large to be stored.
 """
 
 
@@ -140,7 +139,8 @@ class CallFailure(NamedTuple):
     """The failure of a call.
 
     `refusal` is the machine-readable reason, as JSON, if the action refused deliberately. Within the runtime the
-    reason is appended to `message` instead; see `refusals`.
+    reason is appended to `message` instead; see `refusals`. So is `is_invalid_argument`, which says that the argument
+    of a client's call does not fit the action that the client has called.
     """
 
     id: int
@@ -148,6 +148,7 @@ class CallFailure(NamedTuple):
     outcome: Outcome
     message: str
     refusal: str = ""
+    is_invalid_argument: bool = False
 
 
 class TurnEffects(NamedTuple):
@@ -287,15 +288,19 @@ class TurnColumns:
 
 
 class ReplyColumns:
-    """The replies for one caller. Item i of each column belongs to reply i; failures are listed separately."""
+    """The replies for one caller. Item i of each column belongs to reply i; failures are listed separately.
 
-    __slots__ = ("failures", "ids", "payloads", "type_urls")
+    `repeats` has the ids of those replies to a client whose call an earlier attempt had applied.
+    """
+
+    __slots__ = ("failures", "ids", "payloads", "repeats", "type_urls")
 
     def __init__(self) -> None:
         self.ids: list[int] = []
         self.type_urls: list[str] = []
         self.payloads: list[bytes] = []
         self.failures: list[CallFailure] = []
+        self.repeats: list[int] = []
 
 
 class ChannelMessage(NamedTuple):

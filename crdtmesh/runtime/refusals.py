@@ -29,9 +29,12 @@ _FINAL: Final = "\x1e"
 # The suffix that marks a host's report that it cannot read a state or an argument.
 _UNREADABLE: Final = "\x1d"
 
+# The suffix that marks a host's report that a turn's own argument does not fit. It follows any other suffix.
+_INVALID_ARGUMENT: Final = "\x1a"
+
 # The suffix that keeps the last character of a handler's own message from being taken for one of these markers.
 _LITERAL: Final = "\x1c"
-_MARKERS: Final = (_FINAL, _UNREADABLE, _LITERAL)
+_MARKERS: Final = (_FINAL, _UNREADABLE, _INVALID_ARGUMENT, _LITERAL)
 
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
@@ -78,12 +81,25 @@ def unreadable_cause(message: str) -> str | None:
     return message.removesuffix(_UNREADABLE) if message.endswith(_UNREADABLE) else None
 
 
+def as_invalid_argument(message: str) -> str:
+    """Returns a host's error message, which may already have a suffix, with a marker that blames the argument."""
+    return f"{message[:HANDLER_MESSAGE_CHARS_MAX]}{_INVALID_ARGUMENT}"
+
+
+def split_invalid_argument(message: str) -> tuple[str, bool]:
+    """Returns a message without the marker of `as_invalid_argument`, and whether it had that marker."""
+    return message.removesuffix(_INVALID_ARGUMENT), message.endswith(_INVALID_ARGUMENT)
+
+
 def for_caller(failure: CallFailure) -> CallFailure:
     """Converts a failure to the form that callers see.
 
     Internal markers are removed, and any appended machine-readable reason moves from the message to
     the field `refusal`. The reason `insufficient_rights` also changes the code to `invalid_operation`.
     """
+    unmarked, is_invalid_argument = split_invalid_argument(failure.message)
+    if is_invalid_argument:
+        failure = failure._replace(message=unmarked, is_invalid_argument=failure.code is ErrorCode.HANDLER_ERROR)
     if (cause := unreadable_cause(failure.message)) is not None:
         return failure._replace(code=ErrorCode.HANDLER_ERROR, message=cause)
     if failure.message.endswith((_FINAL, _LITERAL)):

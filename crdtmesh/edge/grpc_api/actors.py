@@ -16,7 +16,7 @@ from crdtmesh.edge.grpc_api.answer_watch import AnswerWatches
 from crdtmesh.edge.grpc_api.call_stream import CallStream
 from crdtmesh.edge.grpc_api.cluster import ClusterView, started
 from crdtmesh.edge.grpc_api.context import CallerContext, Context, timeout_ms_of
-from crdtmesh.edge.grpc_api.errors import trailers
+from crdtmesh.edge.grpc_api.errors import INVALID_ARGUMENT_TRAILER, trailers
 from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.grpc_api.history import history
 from crdtmesh.edge.grpc_api.host_stream import HostStream
@@ -108,7 +108,10 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
         invoked = await self._spawn.invoke(request, system=self._system, timeout_ms=timeout_ms_of(context))
         if invoked.failure is not None:
             failure = invoked.failure
-            context.set_trailing_metadata(trailers(failure.code, failure.outcome, failure.refusal))
+            reason = (INVALID_ARGUMENT_TRAILER,) if failure.is_invalid_argument else ()
+            context.set_trailing_metadata((*trailers(failure.code, failure.outcome, failure.refusal), *reason))
+        elif invoked.repeat:
+            invoked.response.status.message = invoked.repeat
         elif request.scheduled_to and STORE_METADATA in request.metadata:
             invoked.response.status.message = request.metadata[STORE_METADATA]
         return invoked.response

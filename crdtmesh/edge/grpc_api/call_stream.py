@@ -172,6 +172,8 @@ class CallStream:
             columns.type_urls += more.type_urls
             columns.payloads += more.payloads
             columns.failures += more.failures
+            columns.repeats += more.repeats
+        repeats = set(columns.repeats)
         failures = [failure_to_proto(failure) for failure in columns.failures]
         if len(failures) > 1:
             # The last group of failures is sent with the first results.
@@ -180,16 +182,20 @@ class CallStream:
                 yield actors_pb2.ReplyBatch(failures=failures[cut])
             failures = failures[last]
         for cut in cuts(columns.payloads):
-            urls = columns.type_urls[cut]
+            ids, urls = columns.ids[cut], columns.type_urls[cut]
+            missing = None
             if STATE_REPEATED in urls:
+                missing = [call for call, url in zip(ids, urls, strict=True) if url == STATE_REPEATED]
                 urls = [NO_PAYLOAD if url == STATE_REPEATED else url for url in urls]
             type_urls = self._binder.type_urls.of_all(urls)
             yield actors_pb2.ReplyBatch(
                 bindings=self._binder.take_new() or None,
-                id=columns.ids[cut],
+                id=ids,
                 type_url=type_urls,
                 payload=columns.payloads[cut],
                 failures=failures or None,
+                repeats=[call for call in ids if call in repeats] if repeats else None,
+                missing_results=missing,
             )
             failures = []
 

@@ -19,6 +19,8 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
 ERROR_TRAILER: Final = "crdtmesh-error"
 OUTCOME_TRAILER: Final = "crdtmesh-outcome"
 REFUSAL_TRAILER: Final = "crdtmesh-refusal"
+INVALID_ARGUMENT_TRAILER: Final = ("crdtmesh-reason", "invalid_argument")
+"""The name and value of the trailer which says that a call's own argument does not fit its action."""
 TOKEN_TRAILER: Final = "crdtmesh-token"  # noqa: S105 - a session token is not a secret
 """For a write with an unknown outcome: the session token with which a later read can wait for the write."""
 WARNING_TRAILER: Final = "crdtmesh-warning"
@@ -63,6 +65,7 @@ def failure_to_proto(failure: CallFailure) -> actors_pb2.CallFailure:
         outcome=cast("values_pb2.Outcome", int(failure.outcome)),
         message=failure.message,
         refusal=failure.refusal,
+        is_invalid_argument=failure.is_invalid_argument,
     )
 
 

@@ -16,9 +16,10 @@ from crdtmesh.common.call_metadata import (
 )
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import FAMILY_CHARS, NESTED_METADATA, parse_nested
+from crdtmesh.common.repeats import RESULT_STORED, mark_repeat
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import CallExtra, CallFailure
+from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, CallFailure
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY
 from crdtmesh.runtime.routing.remote_calls import RemoteBatch
 from crdtmesh.runtime.state.durable_calls import is_call_name
@@ -128,7 +129,7 @@ class StreamCodec:
         return message
 
     def decode(self, batch: actors_pb2.ReplyBatch) -> tuple[list[tuple[int, str, bytes]], list[CallFailure]]:
-        """Returns a message's replies as (id, type URL, payload), and its failures.
+        """Returns a message's replies as (id, type URL, payload), and its failures. Repeats are marked as by a peer.
 
         Raises:
             MalformedBatch: the other node has violated the protocol.
@@ -137,7 +138,24 @@ class StreamCodec:
         count = len(batch.id)
         type_urls = column(bound(self._theirs.type_urls, batch.type_url, "type_url"), count, "", "type_url")
         payloads = column(batch.payload, count, b"", "payload")
-        return list(zip(batch.id, type_urls, payloads, strict=True)), [_failure(each) for each in batch.failures]
+        replies = list(zip(batch.id, type_urls, payloads, strict=True))
+        if batch.repeats:
+            replies = _with_marks(replies, set(batch.repeats), set(batch.missing_results))
+        return replies, [_failure(each) for each in batch.failures]
+
+
+def _with_marks(
+    replies: list[tuple[int, str, bytes]], repeats: set[int], missing: set[int]
+) -> list[tuple[int, str, bytes]]:
+    marked = []
+    for number, type_url, payload in replies:
+        if number not in repeats:
+            marked.append((number, type_url, payload))
+        elif number in missing:
+            marked.append((number, STATE_REPEATED, b""))
+        else:
+            marked.append((number, mark_repeat(RESULT_STORED, type_url), payload))
+    return marked
 
 
 def _failure(failure: actors_pb2.CallFailure) -> CallFailure:
@@ -146,4 +164,4 @@ def _failure(failure: actors_pb2.CallFailure) -> CallFailure:
     except ValueError:  # the other mesh runs a later version
         code = ErrorCode.HANDLER_ERROR
     outcome = Outcome.NOT_APPLIED if int(failure.outcome) == Outcome.NOT_APPLIED else Outcome.UNKNOWN
-    return CallFailure(failure.id, code, outcome, failure.message, failure.refusal)
+    return CallFailure(failure.id, code, outcome, failure.message, failure.refusal, failure.is_invalid_argument)

@@ -52,6 +52,9 @@ ANSWER_BYTES_MAX: Final = 256
 # Nested calls store larger replies while a key's ids take less than this, which is a quarter of an entry's limit.
 IDS_BYTES_SOFT: Final = 1024 * 1024
 
+# How many bytes of large replies one update removes. It leaves the update room for a state of the largest size.
+_REMOVED_BYTES_MAX: Final = IDS_BYTES_SOFT // 8
+
 SOURCE_MODULUS: Final = 4
 
 NO_JOBS_MS: Final = 1 << 60
@@ -177,7 +180,7 @@ def is_repeated(kept: EntryView | None, operation_id: str, *, wall_ms: int, jobs
 
     Complexity: O(ids), in native code if the id is new.
     """
-    return any(not each.stamp for each in _answers(kept, operation_id, wall_ms, jobs_ms))
+    return any(not each.stamp for each in answers_to(kept, operation_id, wall_ms, jobs_ms))
 
 
 def answer_to(kept: EntryView | None, operation_id: str, *, wall_ms: int, jobs_ms: int = NO_JOBS_MS) -> Answer:
@@ -186,10 +189,11 @@ def answer_to(kept: EntryView | None, operation_id: str, *, wall_ms: int, jobs_m
     For an opaque state, an operation runs again if its write lost to a concurrent write, so an id may have several
     replies. Only the latest attempt can have taken effect, so its reply is returned.
     """
-    return max(_answers(kept, operation_id, wall_ms, jobs_ms), key=lambda each: (each.stamp, each), default=NO_ANSWER)
+    return max(answers_to(kept, operation_id, wall_ms, jobs_ms), key=lambda each: (each.stamp, each), default=NO_ANSWER)
 
 
-def _answers(kept: EntryView | None, operation_id: str, wall_ms: int, jobs_ms: int) -> list[Answer]:
+def answers_to(kept: EntryView | None, operation_id: str, wall_ms: int, jobs_ms: int) -> list[Answer]:
+    """Returns all replies that are stored for an id and have not expired."""
     text, encoded = encode(operation_id), _encoded(kept)
     if text not in b"".join(encoded):
         return []
@@ -265,6 +269,47 @@ def adding(
             if evicted is not None:
                 evicted[owner] += surplus
     return [*[Operation("remove", (decode(each),)) for each in removed], added]
+
+
+def adding_large(
+    kept: EntryView | None,
+    operation_id: str,
+    *,
+    answer: Answer,
+    wall_ms: int,
+    until_ms: int,
+    jobs_ms: int,
+    source: IdSource,
+) -> list[Operation]:
+    """Like `adding`, for a set of large replies. It stays within `IDS_BYTES_SOFT` and `OPERATION_IDS_PER_KEY_MAX`.
+
+    The oldest replies are dropped first, whatever their source. Nothing is added to a set that a healed partition has
+    left far above its limit, because an update of an entry that is too large would be refused.
+    """
+    element = (operation_id, with_source(until_ms, source), *answer)
+    encoded = _encoded(kept)
+    size_bytes = sum(map(len, encoded)) + len(encode(element))
+    is_full = size_bytes > IDS_BYTES_SOFT or len(encoded) >= OPERATION_IDS_PER_KEY_MAX
+    operations: list[Operation] = []
+    removed_bytes = 0
+    # A small set is pruned in each update, so that the replies of a rarely called actor do not pile up.
+    if is_full or len(encoded) < PRUNE_EVERY or len(encoded) % PRUNE_EVERY == 0:
+        for expiry_ms, _, each in sorted(_ids(encoded)):
+            if removed_bytes >= _REMOVED_BYTES_MAX or len(operations) >= PRUNE_EVERY:
+                break
+            if is_full or (expiry_ms <= wall_ms and not is_held(expiry_ms, jobs_ms)):
+                operations.append(Operation("remove", (decode(each),)))
+                removed_bytes += len(each)
+    if size_bytes <= 2 * IDS_BYTES_SOFT:
+        operations.append(Operation("add", (element,)))
+    return operations
+
+
+def removing(kept: EntryView | None, operation_id: str) -> list[Operation]:
+    """Returns the operations that remove all records of an id."""
+    text = encode(operation_id)
+    alike = [each for each in _encoded(kept) if text in each]
+    return [Operation("remove", (decode(each),)) for _, found, each in _ids(alike) if found == operation_id]
 
 
 def replacing_pending(kept: EntryView | None, operation_id: str, answer: Answer) -> list[Operation]:

@@ -81,7 +81,7 @@ class RouteRunner:
             return
         call = self._pending.repeated_call(turn) if turn.is_wanted else None
         if call is None:
-            self._reply(turn, STATE_REPEATED, b"")
+            self._replies.reply(turn, *replayed(turn, self._pending.result_of(turn)))
         elif isinstance(call, CallFailure):
             self._replies.fail(turn, call.code, call.outcome, call.message)
         else:
@@ -112,12 +112,12 @@ class RouteRunner:
 
     def succeeded(self, call_id: int, type_url: str, payload: bytes) -> None:
         """Passes a route's reply on to the first caller. Ignores the replies of other calls."""
-        if (route := self._end(call_id, has_succeeded=True)) is not None:
+        if (route := self._end(call_id, Answer(type_url, payload))) is not None:
             self._reply(route.turn, type_url, payload)
 
     def failed(self, failure: CallFailure) -> None:
         """Passes a route's failure on to the first caller. Ignores the failures of other calls."""
-        route = self._end(failure.id, has_succeeded=False)
+        route = self._end(failure.id, None)
         if route is None:
             return
         if route.is_stored and failure.outcome is Outcome.NOT_APPLIED and not route.may_be_duplicate:
@@ -137,18 +137,18 @@ class RouteRunner:
 
     def cancel(self, turn: Turn) -> None:
         """Cancels a turn's route, if it has one in flight."""
-        if self._end(-turn.number, has_succeeded=False) is not None:
+        if self._end(-turn.number, None) is not None:
             self._replies.reply(turn, "", b"")
             self._router.cancellation.cancel(self._caller, (-turn.number,))
 
-    def _end(self, call_id: int, *, has_succeeded: bool) -> _InFlight | None:
-        """Records how a route has ended, and resumes the retries that waited for it. Returns None for other calls."""
+    def _end(self, call_id: int, result: Answer | None) -> _InFlight | None:
+        """Records a route's result or failure, and resumes the retries that waited. Returns None for other calls."""
         route = self._in_flight.pop(call_id, None)
         if route is None:
             return None
         if route.is_stored:
-            if has_succeeded:
-                self._pending.succeeded(route.turn)
+            if result is not None:
+                self._pending.succeeded(route.turn, result)
             elif route.attempt is not None:
                 self._pending.failed(route.turn, route.attempt)
             for retry in self._retries.pop(route_id(route.turn), []):

@@ -112,6 +112,8 @@ class Turn:
         to_relay: outbox calls that are still embedded in the opaque state. They must be moved to entries of their own
             before the reply is sent.
         answer: the result that is stored with the operation id, for retries.
+        retry_records: the changes of hidden entries that are written with that id (`turns.retry_records`).
+        is_repeat: a client waits for it, and an earlier attempt was applied.
         large_update: its update of a CRDT state, if the update is large enough for a worker thread; None otherwise.
         to_confirm: the history events, projection offsets and view rows in the write that the reply waits for. They are
             marked as confirmed once a majority has that write.
@@ -151,6 +153,8 @@ class Turn:
     outbox_calls: "tuple[DurableCall, ...]" = ()
     to_relay: "tuple[DurableCall, ...]" = ()
     answer = NO_ANSWER
+    retry_records: "tuple[Part, ...]" = ()
+    is_repeat = False
     large_update: "Update | None" = None
     to_confirm: "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]" = ()
 
@@ -201,6 +205,11 @@ class Turn:
         caller, extra = self.caller, self.extra
         is_client = caller is not None and caller.id is not None
         return is_client and (extra is None or WAITING_METADATA not in extra.metadata)
+
+    @property
+    def is_waiting_call(self) -> bool:
+        """Whether this is a client's call whose reply is its result. It may have come through a peer."""
+        return self.origin is Origin.PLAIN and self.kind is TurnKind.HANDLER and not self.is_one_way
 
     @property
     def nested(self) -> NestedCall | None:

@@ -174,8 +174,8 @@ class PeerCalls:
         for number, type_url, payload in message.replies:
             turn = peer.sent.pop(number, None)
             if turn is not None:
-                self._replies.reply(turn, type_url, payload)
-        for number, code, outcome, reason, _ in message.failures:
+                self._replies.forward_reply(turn, type_url, payload)
+        for number, code, outcome, reason, _, _ in message.failures:
             turn = peer.sent.pop(number, None)
             if turn is None:
                 continue

@@ -188,7 +188,7 @@ class RemoteCalls:
         queue = self._queues[system]
         for number, type_url, payload in replies:
             if (turn := queue.sent.pop(number, None)) is not None:
-                self._replies.reply(turn, type_url, payload)
+                self._replies.forward_reply(turn, type_url, payload)
         has_declined = False
         for failure in failures:
             if (turn := queue.sent.pop(failure.id, None)) is None:
@@ -199,6 +199,8 @@ class RemoteCalls:
                 has_declined = True
             else:
                 message = with_refusal(failure.message[:HANDLER_MESSAGE_CHARS_MAX], failure.refusal)
+                if failure.is_invalid_argument:
+                    message = self._replies.blame_argument(turn, message)
                 self._replies.fail(turn, failure.code, failure.outcome, message)
         if has_declined:
             queue.unsent = OrderedDict([(number, queue.unsent[number]) for number in sorted(queue.unsent)])

@@ -33,6 +33,7 @@ def write_state(  # noqa: PLR0913 - options by name
     until_ms: int | None = None,
     relayed: Sequence[DurableCall] = (),
     answer: Answer = NO_ANSWER,
+    records: Sequence[Part] = (),
     wall_ms: int,
 ) -> EventRun | None:
     """Writes an activation's opaque state to the replica, and to the snapshot that its turns in flight use.
@@ -47,6 +48,7 @@ def write_state(  # noqa: PLR0913 - options by name
         until_ms: the expiry time in Unix milliseconds. 0 means never, and None keeps the current expiry time.
         relayed: the outbox calls to remove from the value and store in entries of their own.
         answer: the result to store with the operation id.
+        records: further changes of hidden entries that belong to that id.
 
     Returns:
         The replication events of the write.
@@ -56,7 +58,7 @@ def write_state(  # noqa: PLR0913 - options by name
     """
     assert activation.key is not None
     written, had_offsets = activation.claim.stamp, bool(lineage.places)
-    companions: list[Part] = []
+    companions: list[Part] = list(records)
     if activation.claim.has_ballot:
         lineage = activation.claim.next_lineage(lineage, wall_ms)
         written = lineage.stamp

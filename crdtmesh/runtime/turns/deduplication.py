@@ -7,18 +7,19 @@ import enum
 from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import SKIP_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, IdSource
+from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, Answer, IdSource
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messages import NO_PAYLOAD, TaskGuard
+from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, TaskGuard
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, offset_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
-from crdtmesh.runtime.turns import replays
+from crdtmesh.runtime.turns import replays, retry_records
 from crdtmesh.runtime.turns.pending_routes import deduplication_ms, marker_of
 from crdtmesh.runtime.turns.site_receipts import receipts_after, site_call
 from crdtmesh.runtime.turns.task_pins import PINS_MAX, Admission, TaskPins, routed_pin
@@ -145,7 +146,8 @@ class Deduplication:
             if lineage.has_done(known, wall_ms=turn.ids_ms, jobs_ms=replica.jobs_ms()):
                 return self._applied(turn, key, known, lineage)
             if replica.has_done(key, known, wall_ms=wall_ms):
-                return self._applied(turn, key, known, lineage)._replace(is_in_companion=True)
+                found = self._applied(turn, key, known, lineage)
+                return found._replace(is_in_companion=found.verdict is Verdict.APPLIED)
         return RUN
 
     def _find_task(self, activation: Activation, turn: Turn, guard: TaskGuard, lineage: Lineage) -> Finding:
@@ -184,13 +186,28 @@ class Deduplication:
         has_route = answer.type_url == PENDING_ROUTE or (
             not any(answer) and lineage.has_done(marker_of(known_id), wall_ms=0)
         )
-        type_url, payload = replays.replayed(turn, answer)
+        if turn.is_waiting_call:
+            actions = retry_records.actions_of(self._kernel, key, known_id, lineage)
+            if actions and turn.action not in actions:
+                return _refused(ErrorCode.INVALID_REQUEST, _other_action_message(turn, actions[0]))
+            turn.is_repeat = True
+            if not (actions or any(answer)) and lineage.has_done(known_id, wall_ms=turn.ids_ms):
+                answer = Answer(STATE_REPEATED)  # a majority has sent the value, and its companions may come later
+        type_url, payload = replays.replayed(turn, retry_records.with_result(self._kernel, key, known_id, answer))
         return Finding(Verdict.APPLIED, type_url, payload, has_route)
 
 
 def no_state_message(turn: Turn) -> str:
     """Returns why a client may not call a stateless actor with an operation id."""
     return f"actor {turn.actor} has no state, so it keeps no operation ids; call without one"
+
+
+def _other_action_message(turn: Turn, recorded: str) -> str:
+    given = turn.metadata.get(OPERATION_METADATA, "")
+    return (
+        f"operation id {given!r} belongs to a call of {recorded[:64]!r} of actor {turn.actor}, "
+        f"so {turn.action[:64]!r} has not run; give each call its own id"
+    )
 
 
 def _refused(code: ErrorCode, message: str) -> Finding:

@@ -48,7 +48,7 @@ from crdtmesh.runtime.state.durable_calls import (
 )
 from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.opaque_state import lineage_in
-from crdtmesh.runtime.turns import replays
+from crdtmesh.runtime.turns import replays, retry_records
 from crdtmesh.runtime.turns.host_copies import opaque_state
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes
 from crdtmesh.runtime.turns.task_pins import pin_of
@@ -178,8 +178,9 @@ class OutboxCalls:
     def record_result(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
         """Sets the result that is stored with a turn's operation id, so that a retry gets the same reply.
 
-        If the result is too large, only the marker `STATE_REPEATED` is stored. If another actor is to reply, the route
-        is stored. A projection's turn stores no result, and its route becomes an outbox call.
+        If the result is too large, the id gets the marker `STATE_REPEATED`, and `retry_records` may store the result.
+        If another actor is to reply, the route is stored. A projection's turn stores no result, and its route becomes
+        an outbox call.
         """
         if not turn.operation_id:
             return
@@ -187,12 +188,16 @@ class OutboxCalls:
             self._take_route(turn, type_url, payload, changes)
             return
         workflow = changes.workflow if isinstance(changes, TurnEffects) else None
+        result: Answer | None = Answer(type_url, payload)
         if workflow is not None and workflow.route is not None:
             turn.answer = self.pending_routes.to_store(turn, workflow.route, type_url, payload)
+            result = None
         elif replays.may_store(self._kernel.replica, turn, type_url, payload):
             turn.answer = Answer(type_url, payload)
         else:
             turn.answer = Answer(STATE_REPEATED)
+        if turn.large_update is None:  # otherwise a change of their times would void the worker thread's result
+            turn.retry_records = retry_records.to_write(self._kernel, turn, result)
 
     def _take_route(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
         """Moves a projection's route to its outbox, because an applied event is not retried and needs no reply."""

@@ -18,6 +18,7 @@ A record expires with its operation id, and may reach a node later than an opaqu
 also notes that the turn had a route (`marker_of`, `task_pins`), so that a missing record is not taken for a success.
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -36,7 +37,7 @@ from crdtmesh.replication.state.operation_ids import (
     IdSource,
     ids_key,
 )
-from crdtmesh.replication.update import Update
+from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, Kind, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -48,6 +49,7 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.state.durable_calls import turn_name
 from crdtmesh.runtime.state.opaque_state import lineage_in
+from crdtmesh.runtime.turns import retry_records
 from crdtmesh.runtime.workflow import Route, RouteKind
 
 _SUCCEEDED: Final = Answer(STATE_REPEATED)
@@ -161,9 +163,18 @@ class PendingRoutes:
             return call._replace(node=record.node)
         return _failure(turn, ErrorCode.INVALID_REQUEST, f"{actor} might then run {record.action[:64]!r} twice")
 
-    def succeeded(self, turn: Turn) -> None:
-        """Records that a turn's route has succeeded, so that no retry repeats it."""
-        self._replace(turn, _SUCCEEDED)
+    def succeeded(self, turn: Turn, result: Answer) -> None:
+        """Records that a turn's route has succeeded, so that a retry gets its result and does not repeat it."""
+        records: list[Part] = []
+        if not _is_of_task(turn):
+            stamped = result._replace(stamp=self._stored(turn).stamp)
+            records = retry_records.result_parts(self._kernel, turn, _key_of(turn), stamped)
+        self._replace(turn, _SUCCEEDED, records)
+
+    def result_of(self, turn: Turn) -> Answer:
+        """Returns the result of a route that has succeeded, or `STATE_REPEATED` if it is not stored."""
+        succeeded = _SUCCEEDED._replace(stamp=self._stored(turn).stamp)
+        return retry_records.with_result(self._kernel, _key_of(turn), turn.operation_id, succeeded)
 
     def failed(self, turn: Turn, attempt: Turn) -> None:
         """Corrects the record of a turn's route if its first attempt went to another node than expected."""
@@ -193,11 +204,11 @@ class PendingRoutes:
     def _stored(self, turn: Turn) -> Answer:
         return self._replica.answer_to(_key_of(turn), turn.operation_id, wall_ms=self._kernel.wall_ms)
 
-    def _replace(self, turn: Turn, answer: Answer) -> None:
+    def _replace(self, turn: Turn, answer: Answer, records: Sequence[Part] = ()) -> None:
         key = ids_key(_key_of(turn))
         if operations := operation_ids.replacing_pending(self._replica.read(key), turn.operation_id, answer):
             with suppress(CrdtError, ReplicationError):  # the route stays pending, as after a crash
-                self._replica.apply(Update(key, operations), wall_ms=self._kernel.wall_ms)
+                self._replica.apply(Update(key, operations, companions=records), wall_ms=self._kernel.wall_ms)
 
     def _target(self, turn: Turn, route: Route) -> ActorAddress:
         actor = self._instances.spawned(ActorAddress(turn.actor.system, route.actor, route.parent), route.templates)

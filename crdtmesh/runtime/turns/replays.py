@@ -1,7 +1,8 @@
 """What is stored with a turn's operation id, and what a retry gets back.
 
-A client's retry always gets the first reply. A nested call (`common.nested_calls`) differs in three ways: a read is not
-recorded, a larger result is stored, and the reply tells the calling host what happened.
+A client's retry always gets the first reply; a large one comes from `retry_records`. A nested call
+(`common.nested_calls`) differs in three ways: a read is not recorded, a larger result is stored with the id itself, and
+the type URL of the reply tells the calling host what happened.
 """
 
 import re
@@ -32,6 +33,11 @@ def must_record(turn: Turn) -> bool:
     nested = turn.nested
     is_command = not turn.is_query if nested is None else nested.is_command
     return is_command or turn.workflow is not None or bool(turn.outbox_calls)
+
+
+def has_generated_id(turn: Turn) -> bool:
+    """Whether a turn's operation id begins like those that nodes and hosts generate."""
+    return _GENERATED_ID.match(turn.metadata.get(OPERATION_METADATA, "")) is not None
 
 
 def may_store(replica: Replica, turn: Turn, type_url: str, payload: bytes) -> bool:

@@ -10,11 +10,13 @@ from collections.abc import Hashable, Iterable
 from typing import Final
 
 from crdtmesh.common.levels import LevelKind
+from crdtmesh.common.repeats import RESULT_STORED, mark_repeat, split_repeat
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import CallerId, CallFailure, ReplyColumns
+from crdtmesh.runtime.messages import STATE_REPEATED, CallerId, CallFailure, ReplyColumns
+from crdtmesh.runtime.refusals import as_invalid_argument
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
@@ -109,9 +111,31 @@ class Replies:
             out = caller.out
             if out is None:
                 out = self.columns(caller)
+            if turn.is_repeat:
+                if caller.peer is None:
+                    out.repeats.append(turn.id)
+                elif type_url != STATE_REPEATED and self._knows_marks(caller):
+                    type_url = mark_repeat(RESULT_STORED, type_url)
             out.ids.append(turn.id)
             out.type_urls.append(type_url)
             out.payloads.append(payload)
+
+    def forward_reply(self, turn: Turn, type_url: str, payload: bytes) -> None:
+        """Like `reply`, for the reply of a peer or of another mesh, whose type URL may mark a repeat."""
+        if turn.operation_id:
+            repeat, type_url = split_repeat(type_url)
+            turn.is_repeat = turn.is_waiting_call and (bool(repeat) or type_url == STATE_REPEATED)
+        self.reply(turn, type_url, payload)
+
+    def blame_argument(self, turn: Turn, message: str) -> str:
+        """Returns the error message of a turn whose argument does not fit, marked if that is a client's own mistake."""
+        caller = turn.caller
+        is_clients = turn.is_waiting_call and caller is not None and not caller.is_node and self._knows_marks(caller)
+        return as_invalid_argument(message) if is_clients else message
+
+    def _knows_marks(self, caller: Caller) -> bool:
+        """Whether the marks of repeats and invalid arguments may be sent. Version 0.5.0 would show them to clients."""
+        return caller.peer is None or caller.peer not in self._kernel.gate_0_6.older
 
     def fail(self, turn: Turn, code: ErrorCode, outcome: Outcome, message: str) -> None:
         """Ends a turn with an error, and reports the error to its caller, if any."""

@@ -16,7 +16,7 @@ from crdtmesh.runtime.messages import (
     TurnEffects,
 )
 from crdtmesh.runtime.origins import ATTEMPTS
-from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, unreadable_cause
+from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, split_invalid_argument, unreadable_cause
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
@@ -177,7 +177,10 @@ class Responses:
             if activation in self._rights.held:
                 self._rights.held[activation].failures.append((number, text, reported))
                 continue
-            code, message = self._classify(host, turn, reported, text[:HANDLER_MESSAGE_CHARS_MAX])
+            unmarked, is_invalid_argument = split_invalid_argument(text)
+            code, message = self._classify(host, turn, reported, unmarked[:HANDLER_MESSAGE_CHARS_MAX])
+            if is_invalid_argument:
+                message = self._replies.blame_argument(turn, message)
             if is_init(activation, turn):
                 self._failed_inits.add(activation, turn, message, now_ns)
             is_expired = turn.deadline_ns <= now_ns + _ROUNDED_NS

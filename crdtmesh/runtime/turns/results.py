@@ -234,6 +234,7 @@ class Results:
                 self.deduplication.recorded(activation, turn, written),
                 operation_id=turn.operation_id,
                 answer=turn.answer,
+                records=turn.retry_records,
                 id_source=turn.id_source,
                 wall_ms=wall_ms,
             )
@@ -399,7 +400,7 @@ def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> U
         operations,
         operation_id=turn.operation_id,
         view=view,
-        companions=companions,
+        companions=[*turn.retry_records, *companions] if turn.retry_records else companions,
         answer=turn.answer,
         id_source=turn.id_source,
     )

@@ -126,6 +126,7 @@ class Node:
         self.format = FORMAT_FIRST
         self.unsynced: list[int] = []
         self.outcomes: dict[tuple[CallerId, int], list[Reply | CallFailure]] = {}
+        self.repeats: list[int] = []
         self.turns: dict[HostId, list[TurnColumns]] = {}
         self.calls_to_peers: list[ToPeer] = []
         self.messages: list[tuple[CallerId, ChannelMessage]] = []
@@ -320,6 +321,7 @@ class Node:
         for caller, replies in outgoing.callers:
             for call, type_url, payload in zip(replies.ids, replies.type_urls, replies.payloads, strict=True):
                 self.outcomes.setdefault((caller, call), []).append(Reply(type_url, payload))
+            self.repeats += replies.repeats
             for failure in replies.failures:
                 self.outcomes.setdefault((caller, failure.id), []).append(failure)
         self.calls_to_peers.extend(outgoing.peers)

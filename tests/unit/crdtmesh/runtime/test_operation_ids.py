@@ -18,7 +18,7 @@ from crdtmesh.replication.state.operation_ids import (
 )
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, TurnEffects
+from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import RouteKind
 from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import finish, submit
@@ -148,7 +148,7 @@ def test_retry_gets_the_reply_of_the_first_attempt(*, is_opaque: bool) -> None:
     short, long = (node.reply(once(node, TILL, "echo", name=name)) for name in ("short", "long"))
     assert [] == host.take()
     assert (TYPE_URL, b"95") == (short.type_url, short.payload)
-    assert (STATE_REPEATED, b"") == (long.type_url, long.payload)
+    assert (TYPE_URL, b"x" * ANSWER_BYTES_MAX) == (long.type_url, long.payload)
 
 
 def test_id_is_remembered_until_it_expires() -> None:

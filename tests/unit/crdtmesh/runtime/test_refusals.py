@@ -24,7 +24,7 @@ def failure(words: str) -> CallFailure:
 
 
 def test_message_and_refusal_survive_a_round_trip() -> None:
-    assert ("only 3 left", SOLD_OUT) == for_caller(failure(with_refusal("only 3 left", SOLD_OUT)))[3:]
+    assert ("only 3 left", SOLD_OUT) == for_caller(failure(with_refusal("only 3 left", SOLD_OUT)))[3:5]
 
 
 def test_long_message_is_truncated_and_the_refusal_stays_whole() -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from crdtmesh.common.call_metadata import WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
-from crdtmesh.common.nested_calls import NESTED_METADATA, NOT_STORED, RESULT_BYTES_MAX, NestedCall
+from crdtmesh.common.nested_calls import NESTED_METADATA, REPLAYED, RESULT_BYTES_MAX, NestedCall
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.state.operation_ids import (
@@ -92,7 +92,7 @@ def test_retry_repeats_a_failed_pipe_until_it_has_succeeded(node, host, first, t
     turn = succeed(host)
     assert (target, result) == (turn.actor, turn.payload)
     assert b"booked" == node.reply(retry).payload
-    assert STATE_REPEATED == node.reply(node.call(first, "echo", extra=ONCE)).type_url
+    assert b"booked" == node.reply(node.call(first, "echo", extra=ONCE)).payload
     assert [] == host.take()
 
 
@@ -120,7 +120,7 @@ def test_retry_waits_for_a_route_in_flight(node, host):
     retry = node.call(DESK, "echo", extra=ONCE)
     assert node.outcome(retry) is None
     succeed(host)
-    assert STATE_REPEATED == node.reply(retry).type_url
+    assert b"booked" == node.reply(retry).payload
 
 
 def test_clients_route_to_a_crdt_is_repeated_only_at_its_first_node(node):
@@ -159,7 +159,7 @@ def test_target_keeps_the_route_of_a_jobs_call_in_the_window_of_jobs(node, host)
     node.call(DESK, "echo", extra=extra)
     pipe(host, VAULT)
     assert IdSource.JOB is route_id_source(succeed(host).extra.metadata[OPERATION_METADATA])
-    assert NOT_STORED == node.reply(node.call(DESK, "echo", extra=extra)).type_url
+    assert REPLAYED + TYPE_URL == node.reply(node.call(DESK, "echo", extra=extra)).type_url
 
 
 def test_task_repeats_a_chain_up_to_its_stateless_end(node, host):

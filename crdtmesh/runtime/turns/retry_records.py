@@ -1,0 +1,116 @@
+"""The records that make the reply to a retry true: the action of a client's id, and results that the id cannot hold.
+
+Neither proves that a call was applied, and either may be missing, for example if version 0.5.0 ran the first attempt.
+An id without a recorded action matches every action, and a retry without a recorded result is told so.
+
+Each kind has a hidden entry of its own, because version 0.5.0 would misread a further field in the record of an id, and
+would count these results against the room of nested calls. Both entries are sets of operation ids (`operation_ids`), so
+nodes of every version remove them once their key gets no more ids.
+"""
+
+from typing import Final
+
+from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state import operation_ids
+from crdtmesh.replication.state.operation_ids import SEPARATOR, Answer, IdSource, ids_key
+from crdtmesh.replication.update import Part
+from crdtmesh.runtime.messages import STATE_REPEATED
+from crdtmesh.runtime.origins import Origin
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.state.state_lineage import NO_STAMP, Lineage, stamp
+from crdtmesh.runtime.turns.replays import has_generated_id
+
+# The longest type URL of a stored result. A host chooses it, and it is usually below 100 characters.
+_TYPE_URL_CHARS_MAX: Final = 1_024
+
+
+def actions_key(state: EntryKey) -> EntryKey:
+    """Returns the hidden entry that has the action of each id, as the payload of its answer."""
+    return ids_key(state._replace(key=f"{state.key}{SEPARATOR}actions"))
+
+
+def results_key(state: EntryKey) -> EntryKey:
+    """Returns the hidden entry that has the results of the ids whose own record says `STATE_REPEATED`."""
+    return ids_key(state._replace(key=f"{state.key}{SEPARATOR}results"))
+
+
+def to_write(kernel: Kernel, turn: Turn, result: Answer | None) -> tuple[Part, ...]:
+    """Returns the records that must be written with a turn's operation id. `result` is None if the turn has a route."""
+    activation = turn.activation
+    if activation is None or activation.key is None:
+        return ()
+    claim = activation.claim
+    written = stamp(claim.ballot_bytes, claim.write_count) if claim.has_ballot else NO_STAMP
+    parts: list[Part] = []
+    if _has_clients_id(turn):
+        parts.append(_action_part(kernel, turn, activation.key, written))
+    if result is not None and turn.answer.type_url == STATE_REPEATED:
+        parts += result_parts(kernel, turn, activation.key, result._replace(stamp=written))
+    return tuple(parts)
+
+
+def result_parts(kernel: Kernel, turn: Turn, state: EntryKey, result: Answer) -> list[Part]:
+    """Returns the change that stores a turn's result, which must have the stamp of the id's own record.
+
+    A task's result is not stored, because no client waits for it, and a busy queue would displace those of clients.
+    """
+    replica, key = kernel.replica, results_key(state)
+    kept = replica.read(key)
+    operations = operation_ids.removing(kept, turn.operation_id)  # a displaced id may be in use again
+    fits = len(result.payload) <= RESULT_BYTES_MAX and len(result.type_url) <= _TYPE_URL_CHARS_MAX
+    if fits and result.type_url != STATE_REPEATED and turn.id_source is not IdSource.TASK:
+        operations += operation_ids.adding_large(
+            kept,
+            turn.operation_id,
+            answer=result,
+            wall_ms=replica.ids_now_ms(kernel.wall_ms),
+            until_ms=replica.ids_until_ms(kernel.wall_ms),
+            jobs_ms=replica.jobs_ms(),
+            source=turn.id_source,
+        )
+    return [(key, operations)] if operations else []
+
+
+def with_result(kernel: Kernel, state: EntryKey, operation_id: str, answer: Answer) -> Answer:
+    """Returns the result that is stored for an id whose own record is `answer`; that record if there is no other."""
+    if answer.type_url != STATE_REPEATED:
+        return answer
+    results = _stored(kernel, results_key(state), operation_id)
+    return max((each for each in results if each.stamp == answer.stamp), default=answer)
+
+
+def actions_of(kernel: Kernel, state: EntryKey, operation_id: str, lineage: Lineage) -> list[str]:
+    """Returns the stored names of the actions that have applied an id, sorted. Writes that have lost do not count.
+
+    There are several only if nodes have applied the id concurrently, or if it was displaced and used again.
+    """
+    records = _stored(kernel, actions_key(state), operation_id)
+    valid = [each for each in records if not each.stamp or lineage.includes(each.stamp) is not False]
+    return sorted([each.payload.decode(errors="replace") for each in valid])
+
+
+def _has_clients_id(turn: Turn) -> bool:
+    """Whether a program has chosen a turn's operation id, so that a client may bring it to another action."""
+    if turn.origin is Origin.PLAIN and not turn.is_one_way:
+        return True
+    return turn.origin in (Origin.PLAIN, Origin.TASK) and not has_generated_id(turn)
+
+
+def _action_part(kernel: Kernel, turn: Turn, state: EntryKey, written: bytes) -> Part:
+    replica, key = kernel.replica, actions_key(state)
+    return key, operation_ids.adding(
+        replica.read(key),
+        turn.operation_id,
+        answer=Answer(payload=turn.action.encode(errors="replace"), stamp=written),
+        wall_ms=replica.ids_now_ms(kernel.wall_ms),
+        until_ms=replica.ids_until_ms(kernel.wall_ms),
+        source=turn.id_source,
+    )
+
+
+def _stored(kernel: Kernel, key: EntryKey, operation_id: str) -> list[Answer]:
+    replica = kernel.replica
+    now_ms = replica.ids_now_ms(kernel.wall_ms)
+    return operation_ids.answers_to(replica.read(key), operation_id, now_ms, replica.jobs_ms())
