@@ -16,6 +16,7 @@ from urllib.parse import unquote
 
 from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.repeats import REPEAT_HEADER, RESULT_MISSING, RESULT_STORED
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
@@ -30,7 +31,7 @@ from crdtmesh.sdk.entries.json_values import payload_json, plain_json
 from crdtmesh.sdk.errors import CallError, InvalidRequest, Refused
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
-from crdtmesh.sdk.transport.unary import Unary
+from crdtmesh.sdk.transport.unary import ArgumentRejected, Unary
 from crdtmesh.ui import files, openapi, views, work
 from crdtmesh.ui.feed import Feed, Source
 from crdtmesh.ui.inputs import IgnoredInputs, Inputs
@@ -326,7 +327,10 @@ class MeshApi:
             answer = payload_json(decode(response.value.type_url, response.value.value))
         except PayloadError as error:
             raise CallError(f"the call was made, and its answer can't be read: {error}", outcome="unknown") from None
-        return json_reply({"answer": answer})
+        reply, repeat = json_reply({"answer": answer}), response.status.message
+        if repeat in (RESULT_STORED, RESULT_MISSING):
+            return reply._replace(fields=(*reply.fields, (REPEAT_HEADER, repeat)))
+        return reply
 
     async def _change_trial(self, name: str, request: Inputs) -> Reply:
         fields = await request.body()
@@ -357,6 +361,9 @@ async def _served(serve: Serve, request: Inputs) -> Reply:
         if isinstance(error, Refused):
             told |= {"reason": error.reason, "values": {**error.values}}
             status = _STATUSES.get(error.code, 409)
+        elif isinstance(error, ArgumentRejected):  # the same response as for the refusal of a TypeScript validator
+            told |= {"reason": error.reason, "values": {}}
+            status = 409
         return json_reply({"error": told}, status)
     except (CrdtError, PayloadError, ValueError) as error:
         return tell(400, str(error))

@@ -3,16 +3,59 @@
 This is the API of the web UI, and any program may use it. A request needs the same role as the corresponding [gRPC
 method](grpc.md). If one of your own services declares the same path, that service takes precedence.
 
-Names are percent-encoded as usual. Slashes in a key need no encoding, and `?key=` accepts any key. An error is
-`{"error": {"code", "message", "outcome"}}`, with the same codes as on other endpoints, or `not_found` (404) if the
-path, node or entry does not exist.
-
-A call or an update with the header `Idempotency-Key` can be retried safely. The key is its operation id, with the [same
-guarantees](../guides/errors.md#idempotent-retries); a key of more than 128 characters is hashed. A call passes its
-header `traceparent` on.
+Names are percent-encoded as usual. Slashes in a key need no encoding, and `?key=` accepts any key. A body needs the
+content type `application/json`. A call passes its header `traceparent` on.
 
 The response header `Crdtmesh-Ignored` names the parameters and fields that the request has, but that had no effect. It
 also names `Idempotency-Key` if the actor is stateless, because a retry then runs again. The node logs each name once.
+
+## Replies and errors
+
+The body of a call is the action's argument, and its reply has the result under `answer`:
+
+```http
+POST /mesh/v1/actors/shop/till/sell
+Content-Type: application/json
+Idempotency-Key: sale-7
+
+{"item": "milk", "count": 2}
+
+HTTP/1.1 200 OK
+
+{"answer": {"cents": 250}}
+```
+
+An error is `{"error": {"code", "message", "outcome"}}`, with the [same codes](grpc.md#error-codes) as on other
+endpoints. A refusal also has `reason` and `values`. Only `outcome` says whether the request may have taken effect.
+
+| status | code | cause |
+| --- | --- | --- |
+| 400 | `invalid_request`, `invalid_operation` | A malformed request or operation, or the key of another action |
+| 401, 403 | `forbidden` | Missing credentials; a role or policy |
+| 404 | `not_found`, `unknown_actor`, `unknown_action` | No such path, node, entry, actor or action |
+| 409 | `handler_error` with a `reason` | The action refused the call, or the reason is `invalid_argument` |
+| 409 | `undone` | An earlier call was rejected; retry |
+| 413, 415 | `invalid_request` | The body is too large, or has another content type |
+| 429 | `limit_reached`, `mailbox_full` | A limit, or overload |
+| 500 | `handler_error` and all others | The handler raised an exception, or a host, peer or disk failed |
+| 503 | `no_host`, `draining`, `not_connected` | Retry later, or at another node |
+| 504 | `timeout` | The deadline passed |
+
+`invalid_argument` means that the body does not fit the action's parameters or its validator. If the action passes a
+wrong argument on to another actor, the status is 500. It is also 500 for a Python or Go host of version 0.5.0.
+
+## Retries
+
+A call or an update with the header `Idempotency-Key` is applied once. The key is its operation id, with the [same
+guarantees](../guides/errors.md#idempotent-retries); a key of more than 128 characters is hashed. Use a new key for each
+action. The reply to a call that an earlier attempt has applied has the header `Crdtmesh-Repeat`:
+
+| value | `answer` is |
+| --- | --- |
+| `result-stored` | The result of the first attempt |
+| `result-missing` | `null`, because that result exceeded 8 KiB, was displaced, or has not reached the actor's node |
+
+## Requests
 """
 
 from __future__ import annotations
@@ -98,7 +141,7 @@ _JOB: Final = _object(
 _EVENT: Final = _object(place=_INTEGER, at_ms=_INTEGER, caller=_TEXT, action=_TEXT, name=_TEXT, value={})
 _FAILURE: Final = _object(code=_TEXT, message=_TEXT, outcome={"enum": ["not_applied", "unknown"]})
 _REFUSAL: Final = {
-    "reason": {**_TEXT, "description": "why an action refused the call; missing for other failures"},
+    "reason": {**_TEXT, "description": "why an action refused the call, or invalid_argument; else missing"},
     "values": {"type": "object", "description": "further details of the refusal, for programs"},
 }
 _ERROR: Final = _object(error={**_FAILURE, "properties": {**_FAILURE["properties"], **_REFUSAL}})

@@ -203,7 +203,7 @@ func makeHandler[S State](function any) (*handler, error) {
 				err = refuseUnknown(turn.typeURL, turn.payload, argument.Interface())
 			}
 			if err != nil {
-				return nil, unreadable{fmt.Errorf("expected a %s as the argument: %w", kind.In(2), err)}
+				return nil, unreadable{invalidArgument{fmt.Errorf("expected a %s as the argument: %w", kind.In(2), err)}}
 			}
 			arguments[2] = argument.Elem()
 		}

@@ -60,8 +60,9 @@ func termsOfCall(options []CallOption) terms {
 const operationMetadata = "crdtmesh.operation"
 
 // WithOperationID sets an idempotency key. A retry with the same id, at the same node and within ten minutes, is not
-// applied again and returns the first result. A result above 256 bytes is not stored, so the retry returns the zero
-// value. Use a pointer type with [Call] if you need to tell that apart from a real result.
+// applied again and returns the first result. A result above 8 KiB is not stored, so the retry logs a warning and returns
+// the zero value. Use a pointer type with [Call] if you need to tell that apart from a real result. The id of another
+// action fails with "invalid_request".
 func WithOperationID(id string) CallOption { return withIdentity(operationMetadata, id) }
 
 const existingMetadata = "crdtmesh.existing"

@@ -141,6 +141,7 @@ func (c *cell) run(next *task) {
 	} else if err := c.do(next, handle); err != nil {
 		failure := failureOfTurn(err)
 		failure.IsUnreadable = errors.As(err, &unreadable{})
+		failure.IsInvalidArgument = errors.As(err, &invalidArgument{})
 		failure.IsFinal = handle.retriesOn != nil && !handle.retriesOn(err)
 		if next.context.progress != nil {
 			failure.Traceback = traceOf(err)

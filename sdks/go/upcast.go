@@ -16,6 +16,11 @@ type unreadable struct{ error }
 
 func (u unreadable) Unwrap() error { return u.error }
 
+// invalidArgument is the cause of an unreadable error for the turn's own argument.
+type invalidArgument struct{ error }
+
+func (i invalidArgument) Unwrap() error { return i.error }
+
 // Upcaster migrates a stored state by changing its JSON object in place. Numbers are of the type [json.Number].
 type Upcaster func(stored map[string]any) error
 

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     "--operation-id",
     default="",
     metavar="ID",
-    help="Idempotency key: a retry with the same ID prints the first result (null if over 256 bytes).",
+    help="Idempotency key: a retry with the same ID prints the first result (null if over 8 KiB).",
 )
 @click.option("--node", default="", metavar="NAME", help="Run the call on this node. Default: any node.")
 @click.option("--everywhere", is_flag=True, help="Run the call on every node that hosts the actor.")

@@ -129,7 +129,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             write: the consistency level of the call's changes: "local", "to(n)", "majority" or "all". The default is
                 the level that the actor declares.
             operation_id: an idempotency key. If the outcome is unknown, retry with the same id. A retry returns the
-                first result, or None if that exceeded 256 bytes.
+                first result. If that exceeded 8 KiB, it returns None and logs a warning. The id of another action
+                raises `InvalidRequest`.
             node: the node that must run the call; any node if empty. Not allowed for actors with single-writer state.
             existing: if the instance does not exist, raise `Refused` with the reason "unknown_instance".
             returns: the class of the result, such as a dataclass.

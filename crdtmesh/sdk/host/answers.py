@@ -81,6 +81,7 @@ class Answers:
         traceback: str = "",
         is_final: bool = False,
         is_unreadable: bool = False,
+        is_invalid_argument: bool = False,
     ) -> None:
         """Queues the failure of a turn. `refusal` is the machine-readable reason if the handler raised `Refused`."""
         text = message if len(message) <= _MESSAGE_CHARS_MAX else message[: _MESSAGE_CHARS_MAX - 1] + "…"
@@ -94,6 +95,7 @@ class Answers:
                 traceback=traceback,
                 is_final=is_final,
                 is_unreadable=is_unreadable,
+                is_invalid_argument=is_invalid_argument,
             )
         )
 

@@ -84,17 +84,32 @@ class TurnResults:
             record.opaque.roll_back()
         item = None if context is None else refused(context.response, error)
         refusal = _refusal(error)
+        # Once the handler runs, these errors are about something else, such as the argument of a nested call.
+        is_invalid_argument = context is None and isinstance(error, BindingError | payloads.PayloadError)
         if isinstance(error, StateUnreadable):
             self._answers.fail(turn, f"{_describe(error)} (actor {record.ref})", is_unreadable=True)
         elif isinstance(error, ArgumentUnreadable):
             # `is_final` is for nodes of 0.2.0, which do not let such work wait.
-            self._answers.fail(turn, _describe(error), is_final=_is_excluded(action, error), is_unreadable=True)
+            self._answers.fail(
+                turn,
+                _describe(error),
+                is_final=_is_excluded(action, error),
+                is_unreadable=True,
+                is_invalid_argument=is_invalid_argument,
+            )
         elif item is None:
             is_job = context is not None and context.steps is not None
             if action is None and context is not None:  # invalid arguments fail before the context exists
                 action = record.spec.actions.get(context.action)
             traceback, is_final = traceback_of(error) if is_job else "", _is_excluded(action, error)
-            self._answers.fail(turn, _describe(error), refusal=refusal, traceback=traceback, is_final=is_final)
+            self._answers.fail(
+                turn,
+                _describe(error),
+                refusal=refusal,
+                traceback=traceback,
+                is_final=is_final,
+                is_invalid_argument=is_invalid_argument,
+            )
         else:
             self._answers.add(turn, *payloads.encode(item), b"")
         is_ended = isinstance(error, asyncio.CancelledError) and error.args in ((CALLER_LEFT,), (STREAM_CLOSED,))

@@ -16,6 +16,7 @@ from crdtmesh.sdk.errors import (
     CallError,
     CallTimeout,
     ConnectionLost,
+    HandlerError,
     InvalidRequest,
     NotConnected,
     Outcome,
@@ -49,6 +50,12 @@ class Unary(Protocol):
         self, method: str, request: Any, timeout: float | None = None, *, metadata: Metadata = ()
     ) -> Coroutine[Any, Any, Any]:
         """Returns the method's response."""
+
+
+class ArgumentRejected(HandlerError):
+    """`Actors.Invoke` has waited for an action whose own argument does not fit. Only the JSON API makes such calls."""
+
+    reason: Final = "invalid_argument"
 
 
 _CODE: Final = "crdtmesh-error"
@@ -212,6 +219,8 @@ def require_success(response: Any, trailers: Mapping[str, Any]) -> None:
 def _failure(trailers: Mapping[str, Any], message: str) -> CallError:
     """The failure that the trailing metadata of a call describe."""
     outcome: Outcome = "not_applied" if trailers.get("crdtmesh-outcome") == "not_applied" else "unknown"
+    if trailers.get("crdtmesh-reason") == ArgumentRejected.reason:
+        return ArgumentRejected(message, outcome=outcome)
     error = error_for(str(trailers[_CODE]), message, outcome, str(trailers.get("crdtmesh-refusal", "")))
     error.token = str(trailers.get("crdtmesh-token", ""))
     return error

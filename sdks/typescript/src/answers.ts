@@ -79,9 +79,11 @@ export class Answers {
   }
 
   /** Marks the failure that was queued last as caused by a state or argument that this release cannot read. */
-  markUnreadable(): void {
+  markUnreadable(isArgument: boolean): void {
     const failure = this.#batches.at(-1)?.failures.at(-1)
-    if (failure) failure.isUnreadable = true
+    if (!failure) return
+    failure.isUnreadable = true
+    failure.isInvalidArgument = isArgument
   }
 
   /** Adds a stack trace to the failure that was queued last. */

@@ -21,6 +21,9 @@ export interface Input {
   isQueued?: boolean
 }
 
+/** The turn's own argument cannot be read, as opposed to its actor's state. */
+export class UnreadableArgument extends Unreadable {}
+
 /** Returns the argument for a handler. Throws `Unreadable`. */
 export function argumentOf(input: Input, hosted: Hosted | undefined, handler: object): unknown {
   try {
@@ -32,7 +35,7 @@ export function argumentOf(input: Input, hosted: Hosted | undefined, handler: ob
     if (found) warnOnce(MISMATCH, { ...input.context.logFields, path: pathText(found.path), expected: found.expected })
     return argument
   } catch (cause) {
-    throw new Unreadable(`the argument of ${input.action}: ${describe(cause)}`, { cause })
+    throw new UnreadableArgument(`the argument of ${input.action}: ${describe(cause)}`, { cause })
   }
 }
 

@@ -9,6 +9,7 @@ import { TIMER_MS_MAX } from './durations.js'
 import { failureOf, MeshError, notApplied } from './errors.js'
 import { type ActorName, Handles } from './handles.js'
 import { decodePayload, encodePayload } from './payloads.js'
+import { warnOnce } from './warnings.js'
 import { type CallBatch, CallBatchSchema, CallExtraSchema, type ReplyBatch } from './wire/crdtmesh/v1/actors_pb.js'
 import { ErrorCode, Outcome } from './wire/crdtmesh/v1/values_pb.js'
 
@@ -22,6 +23,10 @@ const BATCH_CALLS_MAX = 4_096
 
 /** An id that no call has. A failure with this id asks the client to move to another node. */
 const NOTICE_ID = 2n ** 64n - 1n
+
+const RESULT_MISSING =
+  'a retry returned undefined, because an earlier attempt was applied and its result is not stored (the limit is ' +
+  '8192 bytes); read it with another call'
 
 export interface Call {
   actor: ActorName
@@ -149,6 +154,10 @@ export class Calls {
   /** Delivers replies to their callers. Returns true if the client should now move to another node. */
   receive(batch: ReplyBatch): boolean {
     for (const binding of batch.bindings) this.#types.set(binding.handle, binding.target.value as string)
+    for (const id of batch.missingResults) {
+      const call = this.#sent.get(id)
+      if (call) warnOnce(RESULT_MISSING, { system: call.actor.system, action: call.action })
+    }
     for (const [index, id] of batch.id.entries()) {
       const typeUrl = this.#types.get(batch.typeUrl[index] ?? 0) ?? ''
       this.#end(id)?.resolve([typeUrl, batch.payload[index] ?? new Uint8Array()])

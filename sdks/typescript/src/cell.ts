@@ -2,7 +2,7 @@
 
 import type { AnyState, Hosted } from './actors.js'
 import type { Answers } from './answers.js'
-import { argumentOf, deferInvalid, type Input } from './arguments.js'
+import { argumentOf, deferInvalid, type Input, UnreadableArgument } from './arguments.js'
 import { BLOCKED_MS, catchUp } from './blocked.js'
 import { codeNamesOf } from './code-names.js'
 import { LWWMap } from './collections.js'
@@ -178,7 +178,7 @@ export class Cell {
       const isFinal = isExcluded(this.hosted?.options.retries?.[task.action], reason)
       this.answers.fail(task.turn, describe(reason), false, '', isFinal)
     }
-    if (reason instanceof Unreadable) this.answers.markUnreadable()
+    if (reason instanceof Unreadable) this.answers.markUnreadable(reason instanceof UnreadableArgument)
     if (task.progress) this.answers.trace(stackOf(reason))
     this.onFailure(task.context, reason)
   }

@@ -76,7 +76,8 @@ export interface CallOptions {
   signal?: AbortSignal
   /**
    * An idempotency key. A retry with the same id, at the same node and within ten minutes, is not applied again. It
-   * returns the first result, or `undefined` if that exceeded 256 bytes.
+   * returns the first result. If that exceeded 8 KiB, it returns `undefined` and logs a warning. The id of another
+   * action fails with `invalid_request`.
    */
   operationId?: string
   /** The actor's template; the instance is spawned if necessary. */

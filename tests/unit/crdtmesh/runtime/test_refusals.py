@@ -12,6 +12,8 @@ from crdtmesh.runtime.refusals import (
     HANDLER_MESSAGE_CHARS_MAX,
     INSUFFICIENT_RIGHTS,
     REFUSAL_CHARS_MAX,
+    as_final,
+    as_invalid_argument,
     for_caller,
     with_refusal,
 )
@@ -52,3 +54,16 @@ def test_insufficient_rights_are_reported_as_an_invalid_operation() -> None:
 def test_last_character_of_a_handlers_message_is_not_taken_for_a_marker(last: str) -> None:
     message = f"unknown barcode 0104{last}"
     assert message == for_caller(failure(with_refusal(message, ""))).message
+
+
+def test_marker_of_an_invalid_argument_is_removed_with_the_marker_before_it() -> None:
+    seen = for_caller(failure(as_invalid_argument(as_final("x" * 5_000))))
+    assert seen.is_invalid_argument
+    assert {"x"} == set(seen.message)
+
+
+def test_handlers_own_message_does_not_blame_the_argument() -> None:
+    message = as_invalid_argument("unexpected ")
+    seen = for_caller(failure(with_refusal(message, "")))
+    assert not seen.is_invalid_argument
+    assert message == seen.message

@@ -11,9 +11,10 @@ from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.node.remote.batches import Origin, StreamCodec
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra
 from crdtmesh.runtime.routing.remote_calls import RemoteBatch
 from crdtmesh.runtime.state.durable_calls import call_name, turn_name
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 TILL = ActorAddress("shop", "till")
 NORTH = Origin("shop/a", lambda: b"north")
@@ -63,3 +64,13 @@ def test_older_node_gets_neither_site_nor_receipt() -> None:
 
     assert {"till": "2"} == StreamCodec(NORTH, knows_sites=False).encode(batch).extras[0].metadata
     assert extra.metadata == StreamCodec(NORTH, knows_sites=True).encode(batch).extras[0].metadata
+
+
+def test_repeats_and_invalid_arguments_of_the_other_mesh_are_passed_on() -> None:
+    failure = actors_pb2.CallFailure(id=4, is_invalid_argument=True)
+    batch = actors_pb2.ReplyBatch(id=[1, 2, 3], repeats=[2, 3], missing_results=[3], failures=[failure])
+
+    replies, [failed] = StreamCodec(NORTH, knows_sites=True).decode(batch)
+
+    assert ["", "result-stored:", STATE_REPEATED] == [type_url for _, type_url, _ in replies]
+    assert failed.is_invalid_argument

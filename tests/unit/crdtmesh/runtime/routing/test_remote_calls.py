@@ -353,3 +353,15 @@ def test_setting_of_an_absent_node_keeps_no_host_out() -> None:
     host.run()
 
     assert node.reply(call)
+
+
+def test_client_learns_that_the_other_mesh_has_sent_a_repeat() -> None:
+    node = GatewayNode()
+    call = node.call(LEDGER, "book", extra=CallExtra({"crdtmesh.operation": "sale-1"}, None))
+    [sent] = node.sent()
+
+    node.runtime.remote_calls.answered(OFFICE, [(sent.id, "result-stored:json", b"7")], [])
+    node.flush()
+
+    assert "json" == node.reply(call).type_url
+    assert [call] == node.repeats

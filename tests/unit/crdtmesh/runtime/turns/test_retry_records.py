@@ -13,6 +13,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, STATE_REPEATED, CallExtra, TurnEffects
+from crdtmesh.runtime.refusals import as_invalid_argument, as_unreadable
 from crdtmesh.runtime.registry.aliases import Alias
 from crdtmesh.runtime.state.state_lineage import stamp
 from crdtmesh.runtime.turns.retry_records import actions_key, results_key
@@ -264,3 +265,16 @@ def test_repeat_is_reported_through_a_peer_unless_that_is_older(node, monkeypatc
     assert first not in node.repeats
     assert expected is (retry in node.repeats)
     assert (TYPE_URL if result == LARGEST else STATE_REPEATED) == node.reply(retry).type_url
+
+
+@pytest.mark.parametrize("older", [(), ("a",)])
+def test_invalid_argument_is_reported_through_a_peer_unless_that_is_older(node, monkeypatch, older):
+    peer = Node("b")
+    host = peer.connect(*ACTORS)
+    link(node, peer)
+    monkeypatch.setattr(peer.runtime.gate_0_6, "older", older)
+    failed = node.call(ECHO, "echo")
+    deliver(node, peer)
+    host.answer([], [(host.take()[0].number, as_invalid_argument(as_unreadable("no int")), ErrorCode.HANDLER_ERROR)])
+    deliver(node, peer)
+    assert ("no int" if older else as_invalid_argument("no int")) == node.failure(failed).message
