@@ -280,6 +280,10 @@ actor.definition_conflict
     Two hosts declare the same actor differently.
   > Deploy the same version to all hosts.
 
+actor.calls_queued
+    Calls of a stateless actor timed out or were refused while they waited for its other calls.
+  > Declare the actor with the option `concurrent`. If it has that option, raise the limit or add hosts.
+
 actor.given_up
     A handler hung: it did not end long after its deadline. Its turn was abandoned and the actor starts again. This is
     not about dead letters.
@@ -359,6 +363,10 @@ host.away host.not_restored
 host.refused
     The node rejects these actor definitions.
   > See `reason`.
+
+host.not_concurrent
+    The node is older than 0.6.0, so a concurrent actor takes one call at a time.
+  > Upgrade the node.
 
 host.notice
     The node sent a message for the operator of this host.
