@@ -76,7 +76,7 @@ from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters
 from crdtmesh.node.warnings.active import ActiveWarnings
 from crdtmesh.node.warnings.table import Condition
-from crdtmesh.node.work import work_of, work_warnings
+from crdtmesh.node.work import count_lags, work_of, work_warnings
 from crdtmesh.observability import logs
 from crdtmesh.observability.descriptors import raise_limit
 from crdtmesh.observability.memory import MemoryWatch, default_bytes_max
@@ -435,6 +435,7 @@ class Node:
         self._engine.wake()
         own_rights.started()
         self._stranded.start()
+        self._closing.callback(start_task(count_lags(runtime), name="projection lag").cancel)
         await self._start_actors()
         self._versions.finish_start()
         logs.event(_LOG, logging.INFO, "node.ready", node=config.name, cluster=config.cluster)

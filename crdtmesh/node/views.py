@@ -169,7 +169,7 @@ def warnings_of(
     yield from overload_warnings(engine.runtime.queue_stats, now_ns=time.monotonic_ns())
     yield from engine.replica.audit_warnings()
     yield from ageing_warnings(engine.replica, wall_ms=wall_clock_ms())
-    for actor, _, messages, since_ms, _ in engine.runtime.backlogs():
+    for actor, _, messages, since_ms, *_ in engine.runtime.backlogs():
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS
         if hours or messages > COUNT_MAX // 2:  # longer than a restart takes, or approaching the limit
             yield Condition.LISTENER_AWAY.says(actor=str(actor), messages=messages, hours=hours)

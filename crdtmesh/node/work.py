@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
@@ -29,9 +30,19 @@ A node does not know which of them are running on other nodes, and they run for 
 WARNINGS_MAX: Final = 5
 """Maximum number of warnings per condition. The tables of `status` show the rest."""
 
+LAG_PERIOD_S: Final = 1.0
+"""How often the lag of projections is brought up to date. A source that changes more often is counted only once."""
+
 _NOUNS: Final = {"call": "durable call", "job": "job", "message": "durable message"}
 
 Row = TypeVar("Row", WorkRow, LagRow)
+
+
+async def count_lags(runtime: Runtime) -> None:
+    """Keeps counting the events that projections lack, because one request has time to count only a few sources."""
+    while True:
+        has_more = runtime.projections.meter.step()
+        await asyncio.sleep(0 if has_more else LAG_PERIOD_S)
 
 
 def work_of(runtime: Runtime, *, wall_ms: int) -> Work:
@@ -62,7 +73,15 @@ def summarize(
 
     def lag_rows(lags: Iterable[Lag]) -> list[LagRow]:
         rows = (
-            LagRow(*declared_as(lag.actor)[:2], lag.source, lag.pending, age_s(lag.oldest_ms), lag.problem)
+            LagRow(
+                system=lag.actor.system,
+                actor=declared_as(lag.actor).name,
+                source=lag.source,
+                pending=lag.pending,
+                oldest_s=age_s(lag.oldest_ms),
+                problem=lag.problem,
+                lower_bound=lag.is_lower_bound,
+            )
             for lag in lags
         )
         return _bounded(rows, 3, lambda row: (bool(row.problem), row.oldest_s), lambda _: LagRow())
@@ -139,7 +158,7 @@ def work_warnings(work: Work, has_host: Callable[[str, str], bool], remote: Coll
             yield condition.says(count=count, target=_target(row), age=_age(row.oldest_s))
     for lag in _oldest([lag for lag in work.projections if lag.actor and (lag.problem or lag.oldest_s >= STUCK_S)]):
         reason = lag.problem or f"the oldest is {_age(lag.oldest_s)} old"
-        count = _counted(lag.pending, "event")
+        count = ("at least " if lag.lower_bound else "") + _counted(lag.pending, "event")
         yield Condition.PROJECTION_BEHIND.says(
             actor=f"{lag.system}/{lag.actor}", count=count, source=lag.source, reason=reason
         )

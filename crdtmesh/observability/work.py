@@ -47,6 +47,7 @@ class LagRow(NamedTuple):
     pending: int = 0
     oldest_s: float = 0.0
     problem: str = ""
+    lower_bound: bool = False
 
     def plus(self, other: LagRow) -> LagRow:
         """Returns this row with the lag of another row added."""
@@ -54,6 +55,7 @@ class LagRow(NamedTuple):
             pending=self.pending + other.pending,
             oldest_s=max(self.oldest_s, other.oldest_s),
             problem=self.problem or other.problem,
+            lower_bound=self.lower_bound or other.lower_bound,
         )
 
 

@@ -41,6 +41,7 @@ class Lag(NamedTuple):
         pending: messages or events that it has not processed.
         oldest_ms: when the oldest of them was written, in Unix milliseconds; 0 if that is unknown.
         problem: why the last attempt failed; empty if it did not.
+        is_lower_bound: the events of some sources have not been counted yet.
     """
 
     actor: ActorAddress
@@ -48,3 +49,4 @@ class Lag(NamedTuple):
     pending: int
     oldest_ms: int = 0
     problem: str = ""
+    is_lower_bound: bool = False

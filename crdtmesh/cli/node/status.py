@@ -108,13 +108,13 @@ def _show_work(status: NodeStatus) -> None:
     if status.pauses:
         click.echo()
         echo_table(("PAUSED", "ACTION", "SINCE"), [_pause_row(pause) for pause in status.pauses])
-    if behind := [lag for lag in status.projection_lags if lag.pending]:
+    if behind := [lag for lag in status.projection_lags if lag.pending or lag.is_lower_bound]:
         click.echo()
         rows = [
             (
                 f"{lag.system}/{lag.actor}" if lag.actor else "all others",
                 lag.source,
-                str(lag.pending),
+                f"at least {lag.pending}" if lag.is_lower_bound else str(lag.pending),
                 f"{lag.oldest_s:.0f} s",
             )
             for lag in behind

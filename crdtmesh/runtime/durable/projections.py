@@ -45,7 +45,8 @@ from crdtmesh.runtime.durable.projection_gaps import (
     Gaps,
     unknown_classes,
 )
-from crdtmesh.runtime.durable.projection_lag import LagMeter, start_of
+from crdtmesh.runtime.durable.projection_lag import start_of
+from crdtmesh.runtime.durable.projection_meter import LagMeter
 from crdtmesh.runtime.durable.projection_sources import ASK_TIMEOUT_NS, ProjectionSources
 from crdtmesh.runtime.durable.projection_tracks import ProjectionSource, owner_of
 from crdtmesh.runtime.durable.retry import MS_NS, Defaults, decide, is_transient
@@ -182,6 +183,7 @@ class Projections:
     Attributes:
         sources: which projection follows which actors.
         gaps: the events that projections have missed.
+        meter: counts the events that projections have yet to apply.
     """
 
     def __init__(
@@ -210,9 +212,9 @@ class Projections:
         self._problems: dict[Task, _Problem] = {}
         self.sources = ProjectionSources(kernel, schedules, owns, arm)
         self.gaps = Gaps(kernel, self.sources.tracks)
-        self._lag = LagMeter(kernel.replica, self.sources.tracks)
+        self.meter = LagMeter(kernel.replica, self.sources.tracks)
         self._requests = self.sources.requests
-        self.sources.observers += [self.gaps.changed, self._lag.changed]
+        self.sources.observers += [self.gaps.changed, self.meter.changed]
         self.sources.on_reset = self._forget
 
     @property
@@ -343,11 +345,7 @@ class Projections:
         The reason why a projection is stuck is included only if this node owns the projection.
         """
         problems = {(task.following.actor, task.following.follow.source): reason for task, reason in self.stuck()}
-        measured = self._lag.measure()
-        return [
-            Lag(name[0], name[1], found.events, found.oldest_ms, problems.get(name, ""))
-            for name, found in measured.items()
-        ]
+        return [lag._replace(problem=problems.get((lag.actor, lag.source), "")) for lag in self.meter.lags()]
 
     # --- requests to a majority
 

@@ -275,6 +275,7 @@ class SourceLag:
         pending: messages or events that it has not processed.
         oldest_s: the age of the oldest of them in seconds; 0 if it is unknown.
         problem: why it makes no progress; empty if no problem is known.
+        is_lower_bound: `pending` may be too low, because the node has not counted the events of all sources yet.
     """
 
     system: str
@@ -283,6 +284,7 @@ class SourceLag:
     pending: int
     oldest_s: float
     problem: str
+    is_lower_bound: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

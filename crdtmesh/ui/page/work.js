@@ -51,7 +51,7 @@ function Lags({ lags, heads }) {
     <thead><tr>${heads.map((head) => html`<th>${head}</th>`)}<th>oldest</th></tr></thead>
     <tbody>${lags.map((lag) => html`<tr key=${`${nameOf(lag)}\n${lag.source}`}>
       <th scope="row">${nameOf(lag)}${lag.problem && html`<p class="bad small">${lag.problem}</p>`}</th>
-      <td data-label=${heads[1]}>${lag.source}</td><td data-label=${heads[2]}>${counted(lag.pending)}</td>
+      <td data-label=${heads[1]}>${lag.source}</td><td data-label=${heads[2]}>${lag.is_lower_bound ? "at least " : ""}${counted(lag.pending)}</td>
       <td data-label="oldest">${lag.oldest_s ? age(lag.oldest_s) : "–"}</td></tr>`)}</tbody></table></section>`;
 }
 

@@ -154,11 +154,20 @@ def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[
     for key in replica.marked(PLACE_TYPE, prefix) if places else ():
         entry = replica.peek(key) if key.system == state.system and key.key.startswith(prefix) else None
         if entry is not None and isinstance(place := entry.value(), int):
-            source, life = key.key.removeprefix(prefix).split(".")
-            found[bytes.fromhex(source), int(life, 16)] = place
-    for name, generation, offset, _ in _NOTE.iter_unpack(places[_HEAD.size :]):
-        found[name, generation] = offset
+            found[moved_offset_id(key)] = place
+    found.update(embedded_offsets(places))
     return found
+
+
+def embedded_offsets(places: bytes) -> dict[tuple[bytes, int], int]:
+    """Returns the offsets that are embedded in a projection's state, with the keys of `all_offsets`."""
+    return {(name, life): offset for name, life, offset, _ in _NOTE.iter_unpack(places[_HEAD.size :])}
+
+
+def moved_offset_id(key: EntryKey) -> tuple[bytes, int]:
+    """Returns which offset the entry with this `offset_key` holds, as a key of `all_offsets`."""
+    _, source, life = key.key.rpartition(PLACES_MARK)[2].split(".")
+    return bytes.fromhex(source), int(life, 16)
 
 
 def with_delivery(places: bytes, delivery: EventDelivery, *, life: int) -> bytes:

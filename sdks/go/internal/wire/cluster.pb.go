@@ -2503,7 +2503,7 @@ type SourceLag struct {
 	// Why it makes no progress; empty if no problem is known.
 	Problem string `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`
 	// `pending` is a lower bound, because the node has not counted the events of all sources yet.
-	IsLowerBound  bool `protobuf:"varint,7,opt,name=is_lower_bound,json=isLowerBound,proto3" json:"is_lower_bound,omitempty"`
+	LowerBound    bool `protobuf:"varint,7,opt,name=lower_bound,json=lowerBound,proto3" json:"lower_bound,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2580,9 +2580,9 @@ func (x *SourceLag) GetProblem() string {
 	return ""
 }
 
-func (x *SourceLag) GetIsLowerBound() bool {
+func (x *SourceLag) GetLowerBound() bool {
 	if x != nil {
-		return x.IsLowerBound
+		return x.LowerBound
 	}
 	return false
 }
@@ -2793,15 +2793,16 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\adelayed\x18\x06 \x01(\x04R\adelayed\x12\x18\n" +
 	"\arunning\x18\a \x01(\x04R\arunning\x12\x12\n" +
 	"\x04dead\x18\b \x01(\x04R\x04dead\x12\x19\n" +
-	"\boldest_s\x18\t \x01(\x01R\aoldestS\"\xc6\x01\n" +
+	"\boldest_s\x18\t \x01(\x01R\aoldestS\"\xc1\x01\n" +
 	"\tSourceLag\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05actor\x18\x02 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06source\x18\x03 \x01(\tR\x06source\x12\x18\n" +
 	"\apending\x18\x04 \x01(\x04R\apending\x12\x19\n" +
 	"\boldest_s\x18\x05 \x01(\x01R\aoldestS\x12\x18\n" +
-	"\aproblem\x18\x06 \x01(\tR\aproblem\x12$\n" +
-	"\x0eis_lower_bound\x18\a \x01(\bR\fisLowerBound2\xbc\x04\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem\x12\x1f\n" +
+	"\vlower_bound\x18\a \x01(\bR\n" +
+	"lowerBound2\xbc\x04\n" +
 	"\aCluster\x12D\n" +
 	"\aMembers\x12\x1b.crdtmesh.v1.MembersRequest\x1a\x1c.crdtmesh.v1.MembersResponse\x12A\n" +
 	"\x06Status\x12\x1a.crdtmesh.v1.StatusRequest\x1a\x1b.crdtmesh.v1.StatusResponse\x12S\n" +

@@ -84,3 +84,9 @@ def test_projection_with_a_problem_has_a_warning():
     assert [] == warnings(work(projections=[lag]))
     (text,) = warnings(work(projections=[lag._replace(problem="KeyError: 'x'")]))
     assert "'shop/sales' is 3 events behind 'cart' (KeyError: 'x')" in text
+
+
+def test_warning_says_that_a_lag_is_a_lower_bound():
+    lag = Lag(ActorAddress("shop", "sales"), "cart", 3, ago(6), is_lower_bound=True)
+    (text,) = warnings(work(projections=[lag]))
+    assert "'shop/sales' is at least 3 events behind" in text

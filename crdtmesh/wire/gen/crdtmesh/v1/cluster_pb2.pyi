@@ -453,19 +453,19 @@ class WorkStatus(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., system: _Optional[str] = ..., actor: _Optional[str] = ..., action: _Optional[str] = ..., waiting: _Optional[int] = ..., delayed: _Optional[int] = ..., running: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_s: _Optional[float] = ...) -> None: ...
 
 class SourceLag(_message.Message):
-    __slots__ = ("system", "actor", "source", "pending", "oldest_s", "problem", "is_lower_bound")
+    __slots__ = ("system", "actor", "source", "pending", "oldest_s", "problem", "lower_bound")
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     PENDING_FIELD_NUMBER: _ClassVar[int]
     OLDEST_S_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
-    IS_LOWER_BOUND_FIELD_NUMBER: _ClassVar[int]
+    LOWER_BOUND_FIELD_NUMBER: _ClassVar[int]
     system: str
     actor: str
     source: str
     pending: int
     oldest_s: float
     problem: str
-    is_lower_bound: bool
-    def __init__(self, system: _Optional[str] = ..., actor: _Optional[str] = ..., source: _Optional[str] = ..., pending: _Optional[int] = ..., oldest_s: _Optional[float] = ..., problem: _Optional[str] = ..., is_lower_bound: _Optional[bool] = ...) -> None: ...
+    lower_bound: bool
+    def __init__(self, system: _Optional[str] = ..., actor: _Optional[str] = ..., source: _Optional[str] = ..., pending: _Optional[int] = ..., oldest_s: _Optional[float] = ..., problem: _Optional[str] = ..., lower_bound: _Optional[bool] = ...) -> None: ...
