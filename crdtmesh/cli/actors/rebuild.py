@@ -6,7 +6,8 @@ import asyncio
 import json
 import secrets
 import time
-from typing import TYPE_CHECKING, Final
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
 
@@ -21,13 +22,16 @@ from crdtmesh.sdk.transport.refs import ActorRef
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
 
+T = TypeVar("T")
+
 _POLL_S: Final = 0.2
 
 # A rebuild has failed if the projection makes no progress for this long and reports a failing event.
 _STUCK_S: Final = 3.0
 
-# The timeout of the first request for a projection, which tries the upcasters on all events.
-_START_S: Final = 3_600.0
+# The timeout of each request, unless --timeout is given. One request may replay a whole history, try the upcasters on
+# all events, or examine all sources of a projection, so its time grows with the data.
+_REQUEST_S: Final = 3_600.0
 
 
 @click.command(name="rebuild")
@@ -44,30 +48,45 @@ async def command(client: Client, *, output: str, actor: str, parent: str, force
     ref = ActorRef(*split_name(actor), parent)
     if not ref.name:  # as a template's name, it would select the instances of all templates
         raise ConfigError("ACTOR: expected a name, got an empty text; is a variable not set?")
+    context = click.get_current_context()
+    is_default = context.get_parameter_source("timeout_s") is click.core.ParameterSource.DEFAULT
+    timeout_s = _REQUEST_S if is_default else context.params["timeout_s"]
     try:
-        count, events = await _rebuild_actors(client, ref, force=force, output=output)
+        count, events = await _rebuild_actors(client, ref, force=force, timeout_s=timeout_s, output=output)
     except UnknownAction:
-        count, events = 1, await _rebuild_projection(client, ref, force=force, output=output)
+        count, events = 1, await _rebuild_projection(client, ref, force=force, timeout_s=timeout_s, output=output)
     text = f"rebuilt {count} actor{'s' * (count != 1)} from {events} event{'s' * (events != 1)}"
     click.echo(json.dumps({"rebuilt": count, "events": events}) if output == "json" else text)
 
 
-async def _rebuild_actors(client: Client, ref: ActorRef, *, force: bool, output: str) -> tuple[int, int]:
+async def _shown(request: Awaitable[T], progress: Progress, done: int) -> T:
+    """Awaits a request, and keeps showing the progress if that takes long."""
+    task = asyncio.ensure_future(request)
+    while not task.done():
+        progress.show(done)
+        await asyncio.wait([task], timeout=_POLL_S)
+    return task.result()
+
+
+async def _rebuild_actors(
+    client: Client, ref: ActorRef, *, force: bool, timeout_s: float, output: str
+) -> tuple[int, int]:
     """Returns the number of actors and of events. If a handler fails, the command fails after trying all actors."""
     actors = ([] if ref.parent else await client.instances(ref.system, parent=ref.name)) or [ref]
     progress = Progress("actors", len(actors), output)
     events, failures = 0, []
     try:
         for done, each in enumerate(actors):
-            progress.show(done)
+            call = client.invoke(
+                *(each.system, each.name, REBUILD_ACTION),
+                parent=each.parent,
+                timeout=timeout_s,
+                operation_id=secrets.token_hex(16),
+                metadata={FORCE_METADATA: "1"} if force else None,
+                returns=int,
+            )
             try:
-                events += await client.invoke(
-                    *(each.system, each.name, REBUILD_ACTION),
-                    parent=each.parent,
-                    operation_id=secrets.token_hex(16),
-                    metadata={FORCE_METADATA: "1"} if force else None,
-                    returns=int,
-                )
+                events += await _shown(call, progress, done)
             except HandlerError as error:
                 if len(actors) == 1:
                     raise
@@ -82,12 +101,12 @@ async def _rebuild_actors(client: Client, ref: ActorRef, *, force: bool, output:
     return len(actors), events
 
 
-async def _rebuild_projection(client: Client, ref: ActorRef, *, force: bool, output: str) -> int:
+async def _rebuild_projection(client: Client, ref: ActorRef, *, force: bool, timeout_s: float, output: str) -> int:
     """Returns the number of events that the projection has applied again."""
     from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
     request = actors_pb2.RebuildRequest(actor={"system": ref.system, "name": ref.name}, force=force)
-    found: actors_pb2.RebuildProgress = await client.unary("Actors.RebuildProjection", request, _START_S)
+    found: actors_pb2.RebuildProgress = await client.unary("Actors.RebuildProjection", request, _REQUEST_S)
     if not found.is_projection:
         fail(f"{ref} has no @applies and no @follows, so its state is not built from events", output=output)
     request.until_ms, total = found.until_ms, found.pending
@@ -96,8 +115,8 @@ async def _rebuild_projection(client: Client, ref: ActorRef, *, force: bool, out
     try:
         while found.pending:
             asked_s = time.monotonic()
-            found = await client.unary("Actors.RebuildProjection", request)
-            progress.show(max(0, total - found.pending))
+            poll = client.unary("Actors.RebuildProjection", request, timeout_s)
+            found = await _shown(poll, progress, max(0, total - pending))
             if found.pending != pending:
                 pending, progressed_s = found.pending, time.monotonic()
             elif time.monotonic() > progressed_s + _STUCK_S and (reason := await _stuck(client, ref)):
