@@ -26,9 +26,12 @@ from crdtmesh.observability import logs
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import Follow
+from crdtmesh.runtime.durable.projection_tracks import state_of
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.registry.records import CallTuple
 from crdtmesh.runtime.state.history.rows import ViewTable
+from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -99,12 +102,7 @@ class Views:
     def warnings(self) -> list[str]:
         """Warnings for an operator."""
         actors = [ActorAddress(self._system, table.actor) for table in self._declared.tables]
-        found = [
-            f"the table of {actor} lacks rows of earlier events, so views are incomplete; "
-            f"fill it with crdtmesh actors rebuild {actor}"
-            for actor in actors
-            if self._engine.runtime.views.is_partial(actor)
-        ]
+        found = [warning for actor in actors for warning in self._missing_rows(actor)]
         for name, problem in self._problems:
             actor = ActorAddress(self._system, name)
             found.append(
@@ -113,6 +111,23 @@ class Views:
             )
         reason = self._unavailable() if actors and time.monotonic() > self._waits_until_s else ""
         return [*found, f"views are unavailable: {reason}"] if reason else found
+
+    def _missing_rows(self, actor: ActorAddress) -> list[str]:
+        """Returns which rows a projection's table lacks, and what adds them."""
+        runtime = self._engine.runtime
+        is_empty = not live_lineage(self._engine.replica.written(state_of(actor))).places
+        found = [
+            f"the table of {actor} lacks the rows of {count:,} state{'s' * (count != 1)} of {follow.source!r:.128} "
+            f"that no event records, as after crdtmesh import spawn; {_row_remedy(follow)}"
+            for follow, count in runtime.projections.meter.unrecorded(actor).items()
+            if follow.routes or is_empty  # with @follows, a state without events may need no row
+        ]
+        if not found and runtime.views.is_partial(actor):  # a rebuild cannot add the row of a state without events
+            found.append(
+                f"the table of {actor} lacks rows of earlier events, so views are incomplete; "
+                f"fill it with crdtmesh actors rebuild {actor}"
+            )
+        return found
 
     async def run(self) -> None:
         """Keeps a query process running while there are views, until cancelled."""
@@ -263,6 +278,17 @@ class Views:
             self._send_changes()
             self._sent[number] = self._response_urls[actor.name, action], time.monotonic()
             self._send((process.QUERY, number, actor.name, action, type_url, payload, *page))
+
+
+def _row_remedy(follow: Follow) -> str:
+    if not follow.routes:
+        return "call an action that emits an event on each of these actors"
+    actions = " or ".join(action for action, _ in follow.routes)
+    # The project's own SDKs send no state if it is unchanged, but a call with an operation id is always recorded.
+    return (
+        f"call {actions:.128} on each of these actors, or add an action that changes nothing to the subjects and call "
+        "that with an operation id"
+    )
 
 
 def _page_of(metadata: Mapping[str, str]) -> tuple[int, int] | str:
