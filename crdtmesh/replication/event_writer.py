@@ -22,6 +22,7 @@ from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.log.checkpoint import Checkpoints, clock_record, counted_bytes
 from crdtmesh.replication.log.durability import Durability
+from crdtmesh.replication.log.erasures import Erasures
 from crdtmesh.replication.log.formats import FormatTracker
 from crdtmesh.replication.options import POSTPONED_BYTES_MAX, PUSH_PAUSE_MS, PUSH_WRITE_DELAY_MS
 from crdtmesh.replication.outputs import ROW_VERSION, Changed, ChangesDelayed, EntryKey, Persist, Reverted
@@ -65,6 +66,7 @@ class EventWriter:
     Attributes:
         relay: batches events for forwarding along a spanning tree of the nodes, if the options enable that.
         checkpoints: writes the state of entries to disk, so that old log rows can be deleted.
+        erasures: asks for a checkpoint after a deletion.
         formats: raises the disk format version if a changed entry needs a newer format.
         changes: the in-memory change history of all entries. Callers set its `at_ms` and `size_bytes` before applying
             an event.
@@ -74,6 +76,8 @@ class EventWriter:
         options = kernel.options
         self.relay: Final = Relay(options, kernel.node, kernel.timers)
         self.checkpoints: Final = Checkpoints(options)
+        self.erasures: Final = Erasures(kernel)
+        expiry.on_deleted = self.erasures.deleted
         self.formats: Final = FormatTracker(kernel.barrier.postpone)
         self.changes: Final = kernel.systems.recent
         self._kernel: Final = kernel
@@ -108,6 +112,8 @@ class EventWriter:
         self._kernel.due.add(FlushStep.EVENT_WRITER)
         for part in event.parts:
             self.formats.check(part.name, part.delta.store)
+            if part.data_type.is_bottom(part.delta.store):  # the change only removes
+                self._check_deleted(shard.system, part.name)
         if shard.system == MESH_SYSTEM:
             self._kernel.recheck_voter_lists()
         if push:
@@ -127,6 +133,11 @@ class EventWriter:
             else:
                 events.append(event)
         self._expect(shard.system, event)
+
+    def _check_deleted(self, system: str, name: EntryName) -> None:
+        entry = self._kernel.systems.entry(EntryKey(system, *name))
+        if entry is None or entry.is_bottom:
+            self.erasures.deleted(system, name.key)
 
     def _expect(self, system: str, event: Event) -> None:
         """Schedules the disk write of an event, according to the durability rule of its keys.
@@ -213,6 +224,7 @@ class EventWriter:
             key = EntryKey(system, *name)
             if key not in changed:
                 self._kernel.emit(Reverted(key))
+                self._check_deleted(system, name)
 
     def announce(self, changes: Sequence[Change], size_bytes: int) -> None:
         """Emits `Changed` for each entry that a message of `size_bytes` changed."""
@@ -234,6 +246,8 @@ class EventWriter:
             if entry.number not in scheduled:
                 self._expiry.on_changed(entry)
             self.formats.check(entry.name, entry.store)
+            if entry.is_bottom:
+                self.erasures.deleted(entry.key.system, entry.key.key)
 
     def prepare_transfer(self, shard: Shard, prepared: PreparedJoins, size_bytes: int) -> Iterator[int]:
         """Finds the routine changes of a transfer ahead of its commit, and checks their format. Yields costs.
@@ -269,6 +283,7 @@ class EventWriter:
         is_large = count + len(rows) > ANNOUNCED_PER_STEP
         self._expiry.defer(dict(prepared.expiry_times.values()), versions)
         self.formats.check_rows(shard, rows)
+        self.erasures.deleted(shard.system)
         self._record_changes(changes, prepared.expiry_times, size_bytes * len(changes) // max(1, count))
         for entry, touched in changes:
             self._expiry.refresh(entry.key)
@@ -342,9 +357,12 @@ class EventWriter:
         is_due = self._is_settling or self._postponed_bytes >= POSTPONED_BYTES_MAX
         if not (is_due or barrier.is_open_awaited or self._has_slice):
             return None
+        is_wanted = self.erasures.take_due(is_running=checkpoints.is_running)
         if self._has_slice or not checkpoints.is_running:
             self._has_slice = False
             systems, is_busy = self._kernel.systems, pacer.is_busy(self._kernel.now_ns)
+            if is_wanted:
+                checkpoints.begin(systems, self._log_rows, self._log_bytes)
             for record in checkpoints.records(systems, self._log_rows, self._log_bytes, is_busy=is_busy):
                 barrier.postpone(record)
         self._log_rows = self._log_bytes = self._postponed_bytes = 0

@@ -69,6 +69,7 @@ class Replay:
         rows = [NamedRows(stage.rows) for stage in stages]
         spans = [span for stage in stages for span in stage.spans]
         Merge(system.shard(takeover.shard), takeover, states, rows, spans).commit()
+        self._event_writer.erasures.deleted(system.name)
 
 
 def apply_events(

@@ -149,7 +149,7 @@ async def test_erased_customer_has_no_state_history_or_waiting_call(office: Mach
         await client.send("shop", "ann", "pay", 5, parent="customer", delay=3_600, call_id="renewal")
         await client.set("shop", "ann-wishlist").add("tea")
 
-        await follow(office, "Erasing one customer", 0, call_id="renewal")
+        await follow(office, "Erasing one customer", 0)
 
         assert "ann" not in await office.run("crdtmesh state list shop/")
         assert [] == [event async for event in client.history("shop", "ann", parent="customer")]

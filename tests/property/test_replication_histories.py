@@ -137,8 +137,8 @@ def write_a_checkpoint_without_its_context(patch: pytest.MonkeyPatch) -> None:
         original(self, *arguments)
         self._marks = [mark._replace(known=CausalContext(mark.shard.table)) for mark in self._marks]
 
-    original = Checkpoints._begin
-    patch.setattr(Checkpoints, "_begin", begin)
+    original = Checkpoints.begin
+    patch.setattr(Checkpoints, "begin", begin)
 
 
 def log_a_takeover_without_its_chunks(patch: pytest.MonkeyPatch) -> None:

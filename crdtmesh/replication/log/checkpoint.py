@@ -11,7 +11,8 @@
     "i" shards system shard count        part of the index from dots to entries, and multi-key events
     "s" shards system shard              the shard's applied, known and trimmed dots
 
-`shards` is the number of shards per system. A checkpoint starts when the log is large enough:
+`shards` is the number of shards per system. A checkpoint starts when the log is large enough, or soon after a
+deletion (`erasures`):
 
 1. It captures each shard's contexts (its applied, known and trimmed dots), and the length of the log.
 2. It writes the entries that were dirty at that time, a limited number per disk write. Large rows come later, from a
@@ -241,7 +242,7 @@ class Checkpoints:
             options = self._options
             if self._log_rows < options.checkpoint_log_rows and self._log_bytes < options.checkpoint_log_bytes:
                 return
-            self._begin(shards, new_rows, new_bytes)
+            self.begin(shards, new_rows, new_bytes)
         entries_max = self._options.checkpoint_slice_entries
         if is_busy:
             entries_max = max(1, entries_max * min(1 + self._backlog, _SLICE_GROWTH_MAX) // _BUSY_SLICE_PART)
@@ -250,7 +251,8 @@ class Checkpoints:
         if self.is_drafting and self._draft_indexes(self._options.step_entries * RANGES_PER_ENTRY // _BUSY_SLICE_PART):
             yield from self._finish()
 
-    def _begin(self, shards: Iterable[Shard], new_rows: int, new_bytes: int) -> None:
+    def begin(self, shards: Iterable[Shard], new_rows: int, new_bytes: int) -> None:
+        """Starts a checkpoint, which `records` then writes. None may be running. See there for the arguments."""
         self._mark_rows = self._log_rows - new_rows
         self._log_bytes = new_bytes
         for shard in shards:

@@ -115,6 +115,7 @@ class Expiry:
     Attributes:
         wall_ms, now_ns: wall clock and monotonic time, as of the last tick. `Replica.at` also sets `now_ns`.
         due_ms: neither a queued entry nor a sweep is due before this wall-clock time, which may be NEVER_DUE_MS.
+        on_deleted: is called with the system and key of a register that is marked as deleted. `EventWriter` sets it.
         is_behind: the last tick left work that is due, as after a long stop or a jump of the clock. An entry may then
             have expired without being hidden, so call `catch_up` before using it.
     """
@@ -144,6 +145,7 @@ class Expiry:
         self.wall_ms, self.now_ns = wall_ms, now_ns
         self.due_ms = NEVER_DUE_MS
         self.is_behind = False
+        self.on_deleted: Callable[[str, str], None] = lambda _system, _key: None
 
     def __len__(self) -> int:
         """Returns the number of entries that have an expiry time."""
@@ -234,6 +236,7 @@ class Expiry:
             self._queue.remove(key)
         if is_gone:
             self.hide(key, is_expired=False)
+            self.on_deleted(key.system, key.key)
         elif expires_ms != before_ms:
             self._show(key)
 
