@@ -251,6 +251,7 @@ class TurnColumns:
         states: updates to the host's copies of states. The host applies them in order, before the turns.
         turns, actors, actions, type_urls, payloads, timeouts_ms: the columns; `timeouts_ms` is the time that is left.
         extras: (turn, `CallExtra`) for the few turns that have optional fields, such as metadata.
+        predecessors: for each chained turn, the turn that must have succeeded before it starts.
         cancelled: turns whose caller no longer waits.
         recalled: turns that the host should give back unless they have started.
         released: actors whose cached state the host may drop; their next turn comes with a whole state.
@@ -263,6 +264,7 @@ class TurnColumns:
         "cancelled",
         "extras",
         "payloads",
+        "predecessors",
         "recalled",
         "released",
         "states",
@@ -282,6 +284,7 @@ class TurnColumns:
         self.timeouts_ms: list[int] = []
         self.extras: list[tuple[int, CallExtra]] = []
         self.cancelled: list[int] = []
+        self.predecessors: dict[int, int] = {}
         self.recalled: list[int] = []
         self.released: list[ActorAddress] = []
         self.wants_report = False

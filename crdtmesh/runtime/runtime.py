@@ -301,6 +301,11 @@ class Runtime:
         if (record := self._hosts.get(host)) is not None:
             record.applies_parts = True
 
+    def host_chains_turns(self, host: HostId) -> None:
+        """Lets a host that has just connected receive many events of one source at once; see `event_pipeline`."""
+        if (record := self._hosts.get(host)) is not None:
+            record.chains_turns = True
+
     def host_started(self, host: HostId, count: int, busy_ns: int) -> None:
         """Handles a host's report that it has started `count` further turns, which took it `busy_ns`."""
         if (record := self._hosts.get(host)) is not None:

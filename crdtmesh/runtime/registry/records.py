@@ -29,6 +29,7 @@ from crdtmesh.runtime.definition import ActorDefinition, StateKind
 from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, HostId, Operations, ReplyColumns, TurnColumns
 from crdtmesh.runtime.origins import Origin, origin_of, route_id_source
 from crdtmesh.runtime.registry.claims import Claim
+from crdtmesh.runtime.registry.event_window import EventWindow
 from crdtmesh.runtime.registry.phases import TRANSITIONS, LifecycleEvent, Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.queue_times import Shedder
 from crdtmesh.runtime.registry.start_window import ActionPaces, Handler, StartWindow
@@ -92,6 +93,7 @@ class Turn:
         is_void: the host's result will be discarded, because the turn saw the changes of an earlier turn that the node
             rejected.
         is_rolled_back: its result is an error status that the handler raised.
+        predecessor: for a chained event, the turn that must succeed before it may start (`turns.event_pipeline`).
         is_recalled: its host or peer was asked to give it back (`durable.recalls`).
         is_counted: its outcome is in the metrics of its action.
         has_written: it changed the state. The change is not necessarily committed yet.
@@ -132,6 +134,7 @@ class Turn:
     is_existing_only = False
     is_void = False
     is_rolled_back = False
+    predecessor: "Turn | None" = None
     is_recalled = False
     is_counted = False
     has_written = False
@@ -287,6 +290,7 @@ class Activation:
         archive: the progress of archiving its history events; None until it writes a history.
         offsets: for a projection, the progress of moving its offsets out of the state.
         rows: for a projection, the progress of moving its view rows out of the state.
+        event_window: for a projection, how many of its events may be waiting.
         latest: a cache of the decoded opaque state after the last turn, as (entry version, state, embedded metadata).
         late_answers: results that arrived from the host after the last majority confirmation had expired. They are
             applied after a new confirmation.
@@ -303,6 +307,7 @@ class Activation:
         "deferred_init",
         "definition",
         "embedded_calls",
+        "event_window",
         "has_changed_state",
         "host",
         "in_flight",
@@ -370,6 +375,7 @@ class Activation:
         self.archive: ArchiveProgress | None = None
         self.offsets: OffsetProgress | None = None
         self.rows: RowProgress | None = None
+        self.event_window: EventWindow | None = None
         self.latest: tuple[int, OpaqueState, Lineage] | None = None
         self.late_answers: tuple[tuple[int, str, bytes, Operations], ...] = ()
         self.resolves = definition.resolves
@@ -520,6 +526,7 @@ class Host:
         keeps_state: it caches a copy of each actor's state. Otherwise it gets the whole state with each turn, and only
             one turn per actor at a time.
         applies_parts: it can update its copy of any set, map or document with only the changed parts.
+        chains_turns: it gives a turn back if the turn's predecessor has not succeeded.
         window_max: the most turns of one actor that it may have in flight.
         is_finishing: the host or its node is shutting down, so the host gets no new jobs.
         takes_tasks: False once the host is leaving, and gets no further durable call or message.
@@ -530,6 +537,7 @@ class Host:
         "applies_parts",
         "blocked",
         "call_slots",
+        "chains_turns",
         "concurrent",
         "definitions",
         "id",
@@ -548,6 +556,7 @@ class Host:
         self.takes_tasks = True
         self.keeps_state = keeps_state
         self.applies_parts = False
+        self.chains_turns = False
         self.window_max = window_max if keeps_state else 1
         self.definitions: dict[ActorAddress, ActorDefinition] = {}
         self.activations: dict[ActorAddress, Activation] = {}

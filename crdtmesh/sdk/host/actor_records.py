@@ -43,10 +43,11 @@ class ActorRecord:
         state: the copy of a replicated state; None if the actor has no such state.
         opaque: the copy of an opaque state; None if the actor has no such state.
         is_busy: a turn is suspended at an `await`.
+        succeeded_turn: the number of its last successful turn.
         queue: the turns and state changes that arrived after the suspended turn.
     """
 
-    __slots__ = ("is_busy", "opaque", "queue", "ref", "spec", "state", "user")
+    __slots__ = ("is_busy", "opaque", "queue", "ref", "spec", "state", "succeeded_turn", "user")
 
     def __init__(self, spec: ActorSpec, ref: ActorRef, user: object | None) -> None:
         self.spec = spec
@@ -55,6 +56,7 @@ class ActorRecord:
         self.state: LiveState | None = None
         self.opaque: OpaqueCopy | None = None
         self.is_busy = False
+        self.succeeded_turn = 0
         # This queue needs no limit of its own, because the node limits each mailbox and the turns that it sends to a
         # host.
         self.queue: deque[Turn | StateChange | OpaqueChange] = deque()

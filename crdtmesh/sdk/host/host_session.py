@@ -177,6 +177,7 @@ class HostSession:
                 returns_turns=True,
                 reports_starts=True,
                 applies_parts=True,
+                chains_turns=True,
                 node_pid=node_pid,
             )
         )

@@ -60,6 +60,7 @@ class TurnResults:
         except Exception as error:
             self.fail(record, turn, error, context)
         else:
+            record.succeeded_turn = turn
             if record.state is not None:  # also after a read, so that the state forgets the objects that it handed out
                 record.state.commit()
                 if mutations and context.action in INIT_ACTIONS:

@@ -338,6 +338,9 @@ class Turns:
     ) -> Waiting | None:
         """Runs a handler until it first suspends. Returns the suspended turn, or None if the turn has ended."""
         record = route.record
+        if extra is not None and extra.after_turn and extra.after_turn != record.succeeded_turn:
+            self.answers.give_back(turn)
+            return None
         context: Context[Any] | None = None
         token = RUNNING_CALL.set((record.ref, route.action.name, extra))
         try:
@@ -363,8 +366,7 @@ class Turns:
                 if JOB_METADATA in extra.metadata and state is None:
                     context.steps = Progress(partial(self._report_progress, turn))
                     call = self._as_job(route, call)
-                if tracing.is_on():
-                    call = tracing.traced(call, record.spec.name, route.action.name, context.metadata)
+                call = _traced(call, route, context)
             if route.action.is_async or route.action.wraps_async or route.takes_steps:
                 context.calls = self._calls_of(record, turn, context, waiting, timeout_s)
             result = variables.run(call, record.user, context, *arguments)
@@ -480,6 +482,12 @@ class Turns:
             return None
         route = self._table.routes[actor << 16 | action] = Route(record, spec)
         return route
+
+
+def _traced(call: Callable[..., Any], route: Route, context: Context[Any]) -> Callable[..., Any]:
+    if not tracing.is_on():
+        return call
+    return tracing.traced(call, route.record.spec.name, route.action.name, context.metadata)
 
 
 def _undo_stray_operations(actor: str, state: LiveState) -> None:

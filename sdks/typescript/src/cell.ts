@@ -25,6 +25,8 @@ export interface Task extends Input {
   turn: bigint
   /** Set if the turn is a job. */
   progress?: Progress | undefined
+  /** The turn that must have succeeded before this one starts, if any. */
+  afterTurn?: bigint | undefined
   isCancelled?: boolean
   /** When its caller stops waiting, by `performance.now()`; undefined if no caller waits. */
   deadline?: number | undefined
@@ -40,6 +42,7 @@ export class Cell {
   #queue: (Task | StateUpdate)[] = []
   #isBusy = false
   #fault: unknown
+  #succeededTurn = 0n
 
   constructor(
     readonly actor: ActorName,
@@ -107,6 +110,11 @@ export class Cell {
 
   /** Runs a turn. An error in the handler fails only this turn. */
   #run(task: Task): Promise<void> | undefined {
+    if (task.afterTurn && task.afterTurn !== this.#succeededTurn) {
+      this.answers.giveBack(task.turn)
+      task.onEnd()
+      return undefined
+    }
     const declared = this.hosted && own(this.hosted.handlers, task.action)
     const handler = declared ?? (this.#state instanceof Opaque ? builtIn(task.action) : undefined)
     if (!handler) {
@@ -161,6 +169,7 @@ export class Cell {
       const operations = state instanceof Replicated ? state.done : []
       const left = state instanceof Opaque ? state.left() : undefined
       this.answers.add(task.turn, encodePayload(result), operations, left, task.context.workflow, task.context.kept)
+      this.#succeededTurn = task.turn
       if (!(state instanceof Replicated) && !(state instanceof Opaque)) return
       if (left || state instanceof Replicated) state.commit() // also forgets the objects that the handler has read
       if (operations.length && this.hosted) warnOfInitWrite(this.actor.system, this.hosted, task.action)

@@ -159,6 +159,7 @@ export class Turns {
       context,
       progress,
       isQueued: extra?.isQueued ?? false,
+      afterTurn: extra?.afterTurn,
       isCancelled: this.#inbox.isCancelled(turn),
       deadline,
       onEnd: () => {

@@ -88,3 +88,14 @@ test('a host reports a started turn without its result only if the node asks', a
   await next()
   assert.deepEqual(reports, [2])
 })
+
+test('a chained turn is given back unless the turn that it names has succeeded', async () => {
+  const { replies, count } = counterHost()
+  count(1)
+  count(1, { extras: [{ turn: 2n, afterTurn: 1n }] })
+  count(1, { extras: [{ turn: 3n, afterTurn: 2n }], cancelled: [3n] })
+  count(1, { extras: [{ turn: 4n, afterTurn: 3n }] })
+  count(1)
+  await next()
+  assert.deepEqual(replies.toSorted(), ['', '1', '2', '3', 'the caller stopped waiting before the turn started'])
+})
