@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 from collections.abc import Callable
 from typing import Final
@@ -15,6 +16,9 @@ _LOG: Final = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S: Final = 1.0
 
+# A full collection stops the node for as long as it takes, so it runs at most once a minute.
+COLLECTIONS_PER_S: Final = 1 / 60
+
 # The node's default share of the available memory. The rest is for the page cache, the actor host and other processes.
 DEFAULT_SHARE: Final = 0.5
 
@@ -26,6 +30,8 @@ def default_bytes_max() -> int:
 
 class MemoryWatch:
     """Calls `relieve` once a second while the process uses more memory than its limit.
+
+    Each time the limit is crossed, it first collects garbage, because libraries leave objects in reference cycles.
 
     Args:
         bytes_max: the limit; 0 for none.
@@ -42,6 +48,8 @@ class MemoryWatch:
         self._relieve = relieve
         self._used = used
         self._limit = logs.RateLimit(0.1)
+        self._may_collect = logs.RateLimit(COLLECTIONS_PER_S)
+        self._is_short = False
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
 
@@ -62,7 +70,11 @@ class MemoryWatch:
     def check(self) -> None:
         """Compares the memory in use with the limit, once."""
         used = self._used()
-        if used <= self._bytes_max:
+        if used > self._bytes_max and not self._is_short and self._may_collect():
+            gc.collect()
+            used = self._used()
+        self._is_short = used > self._bytes_max
+        if not self._is_short:
             return
         self.count += 1
         relieved = self._relieve()

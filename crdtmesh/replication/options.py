@@ -124,7 +124,9 @@ RECENT_BYTES_MAX: Final = 4 * 1024 * 1024
 # Memory for the change history that `Replica.changes` returns: about 10,000 small changes over all entries.
 CHANGES_BYTES_MAX: Final = 8 * 1024 * 1024
 
-# Small entries that stay decoded. At about 1.2 kB each, they take 40 MB.
+# Small entries that stay decoded, at about 1.2 kB each. The budget grows from the minimum (5 MB) to the maximum (40 MB)
+# only while that many entries are in constant use.
+DECODED_ENTRIES_MIN: Final = 4_096
 DECODED_ENTRIES_MAX: Final = 32_768
 
 DIGEST_BYTES: Final = 16
@@ -164,7 +166,7 @@ class ReplicationOptions:
         checkpoint_slice_entries: entries that a checkpoint encodes per flush, which bounds the pause (about 5 µs per
             small entry). Entries that are already encoded do not count. A busy node encodes a quarter as many.
         checkpoint_slice_bytes: encoded bytes that a checkpoint writes per flush.
-        decoded_entries_max: small entries that stay decoded in memory. The others are kept as encoded rows.
+        decoded_entries_max: the most small entries that stay decoded. The others are kept as encoded rows.
         index_runs_max: limit on the dot ranges in one shard's index from dots to entries, at 20 bytes each. Above it,
             the index is trimmed even if a peer still lacks the events. Such a peer then needs a shard transfer.
         index_age_ns: events older than this are also trimmed even if a peer still lacks them.

@@ -609,7 +609,8 @@ class Replica:
         return self._transfer.auditor.warnings()
 
     def relieve(self) -> None:
-        """Reacts to memory pressure: for a while, expired entries are removed without asking the other voters."""
+        """Reacts to memory pressure: packs entries, and for a while removes expired ones without asking the voters."""
+        self._systems.decoded.shrink()
         self._polls.hurry()
 
     @property

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import lru_cache
 from typing import Final, Generic, TypeVar
 
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
@@ -27,6 +28,10 @@ NAMES_SIZE_CHARS_MAX: Final = 32 * 1024 * 1024
 # single item may exceed this limit.
 BATCH_SIZE_BYTES_MAX: Final = 1024 * 1024
 BATCH_ITEMS_MAX: Final = 4096
+
+# Limits of the cache of `shared`, which then takes at most 1 MB.
+_SHARED_MAX: Final = 1_024
+_SHARED_CHARS_MAX: Final = 200
 
 
 class MalformedBatch(Exception):
@@ -130,7 +135,8 @@ class BoundNames(Generic[Address]):
             check_handle(handle)
             target = binding.WhichOneof("target")
             if target == "actor":
-                actor = self._address(binding.actor.system, binding.actor.name, binding.actor.parent)
+                named = binding.actor
+                actor = self._address(shared(named.system), named.name, shared(named.parent))
                 self._size_chars += sum(map(len, actor)) - sum(map(len, self.actors.get(handle, ())))
                 self.actors[handle] = actor
             elif target == "action":
@@ -142,6 +148,17 @@ class BoundNames(Generic[Address]):
             else:
                 raise MalformedBatch(f"binding of handle {handle} names nothing")
             check_names(self._size_chars)
+
+
+def shared(name: str) -> str:
+    """Returns one string object for equal names that many handles repeat, such as a system's.
+
+    Unlike `sys.intern` in Python 3.12, it keeps only a bounded number of the names that a client sends.
+    """
+    return _first_equal(name) if len(name) <= _SHARED_CHARS_MAX else name
+
+
+_first_equal: Final[Callable[[str], str]] = lru_cache(_SHARED_MAX)(str)
 
 
 def check_handle(handle: int) -> None:

@@ -160,6 +160,8 @@ class Connection(asyncio.Protocol):
         self._timer.cancel()
         if self._waiting is not None:
             self._waiting.cancel()
+        # Both refer back to this connection, and a reference cycle would stay until a full collection.
+        self._waiting, self._take = None, _take_nothing
         self._ended.set()
         self._server.connection_lost(error)
 

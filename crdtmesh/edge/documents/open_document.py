@@ -96,7 +96,8 @@ class OpenDocument:
         self._on_idle = on_idle
         self._told = EchoFilter()
         self._parts = Parts()
-        self._saving = Saving(key, pending, level=level, is_here=lambda each: each.number in self.participants)
+        participants = self.participants  # not `self`, because a reference cycle would keep a closed document's copy
+        self._saving = Saving(key, pending, level=level, is_here=lambda each: each.number in participants)
         self._unsaved: deque[Change] = deque()
         self._unsaved_bytes = 0
         # The batch that is being written, and how many of the next changes are written singly. A rejected batch is
@@ -113,7 +114,7 @@ class OpenDocument:
         self._has_room.set()
         self._watch: WatchStream | None = None
         self._is_read: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._following = asyncio.create_task(self._follow())
+        self._following: asyncio.Task[None] | None = asyncio.create_task(self._follow())
 
     async def opened(self) -> None:
         """Waits until the copy has all changes that this node has.
@@ -136,7 +137,9 @@ class OpenDocument:
     def close(self) -> None:
         """Stops waiting for other nodes to confirm changes, and ends the document's watch."""
         self._saving.close()
-        self._following.cancel()
+        if self._following is not None:
+            self._following.cancel()
+            self._following = None  # a cancelled task keeps its frames, which refer to this document
 
     # --- providers
 

@@ -65,6 +65,7 @@ class Saving:
         """Stops waiting for other nodes to confirm changes."""
         if self._task is not None:
             self._task.cancel()
+            self._task = None
 
     async def _reach(self) -> None:
         # An update without operations just waits until enough nodes have the entry's current state.

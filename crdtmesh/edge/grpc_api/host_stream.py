@@ -86,6 +86,12 @@ class HostStream:
     async def run(self, requests: AsyncIterator[actors_pb2.HostBatch]) -> None:
         """Serves the host until its stream ends; turns in flight then end as `host_lost`."""
         try:
+            await self._serve(requests)
+        finally:
+            self._pump.close()  # the pump of a refused host has never run
+
+    async def _serve(self, requests: AsyncIterator[actors_pb2.HostBatch]) -> None:
+        try:
             first = await anext(aiter(requests), None)
             if first is None:
                 return

@@ -8,23 +8,25 @@ they are read wait in `request_queue`.
 from __future__ import annotations
 
 import asyncio
+import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple, NoReturn
+from typing import Any, Final, NoReturn
 
 import grpc
 import grpc.aio
 
 from crdtmesh.edge.grpc_api.context import CallerContext
+from crdtmesh.edge.grpc_api.heads import NO_HEAD, Head, Heads
 from crdtmesh.edge.grpc_api.pump import Pump
 from crdtmesh.edge.grpc_api.request_queue import Request, RequestQueue
 from crdtmesh.edge.grpc_api.shortcuts import each, passed
-from crdtmesh.edge.grpc_api.state_fast_path import Answers, StateFastPath, Take, failure_response
+from crdtmesh.edge.grpc_api.state_fast_path import Answers, StateFastPath, failure_response
 from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.queue_times import QueueStats
-from crdtmesh.wire.columns import MalformedBatch, bound, check_handle, check_names, column, cuts, cuts_by_size
+from crdtmesh.wire.columns import MalformedBatch, column, cuts, cuts_by_size
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 
@@ -56,17 +58,6 @@ OpenStates = Callable[[Callable[[Answers], None]], StateFastPath]
 """Creates the fast path for one stream, given the function that sends its responses."""
 
 
-class _Head(NamedTuple):
-    """The method and request prefix that many calls share, sent only once; see `Head` in the protocol."""
-
-    method: str
-    request: bytes
-    take: Take | None
-
-
-_NO_HEAD: Final = _Head("", b"", None)
-
-
 class MultiplexServicer(shortcuts_pb2_grpc.MultiplexServicer):
     """Serves streams of unary calls.
 
@@ -96,14 +87,14 @@ class _UnaryStream:
         self._metadata = tuple(context.invocation_metadata() or ())
         self._pump: Pump[Answers] = Pump(context.write, _messages, passed=passed(context))
         self._answers: list[pb.UnaryAnswer] = []
-        self._heads: dict[int, _Head] = {0: _NO_HEAD}
-        self._heads_size = 0
         self._taken = 0  # batched calls since reading last yielded to the event loop
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._long_polls: set[int] = set()
         self._is_done = asyncio.Event()
-        self._queue = RequestQueue(self, stats, reads_slowly=passed(context) is None)
+        # A weak reference, because a stream in a reference cycle would stay until a full collection.
+        self._queue = RequestQueue(weakref.proxy(self), stats, reads_slowly=passed(context) is None)
         self._states = None if open_states is None else open_states(self._send)
+        self._heads = Heads(None if self._states is None else self._states.begin)
 
     async def run(self, requests: AsyncIterator[pb.UnaryCalls]) -> None:
         try:
@@ -121,6 +112,7 @@ class _UnaryStream:
                 task.cancel()
             if self._states is not None:
                 self._states.close()
+            self._heads.end_period()
 
     @property
     def _count(self) -> int:
@@ -129,7 +121,7 @@ class _UnaryStream:
 
     def _take(self, message: pb.UnaryCalls) -> Awaitable[None] | None:
         for head in message.heads:
-            self._bind(head)
+            self._heads.bind(head)
         queue, count = self._queue, len(message.id) + len(message.calls)
         if queue.is_idle and count <= queue.part_size and self._count < IN_FLIGHT_MAX:
             self._serve_at_once(message, count)
@@ -155,17 +147,9 @@ class _UnaryStream:
             self._queue.pause(self._taken)
             self._taken = 0
 
-    def _bind(self, head: pb.Head) -> None:
-        check_handle(head.handle)
-        before = self._heads.get(head.handle, _NO_HEAD)
-        self._heads_size += len(head.method) + len(head.request) - len(before.method) - len(before.request)
-        check_names(self._heads_size)
-        take = None if self._states is None else self._states.begin(head.method, head.request)
-        self._heads[head.handle] = _Head(head.method, head.request, take)
-
-    def _columns(self, message: pb.UnaryCalls) -> Iterator[tuple[int, _Head, bytes, int]]:
+    def _columns(self, message: pb.UnaryCalls) -> Iterator[tuple[int, Head, bytes, int]]:
         count = len(message.id)
-        heads = column(bound(self._heads, message.head, "head"), count, _NO_HEAD, "head")
+        heads = column(self._heads.of(message.head), count, NO_HEAD, "head")
         rests = column(message.rest, count, b"", "rest")
         timeouts_ms = column(message.timeout_ms, count, 0, "timeout_ms")
         return zip(message.id, heads, rests, timeouts_ms, strict=False)
@@ -177,7 +161,7 @@ class _UnaryStream:
         if self._states is not None:
             self._states.settle()
 
-    def _begin_column(self, number: int, head: _Head, rest: bytes, timeout_ms: int) -> None:
+    def _begin_column(self, number: int, head: Head, rest: bytes, timeout_ms: int) -> None:
         method, request, take = head
         if take is None or not take(number, rest, timeout_ms):
             self._begin(pb.UnaryCall(id=number, method=method, request=request + rest, timeout_ms=timeout_ms))

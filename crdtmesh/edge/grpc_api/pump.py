@@ -84,7 +84,13 @@ class Pump(Generic[Item]):
         try:
             await self._write_all()
         finally:
-            self._items = []  # a stream and its pump form a cycle, which may survive until a full collection
+            self.close()
+
+    def close(self) -> None:
+        """Frees the unsent items, and breaks the reference cycle of a stream and its pump. Nothing is sent later."""
+        self._items = []
+        self._batches = lambda items: ()
+        self._failure = None
 
     async def _write_all(self) -> None:
         while True:

@@ -140,3 +140,4 @@ class _End(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         self.other.transport.close()
+        del self.other  # the two ends form a reference cycle

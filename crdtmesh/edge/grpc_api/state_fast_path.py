@@ -40,6 +40,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure, ReplyColumns
 from crdtmesh.wire import values
+from crdtmesh.wire.columns import shared
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2, state_pb2
 from crdtmesh.wire.levels import level_from_proto
 from crdtmesh.wire.payloads import field
@@ -93,7 +94,7 @@ class StateFastPath:
         self._large = large
         self._access = access
         self._system = system
-        self._aliases = engine.runtime.instances.aliases
+        self.aliases: Final = engine.runtime.instances.aliases
         self._tell = tell
         self._caller = engine.open_caller(self)
         if (principal := current()) is not LOCAL:
@@ -117,18 +118,12 @@ class StateFastPath:
             path: the gRPC path of the method.
             request: the prefix that the serialized requests share.
         """
+        prefix = _Prefix(self, path, request)
+        return None if prefix.take is None else prefix.serve
+
+    def resolve(self, path: str, request: bytes) -> Take | None:
+        """Like `begin`, but the result is valid only until `aliases` change."""
         method = path.removeprefix("/")
-        aliases, take = self._aliases.stored, self._resolve(method, request)
-
-        def serve(number: int, rest: bytes, timeout_ms: int) -> bool:
-            nonlocal aliases, take
-            if aliases is not self._aliases.stored:  # a rename may have given the key another stored name
-                aliases, take = self._aliases.stored, self._resolve(method, request)
-            return take is not None and take(number, rest, timeout_ms)
-
-        return None if take is None else serve
-
-    def _resolve(self, method: str, request: bytes) -> Take | None:
         try:
             if method == _UPDATE:
                 return self._updates(state_pb2.UpdateStateRequest.FromString(request))
@@ -144,8 +139,8 @@ class StateFastPath:
 
     def _key(self, name: state_pb2.StateKey, type_name: str = "") -> EntryKey | None:
         """Returns the entry's key, or None if the ordinary path must refuse the request or look up the type."""
-        system = name.system or self._system
-        key = EntryKey(system, self._aliases.key(system, name.key), name.type or type_name)
+        system = shared(name.system or self._system)
+        key = EntryKey(system, self.aliases.key(system, name.key), shared(name.type or type_name))
         if key.system == MESH_SYSTEM or not key.key or SEPARATOR in key.key or not key.type_name:
             return None
         if system in self._engine.runtime.remote_systems.names:  # the ordinary path adds a warning
@@ -348,6 +343,7 @@ class StateFastPath:
         for task in self._reads:
             task.cancel()
         self._engine.close_caller(self._caller)
+        self._tell = lambda answers: None  # the stream refers to this object, so this breaks a reference cycle
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
         """Sends the responses for the runtime's replies."""
@@ -361,6 +357,26 @@ class StateFastPath:
             if self._waiting.pop(failure.id, None) is not None:
                 answers.others.append(failure_response(failure))
         self._tell(answers)
+
+
+class _Prefix:
+    """A parsed request prefix. It is a class because a closure would take four times the memory."""
+
+    __slots__ = ("_aliases", "_fast_path", "_path", "_request", "take")
+
+    def __init__(self, fast_path: StateFastPath, path: str, request: bytes) -> None:
+        self._fast_path = fast_path
+        self._path = path
+        self._request = request
+        self._aliases = fast_path.aliases.stored
+        self.take = fast_path.resolve(path, request)
+
+    def serve(self, number: int, rest: bytes, timeout_ms: int) -> bool:
+        """See `Take`."""
+        aliases = self._fast_path.aliases.stored
+        if aliases is not self._aliases:  # a rename may have given the key another stored name
+            self._aliases, self.take = aliases, self._fast_path.resolve(self._path, self._request)
+        return self.take is not None and self.take(number, rest, timeout_ms)
 
 
 def _changed(kind: str, payload: bytes) -> bytes:

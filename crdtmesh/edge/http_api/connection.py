@@ -114,6 +114,7 @@ class Connection(asyncio.Protocol):
         """Cancels the current request, because the client is gone."""
         if self.serving is not None:
             self.serving.cancel()
+            self.serving = None  # a cancelled task keeps its frames, which refer to this connection
         self._server.ended(self)
 
     # --- methods that the server calls

@@ -59,6 +59,7 @@ class EntryTable:
         "_free",
         "_numbered",
         "_orders",
+        "_packed_at",
         "_pieces",
         "_returned",
         "_system",
@@ -85,6 +86,8 @@ class EntryTable:
         # The versions of entries that `repack` turned back into rows, by entry number. Decoding restores the version,
         # because restarting at 1 would give two different states the same version. Other rows have version 1.
         self._versions = array("Q")
+        # By entry number, `DecodedEntries.packed_count` when the budget made the entry be packed; 0 otherwise.
+        self._packed_at = array("Q")
         # Numbers of the entries that `voter_lists` yields. Cached because every quorum operation may need them.
         self._voter_lists: set[int] = set()
         self._free: list[int] = []
@@ -161,6 +164,9 @@ class EntryTable:
             entry = self._numbered[number] = self._unpacked(number, entry)
             self._pieces.pop(number, None)
             self.track(entry)
+            if number < len(self._packed_at) and self._packed_at[number]:
+                self._decoded.unpacked(self._packed_at[number])
+                self._packed_at[number] = 0
         return entry  # type: ignore[return-value]  # it was decoded if it was bytes
 
     def name_of(self, number: int) -> tuple[str, str]:
@@ -197,12 +203,19 @@ class EntryTable:
         """Counts a decoded entry toward the budget, so that it is packed once it is cold."""
         decoded = self._decoded
         if entry not in decoded.queue:
-            decoded.queue[entry] = self.repack
+            decoded.queue[entry] = self._pack_cold
             decoded.room -= 1
 
     def untrack(self, entry: Entry) -> None:
         """Keeps an entry decoded until it is tracked again."""
         self._decoded.queue.pop(entry, None)
+
+    def _pack_cold(self, entry: Entry) -> None:
+        self.repack(entry)
+        if entry.is_repacked:
+            if entry.number >= len(self._packed_at):
+                self._packed_at.extend([0] * (len(self._numbered) - len(self._packed_at)))
+            self._packed_at[entry.number] = self._decoded.packed_count
 
     def repack(self, entry: Entry) -> None:
         """Replaces a small decoded entry by its row, to save memory. If it is dirty, a checkpoint writes that row.
