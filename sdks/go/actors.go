@@ -19,22 +19,23 @@ import (
 
 // ActorType defines an actor that a program hosts: its state type and a handler for each action. See [Mesh.Serve].
 type ActorType[S State] struct {
-	name       string
-	newState   func() S
-	isTemplate bool
-	writeLevel string
-	ttl        time.Duration
-	handlers   map[string]*handler
-	timers     []*wire.FixedTimerAction
-	crons      [][3]string // action, times, zone
-	channels   []*wire.Channel
-	prefetch   int
-	inOrder    []string
-	retries    map[string]Retry
-	limits     map[string]int
-	rates      map[string]string
-	was        earlierNames
-	err        error
+	name        string
+	newState    func() S
+	isTemplate  bool
+	writeLevel  string
+	ttl         time.Duration
+	handlers    map[string]*handler
+	timers      []*wire.FixedTimerAction
+	crons       [][3]string // action, times, zone
+	channels    []*wire.Channel
+	prefetch    int
+	concurrency int
+	inOrder     []string
+	retries     map[string]Retry
+	limits      map[string]int
+	rates       map[string]string
+	was         earlierNames
+	err         error
 }
 
 // Hosted is an [ActorType] with any state type.
@@ -61,6 +62,8 @@ type handler struct {
 	limit int
 	// repeatsCalls is set by [ActorType.RepeatCalls].
 	repeatsCalls bool
+	// overlaps is set by [ActorType.Concurrent].
+	overlaps bool
 }
 
 // NewActor defines an actor. The state is [PNCounter], [GCounter], [BoundedCounter], [ORSet], [LWWRegister], [LWWMap],
@@ -86,9 +89,10 @@ func (a *ActorType[S]) WriteLevel(level string) *ActorType[S] {
 //
 //	func(ctx context.Context, state S, argument A) (R, error)
 //
-// where the argument and R are optional. On each node, the turns of one actor run one at a time. The context ends when
-// the caller stops waiting. Use [TurnOf] with it to identify the caller or to call other actors. An error or a panic
-// rolls the turn back, and the caller gets its message. It is also logged with [Turn.Logger], unless it is a refusal.
+// where the argument and R are optional. On each node, the turns of one actor run one at a time, unless it is
+// [ActorType.Concurrent]. The context ends when the caller stops waiting. Use [TurnOf] with it to identify the caller
+// or to call other actors. An error or a panic rolls the turn back, and the caller gets its message. It is also logged
+// with [Turn.Logger], unless it is a refusal.
 //
 // The node runs an action named "init", "Init", "setup" or "Setup" by itself, each time it activates the actor.
 func (a *ActorType[S]) Handle(action string, function any) *ActorType[S] {
@@ -244,6 +248,9 @@ func (a *ActorType[S]) definition(system string) (*definition, error) {
 		return nil, err
 	}
 	if err := a.declareTTL(declared); err != nil {
+		return nil, err
+	}
+	if err := a.declareConcurrency(declared); err != nil {
 		return nil, err
 	}
 	if a.writeLevel != "" {

@@ -26,11 +26,12 @@ type turns struct {
 	busy    chan *cell    // passes actors with work to idle workers
 	idle    atomic.Int32  // number of idle workers
 
-	isNodeOlder bool   // the node lacks the features of version 0.3.0
-	nodeRun     string // identifies the node's process
-	aliases     aliases
-	failures    failureLog
-	slots       actionSlots
+	isNodeOlder     bool   // the node lacks the features of version 0.3.0
+	knowsConcurrent bool   // the node enforces the limits of concurrent actors
+	nodeRun         string // identifies the node's process
+	aliases         aliases
+	failures        failureLog
+	slots           actionSlots
 
 	shutdown *latch      // closed when the host or its node begins to shut down
 	hasLeft  atomic.Bool // the node sends no further turns
@@ -61,6 +62,9 @@ func newTurns(ctx context.Context, host *Host, stream stream[wire.HostBatch, wir
 func (t *turns) run(batch *wire.TurnBatch) error {
 	t.isNodeOlder = !batch.GetKnowsRenames()
 	t.nodeRun, t.aliases = batch.GetNode(), batch.GetAliases()
+	if t.knowsConcurrent = batch.GetKnowsConcurrent(); !t.knowsConcurrent {
+		t.host.warnOfSerialActors()
+	}
 	go t.write()
 	for {
 		if err := t.take(batch); err != nil {
@@ -281,6 +285,8 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	if extra.GetMetadata()[jobMetadata] != "" && cell.definition != nil && !cell.definition.declared.GetSettings().GetStateful() {
 		cell = newCell(t, cell.id) // a job may run for days, and must not block its actor
 		next.context.progress = &progress{turn: next.turn, answers: &t.answers}
+	} else if t.overlaps(cell, action) {
+		cell = newCell(t, cell.id)
 	}
 	if timeoutMs := at(batch.TimeoutMs, i); timeoutMs != 0 {
 		// Slightly after the caller's deadline, so that the node reports an unknown outcome before the handler can fail

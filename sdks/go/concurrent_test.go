@@ -1,0 +1,36 @@
+package crdtmesh
+
+import (
+	"context"
+	"strings"
+	"testing"
+)
+
+func TestConcurrentDeclaresItsLimit(t *testing.T) {
+	for expected, limit := range map[string][]int{"256": nil, "20": {20}} {
+		defined, err := NewActor("quotes", Stateless).Concurrent(limit...).definition("shop")
+		expectEqual(t, nil, err)
+		expectEqual(t, expected, defined.declared.GetMetadata().GetTags()[concurrentTag])
+	}
+}
+
+func TestConcurrentIsRefusedWithAStateOrAnInvalidLimit(t *testing.T) {
+	for expected, actor := range map[string]Hosted{
+		"for stateless actors": NewActor("visits", PNCounter).Concurrent(),
+		"got [0]":              NewActor("quotes", Stateless).Concurrent(0),
+		"got [4097]":           NewActor("quotes", Stateless).Concurrent(4097),
+	} {
+		if _, err := actor.definition("shop"); err == nil || !strings.Contains(err.Error(), expected) {
+			t.Errorf("expected an error with %q, got %v", expected, err)
+		}
+	}
+}
+
+func TestCallsDoNotOverlapOnAnOlderNode(t *testing.T) {
+	actor := NewActor("quotes", Stateless).Concurrent().Handle("price", func(context.Context, *None) error { return nil })
+	defined, err := actor.definition("shop")
+	expectEqual(t, nil, err)
+	for _, isKnown := range []bool{false, true} {
+		expectEqual(t, isKnown, (&turns{knowsConcurrent: isKnown}).overlaps(&cell{definition: defined}, "price"))
+	}
+}
