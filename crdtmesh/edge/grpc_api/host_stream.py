@@ -112,7 +112,9 @@ class HostStream:
             run = self._engine.replica.replica_id.hex()
             aliases = self._engine.runtime.instances.aliases.encoded()
             await self._context.write(
-                actors_pb2.TurnBatch(registered=accepted(), node=run, knows_renames=True, aliases=aliases)
+                actors_pb2.TurnBatch(
+                    registered=accepted(), node=run, knows_renames=True, knows_concurrent=True, aliases=aliases
+                )
             )
             async with companion(self._pump.run()), companion(self._announce_shutdown()):
                 if (pause := self._take(host, first)) is not None:
