@@ -178,7 +178,9 @@ class Engine:
 
     def watch_sleep(self, uptime_ns: Callable[[], int]) -> None:
         """Makes the node catch up after each sleep. `uptime_ns` is a monotonic clock that runs during a suspend."""
-        self._sleep = SleepWatch(clock_ns=self._clock_ns, uptime_ns=uptime_ns, on_wake=self._slept)
+        self._sleep = SleepWatch(
+            clock_ns=self._clock_ns, uptime_ns=uptime_ns, wall_ms=self._wall_ms, on_wake=self._slept
+        )
 
     def _check_sleep(self) -> None:
         if self._sleep is not None:

@@ -25,6 +25,8 @@ from simulations.world.workloads import Workload
 SLEEPY_RUNS: Final = 0.2
 # Share of these runs that have no other fault.
 CALM: Final = 0.4
+# Share of the suspends that are the pause of a virtual machine, which only its wall clock shows.
+GUESTS: Final = 0.4
 
 # The mesh forms, and a delayed call replicates. The node sleeps, and stays offline for longer than its grace period.
 FORMING_NS: Final = 5 * SECOND_NS
@@ -38,7 +40,8 @@ def sometimes_asleep(plan: RunPlan, rng: random.Random) -> RunPlan:
     """Returns the plan with a sleep in some runs."""
     if plan.is_fault_free or plan.voters_max or not (plan.tasks or plan.jobs) or rng.random() >= SLEEPY_RUNS:
         return plan
-    return asleep(calm(plan) if rng.random() < CALM else plan, rng.choice(("suspend", "stop")))
+    plan = asleep(calm(plan) if rng.random() < CALM else plan, rng.choice(("suspend", "stop")))
+    return replace(plan, sleep="guest") if plan.sleep == "suspend" and rng.random() < GUESTS else plan
 
 
 def asleep(plan: RunPlan, kind: str) -> RunPlan:
@@ -62,7 +65,7 @@ class Sleep(Workload):
 
     def opened(self, node: SimulatedNode) -> None:
         """Lets the node watch for sleep."""
-        node.watch_sleep()
+        node.watch_sleep(is_guest=self._plan.sleep == "guest")
 
     def start(self) -> None:
         """Schedules the sleep."""
@@ -81,7 +84,7 @@ class Sleep(Workload):
 
     def _fall_asleep(self) -> None:
         cluster = self._cluster
-        if cluster.sleep(self._name, ASLEEP_NS, is_suspend=self._plan.sleep == "suspend"):
+        if cluster.sleep(self._name, ASLEEP_NS, is_suspend=self._plan.sleep != "stop"):
             cluster.counts["sleep"] += 1
             cluster.trace.note("fault.sleep", self._name)
             paths = around(self._name, cluster.names)

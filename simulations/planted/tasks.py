@@ -16,6 +16,7 @@ from crdtmesh.runtime.durable.retry import Retry
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.liveness.witnesses import Witnesses
 from crdtmesh.runtime.messages import CallFailure, TaskGuard
+from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.routing.peer_requests import RequestKind
@@ -187,6 +188,16 @@ def keep_the_lease_through_a_suspend(patch: Patch) -> None:
     patch.setattr(Lease, "slept", lambda self, suspended_ns, now_ns: None)
 
 
+def date_a_wake_by_the_voters_readings(patch: Patch) -> None:
+    """Violates: shared calls that came due while a virtual machine was paused wait for a majority."""
+
+    def came_due_unseen(self: Kernel, due_ms: int) -> bool:
+        awake_since_ms = self.agreed_ms - (self.now_ns - self._awake_since_ns) // 1_000_000
+        return 0 < due_ms <= awake_since_ms and self.is_uninformed
+
+    patch.setattr(Kernel, "came_due_unseen", came_due_unseen)
+
+
 def _sleeps(kind: str, seed: int) -> list[str]:
     plan = RunPlan(seed=seed, nodes=3, faulty_ns=0, workload=WorkloadPlan(clients=0), tasks=TaskPlan(think_ns_mean=0))
     return execute(asleep(plan, kind)).failures
@@ -200,6 +211,7 @@ def skip_the_route_in_a_retry(patch: Patch) -> None:
 PLANTED: Sequence[Planted] = (
     Planted(overlook_a_sleep, history=partial(_sleeps, "stop")),
     Planted(keep_the_lease_through_a_suspend, history=partial(_sleeps, "suspend")),
+    Planted(date_a_wake_by_the_voters_readings, history=partial(_sleeps, "guest")),
     Planted(adopt_a_state_without_catching_up, history=stories.next_owner_lacks_a_removal),
     Planted(cancel_without_asking_the_owner, history=stories.running_call_is_cancelled),
     Planted(charge_all_tasks_with_a_lost_host, history=stories.call_kills_its_host),

@@ -422,7 +422,7 @@ class RunPlan:
         voters_max: the setting of all nodes; 0 for none.
         preferred: number of nodes, the last that may vote, with the setting `voter_preferred`.
         episodes: further episodes under `voters_max`: `night` and `join` (`voters.choice`).
-        sleep: `suspend` or `stop`, for a node that sleeps and wakes without a network (`outages.sleep`).
+        sleep: `suspend`, `guest` or `stop`, for a node that sleeps and wakes without a network (`outages.sleep`).
         fold_lag: the starts after which nodes fold a run; 0 if they do not claim their earlier runs.
         old_disk: `image`, `snapshot` or `original`, for a node that starts on an old disk (`world.old_disks`).
         stays_down: one node stays down after the heal, until all others have noticed.

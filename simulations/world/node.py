@@ -246,9 +246,9 @@ class SimulatedNode:
         """The nodes that `status` names as the side of an old disk."""
         return self._admitted.nodes_to_empty() if self._is_ready else []
 
-    def watch_sleep(self) -> None:
-        """Makes the node notice when it has slept."""
-        self.engine.watch_sleep(self._clock.uptime_ns)
+    def watch_sleep(self, *, is_guest: bool) -> None:
+        """Makes the node notice when it has slept. In a virtual machine, the uptime leaves out a suspend."""
+        self.engine.watch_sleep(self._clock.monotonic_ns if is_guest else self._clock.uptime_ns)
 
     def watch_store(self) -> None:
         """Makes the node step aside while its store does not work."""

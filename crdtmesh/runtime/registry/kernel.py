@@ -132,7 +132,8 @@ class Kernel:
 
     def came_due_unseen(self, due_ms: int) -> bool:
         """Whether a delayed task came due before this node started or woke, so that a majority may have run it."""
-        awake_since_ms = self.agreed_ms - (self.now_ns - self._awake_since_ns) // 1_000_000
+        # After the pause of a virtual machine, only the wall clock has the time. If it is wrong, tasks merely wait.
+        awake_since_ms = max(self.agreed_ms, self.wall_ms) - (self.now_ns - self._awake_since_ns) // 1_000_000
         return 0 < due_ms <= awake_since_ms and self.is_uninformed
 
     def slept(self, suspended_ns: int) -> None:

@@ -102,6 +102,46 @@ def test_node_that_starts_offline_leaves_only_shared_overdue_tasks(kind, names, 
     assert runs == len(cluster.turns["a"])
 
 
+def schedule_shared(cluster, kind, delay_ms):
+    if kind == "call":
+        cluster["a"].call(ECHO, "echo", extra=later(cluster["a"], delay_ms))
+    else:
+        cluster.submit("a", delay_ms=delay_ms)
+    cluster.run(1_500)
+
+
+def step_wall_clock(cluster, step_ms):
+    cluster["a"].wall_ms += step_ms
+    cluster.runtime("a").slept(0)
+
+
+@pytest.mark.parametrize("kind", ["call", "job"])
+@pytest.mark.parametrize(("paused_ms", "runs"), [(30_000, 0), (10_000, 1)], ids=["overdue", "due after waking"])
+def test_virtual_machine_that_resumes_offline_leaves_overdue_shared_tasks(kind, paused_ms, runs):
+    cluster = Cluster()
+    schedule_shared(cluster, kind, 15_000)
+    cluster.isolate("a")
+    step_wall_clock(cluster, paused_ms)
+    cluster.run(20_000)
+    assert runs == len(cluster.turns["a"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["call", "job"])
+@pytest.mark.parametrize("is_offline", [False, True])
+def test_clock_that_is_set_a_day_ahead_runs_nothing_early(kind, is_offline):
+    cluster = Cluster()
+    schedule_shared(cluster, kind, 80_000)
+    if is_offline:
+        cluster.isolate("a")
+    step_wall_clock(cluster, 86_400_000)
+    cluster.run(70_000)  # longer than the voters' readings last
+    assert [] == [turn for turns in cluster.turns.values() for turn in turns]
+    cluster.heal()
+    cluster.run(12_000)
+    assert 1 == sum(map(len, cluster.turns.values()))
+
+
 def test_missed_timer_runs_once_if_hosts_connect_at_all_nodes_together():
     ticking = definition(ECHO, timers=(("echo", 5_000),), is_eager=True)
     cluster = Cluster(timers=ticking.timers, is_eager=True)
