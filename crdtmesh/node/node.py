@@ -176,6 +176,11 @@ class Node:
         self._security.reload()
         self._storage.reload_keys()
 
+    @property
+    def own_actors(self) -> OwnActors:
+        """The actors that this node hosts in a child process."""
+        return self._actors
+
     def request_stop(self) -> None:
         """Asks the owner of the node to call `stop`."""
         self._stop_requested.set()
