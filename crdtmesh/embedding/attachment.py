@@ -20,9 +20,18 @@ from typing import Final
 
 from crdtmesh.common.operating_system import lock_file, unlock_file
 from crdtmesh.config.settings import NodeConfig
-from crdtmesh.embedding.program import Program, current_folder
+from crdtmesh.embedding.program import Program, User, current_folder, process_id
 from crdtmesh.errors import ConfigError, StartError
-from crdtmesh.node.data.users_socket import CODE_FAILED, PROTOCOL, Hello, read_hello, start_lock_of, users_socket_of
+from crdtmesh.node.data.users_socket import (
+    CODE_FAILED,
+    CODE_REFUSED,
+    CODE_WAITING,
+    PROTOCOL,
+    Hello,
+    read_hello,
+    start_lock_of,
+    users_socket_of,
+)
 from crdtmesh.version import __version__
 from crdtmesh.wire.tags import NODE_PID_VARIABLE
 
@@ -40,6 +49,8 @@ _LOG_TAIL_CHARS: Final = 2_000
 
 # Settings that may differ from those of the running node without causing an error.
 _OWN: Final = frozenset({"gossip_port", "link_port", "grpc_port", "http_port", "join_port", "log_level"})
+# The settings of the node's host. They are compared only if both the node and the program have actors.
+_HOST: Final = frozenset({"actors", "reload"})
 
 
 class Attachment:
@@ -60,6 +71,8 @@ class Attachment:
         self._users_socket = users_socket_of(config.data_path)
         self._connection: socket.socket | None = None
         self._hello: Hello | None = None
+        self._since_ns = 0
+        self._had_host = False
         self._is_closed = threading.Event()
 
     @property
@@ -71,9 +84,10 @@ class Attachment:
         """Waits until the node is ready. From then on, the node is restarted whenever it exits.
 
         Raises:
-            StartError: the node could be neither found nor started.
+            StartError: the node could be neither found nor started, or can't host the actors.
             ConfigError: the node is already running with different settings.
         """
+        self._since_ns = time.monotonic_ns()
         try:
             self._attach()
             self._update_host()
@@ -97,8 +111,10 @@ class Attachment:
             while not self._is_closed.is_set():
                 try:
                     self._attach()
+                    self._update_host()
                     break
                 except (StartError, ConfigError) as error:
+                    self._disconnect()
                     if not self._is_closed.is_set():
                         log.error("embedded.not_started reason=%s", error)  # noqa: TRY400 - the message says it all
                     self._is_closed.wait(_RETRY_S)
@@ -115,8 +131,9 @@ class Attachment:
                 pass
             return
         with contextlib.suppress(OSError):
-            while connection.recv(1024):
-                pass
+            while codes := connection.recv(1024):
+                if CODE_FAILED in codes:
+                    self._log_old_code(self._log_tail())
         self._disconnect()
 
     # --- finding and starting
@@ -177,6 +194,7 @@ class Attachment:
         if hello is None:
             return self._is_served()
         self._check(hello)
+        self._had_host = hello.updates_host
         return True
 
     def _connect(self, deadline: float) -> Hello | None:
@@ -215,7 +233,11 @@ class Attachment:
                 f"end its users, or process {hello.pid}"
             )
         own = self._config.dump()
-        others = [key for key in own if key not in _OWN and key in hello.settings and own[key] != hello.settings[key]]
+        is_adopted = hello.accepts_actors and not hello.updates_host and self._is_own_node()
+        ignored = _OWN | _HOST if self._config.actors is None or is_adopted else _OWN
+        others = [
+            key for key in own if key not in ignored and key in hello.settings and own[key] != hello.settings[key]
+        ]
         if others:
             told = "; ".join(f"{key} is {hello.settings[key]!r:.64} there, {own[key]!r:.64} here" for key in others)
             raise ConfigError(f"{where} runs with other settings: {told}. Use them here too, or another name")
@@ -226,35 +248,57 @@ class Attachment:
                 hello.folder,
             )
 
+    def _is_own_node(self) -> bool:
+        """Whether the node belongs to this user. Another user's node must not get this environment."""
+        return self._users_socket.stat().st_uid == os.geteuid()
+
     def _update_host(self) -> None:
-        """Waits until the node's host runs this program's version of the actors, or logs why it does not."""
-        connection, hello = self._connection, self._hello
-        if connection is None or hello is None or not hello.updates_host:
+        """Waits until the node's host runs this program's version of the actors, or logs why it does not.
+
+        Raises:
+            StartError: the node was running without a host, and can't host the actors.
+        """
+        connection, hello, actors = self._connection, self._hello, self._config.actors
+        if connection is None or hello is None or actors is None or not (hello.updates_host or hello.accepts_actors):
             return
         if os.environ.get(NODE_PID_VARIABLE) == str(hello.pid):
             return  # this process is that host, and would wait for itself
-        connection.settimeout(START_TIMEOUT_S)
+        described = Program.current()._asdict()
+        if hello.accepts_actors:
+            described["user"] = User(process_id(), self._since_ns, actors, self._config.reload)._asdict()
         try:
-            if self._users_socket.stat().st_uid != os.geteuid():
-                return  # another user's node must not get this environment
-            connection.sendall(json.dumps(Program.current()._asdict()).encode() + b"\n")
-            reason = self._log_tail() if connection.recv(1) == CODE_FAILED else ""
+            if not self._is_own_node():
+                return
+            connection.settimeout(START_TIMEOUT_S)
+            connection.sendall(json.dumps(described).encode() + b"\n")
+            code = connection.recv(1)
         except TimeoutError:
-            reason = f"the new host has not taken over within {START_TIMEOUT_S:g} s"
+            self._log_old_code(f"the new host has not taken over within {START_TIMEOUT_S:g} s")
+            return
         except OSError:
             return  # the node has exited, and its successor imports the current code
         finally:
             connection.settimeout(None)
-        if reason:
-            log.error(
-                "embedded.old_code actors=%s; the previous code is still running: %s", self._config.actors, reason
+        if code == CODE_REFUSED:
+            raise StartError(f"the node of {self._config.data_path} can't host {actors}: {self._log_tail()}")
+        if code == CODE_FAILED:
+            self._log_old_code(self._log_tail())
+        elif code == CODE_WAITING:
+            log.warning(
+                "embedded.code_waits actors=%s; the code of another folder runs until the earlier programs have left",
+                actors,
             )
+
+    def _log_old_code(self, reason: str) -> None:
+        log.error("embedded.old_code actors=%s; the previous code is still running: %s", self._config.actors, reason)
 
     def _start(self, lock: int) -> None:
         program = Program.current()
         order = {
             "settings": {**self._config.dump(), "store": self._config.store},  # with the URL's password
-            "brings_actors": self._brings_actors,
+            # After a crash, calls wait for the program that had brought the host, even if this one is back first.
+            "brings_actors": self._brings_actors or self._had_host,
+            "since_ns": self._since_ns,
             "program": program._asdict(),
             "lock": lock,
         }

@@ -46,7 +46,9 @@ def embedded(
         actors: a `System` to serve inside this process, or `MODULE:SYSTEM` to serve in a separate host process.
             Changed code replaces the earlier host of the same actors once it has loaded: a `System` replaces a host in
             this process, and a module that of the embedded node. If the module fails, the error is logged and the
-            earlier host stays. The host of `crdtmesh up` is never replaced.
+            earlier host stays. The new host has the environment of the longest-attached program that gave a module.
+            Another process's module in another folder waits until the earlier programs have left. Without a module,
+            a program has no influence on that host. The host of `crdtmesh up` is never replaced.
         timeout: the default timeout of a call, in seconds.
         settings: other node settings, such as `data_dir`, `bind` or `join`. They take precedence over `crdtmesh.toml`
             and the environment.

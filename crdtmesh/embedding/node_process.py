@@ -8,11 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import signal
-import socket
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from crdtmesh.cli.node.up import load_node, loop_factory, tune_interpreter
@@ -20,84 +17,24 @@ from crdtmesh.config.settings import NodeConfig
 from crdtmesh.config.sources import restored
 from crdtmesh.embedding.attachment import unlock
 from crdtmesh.embedding.program import Program
+from crdtmesh.embedding.users import Users
 from crdtmesh.errors import MeshError
-from crdtmesh.node.data.users_socket import CODE_CURRENT, CODE_FAILED, PROTOCOL, Hello, users_socket_of
+from crdtmesh.node.data.users_socket import users_socket_of
 from crdtmesh.observability import logs, tracing
 from crdtmesh.persistence.errors import StoreInUse
-from crdtmesh.version import __version__
 
 if TYPE_CHECKING:
     from crdtmesh.embedding.program_host import ProgramHost
     from crdtmesh.node.node import Node
 
-IDLE_S: Final = 10.0
-"""How long a node without users waits for the next one."""
-
 # How long to wait for the store, because the previous node may still be writing its last commits.
 _WAIT_FOR_STORE_S: Final = 20.0
 _WAIT_PERIOD_S: Final = 0.1
-# The longest description of a program. Linux limits an environment to about 2 MiB, and JSON escapes expand it.
-_PROGRAM_BYTES_MAX: Final = 16 << 20
 
 
-class Users:
-    """Counts the processes that use an embedded node, and asks the node to stop when it has had none for `IDLE_S`."""
-
-    def __init__(self, node: Node, folder: str, host: ProgramHost | None) -> None:
-        self._host = host
-        self._node = node
-        self._hello = Hello(
-            PROTOCOL, __version__, os.getpid(), folder, node.config.dump(), updates_host=host is not None
-        )
-        self._count = 0
-        self._is_leaving = False
-        self._timer: asyncio.TimerHandle | None = None
-
-    async def start(self, path: Path) -> asyncio.Server:
-        """Listens for users. The first user must connect within `IDLE_S`."""
-        path.unlink(missing_ok=True)
-        listener = socket.socket(socket.AF_UNIX)
-        listener.bind(os.fspath(path))
-        path.chmod(0o600)  # before it listens, because a user of the socket chooses the code that the host runs
-        server = await asyncio.start_unix_server(self._serve, sock=listener, limit=_PROGRAM_BYTES_MAX)
-        self._wait()
-        return server
-
-    def leave(self) -> None:
-        """Rejects new users from now on."""
-        self._is_leaving = True
-
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if self._is_leaving:
-            writer.close()
-            return
-        self._count += 1
-        if self._timer is not None:
-            self._timer.cancel()
-        try:
-            writer.write(self._hello.encode())
-            async for line in reader:
-                is_current = self._host is None or await self._host.update(Program(**json.loads(line)))
-                if not writer.is_closing():
-                    writer.write(CODE_CURRENT if is_current else CODE_FAILED)
-        except (ConnectionError, json.JSONDecodeError):  # the user has exited, possibly in the middle of its line
-            pass
-        finally:
-            writer.close()
-            self._count -= 1
-            self._wait()
-
-    def _wait(self) -> None:
-        if self._count == 0:
-            self._timer = asyncio.get_running_loop().call_later(IDLE_S, self._stop)
-
-    def _stop(self) -> None:
-        if self._count == 0:
-            self.leave()
-            self._node.request_stop()
-
-
-async def _started(config: NodeConfig, program: Program, *, awaits_host: bool) -> tuple[Node, ProgramHost | None]:
+async def _started(
+    config: NodeConfig, program: Program, since_ns: int, *, awaits_host: bool
+) -> tuple[Node, ProgramHost | None]:
     """Starts a node, waiting up to `_WAIT_FOR_STORE_S` while another process holds its store."""
     from crdtmesh.embedding.program_host import ProgramHost
     from crdtmesh.node.node import Node
@@ -106,7 +43,7 @@ async def _started(config: NodeConfig, program: Program, *, awaits_host: bool) -
 
     def make_host(actors: str, **options: Any) -> ProgramHost:
         nonlocal host
-        host = ProgramHost(program, actors, **options)
+        host = ProgramHost(program, since_ns, actors, **options)
         return host
 
     loop = asyncio.get_running_loop()
@@ -126,7 +63,7 @@ async def _started(config: NodeConfig, program: Program, *, awaits_host: bool) -
 async def _run(config: NodeConfig, order: dict[str, Any]) -> None:
     # A program that was started before an upgrade of the package does not describe itself.
     program = Program(**order["program"]) if "program" in order else Program.current()
-    node, host = await _started(config, program, awaits_host=order["brings_actors"])
+    node, host = await _started(config, program, order.get("since_ns", 0), awaits_host=order["brings_actors"])
     users = Users(node, program.folder, host)
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):

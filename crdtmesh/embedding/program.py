@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import importlib
 import os
+import secrets
 import site
 import sys
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+_INTERPRETER_ID: Final = secrets.token_hex(8)
 
 
 class Program(NamedTuple):
@@ -39,6 +42,26 @@ class Program(NamedTuple):
             if os.path.isfile(folder / f"{module}.py") or os.path.isfile(folder / module / "__init__.py"):
                 return folder
         return None
+
+
+class User(NamedTuple):
+    """A program's use of a node with `actors="MODULE:SYSTEM"`.
+
+    Attributes:
+        process: the result of `process_id`. A process may have several handles of the node.
+        since_ns: when it opened its handle, on the machine's monotonic clock. It keeps this if the node restarts.
+        actors, reload: its settings.
+    """
+
+    process: str
+    since_ns: int
+    actors: str
+    reload: bool
+
+
+def process_id() -> str:
+    """Identifies this process. The pid alone would not, because containers may share a node."""
+    return f"{_INTERPRETER_ID}-{os.getpid()}"
 
 
 def current_folder() -> str:

@@ -3,6 +3,10 @@
 The host belongs to the node, which outlives a restart of its program. So each program that attaches has the node
 compare the files that the host has imported with those that the program would import. As with `up --reload`, the old
 host is asked to leave only after the new host has loaded its actors and reached the node.
+
+The *owner* is the longest-attached process that gave the actors. A new host gets its environment, so that a cron script
+cannot change that of a server. Code in another folder than the host's or the owner's waits until its process is the
+owner.
 """
 
 from __future__ import annotations
@@ -10,13 +14,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from crdtmesh.embedding.program import Program
+from crdtmesh.embedding.program import Program, User
 from crdtmesh.node.actors.host_process import HostProcess, process_options
 from crdtmesh.node.background import end_task
+from crdtmesh.node.data.users_socket import CODE_CURRENT, CODE_FAILED, CODE_WAITING
 from crdtmesh.sdk.host.reporting_host import ReportingHost, forget_bytecode
 from crdtmesh.sdk.host.reports import digest_of
 
@@ -28,30 +33,62 @@ _EXIT_TIMEOUT_S: Final = 5.0
 _REGISTER_TIMEOUT_S: Final = 5.0
 
 
-class ProgramHost(HostProcess):
-    """Keeps a host running with the interpreter, search path and environment of the program that brought its code."""
+class _Attached(NamedTuple):
+    since_ns: int
+    program: Program
 
-    def __init__(self, program: Program, actors: str, **options: Any) -> None:
+
+class ProgramHost(HostProcess):
+    """Keeps a host running with the interpreter, search path and environment of its owner.
+
+    Args:
+        program, since_ns: the program that brings the first host, and its `User.since_ns`.
+    """
+
+    def __init__(self, program: Program, since_ns: int, actors: str, **options: Any) -> None:
         super().__init__(actors, **options)
         self._program = program
         self._actors = actors
         self._follows_files = options["follows_files"]
         self._root = program.root_of(actors)
         self._current: ReportingHost | None = None
+        # The latest description of each attached process, and the one whose environment the current host has.
+        self._attached: dict[str, _Attached] = {}
+        self._started_for = _Attached(since_ns, program)
         # Held while a host starts or is replaced, so that workers that start together cause one replacement.
         self._starting = asyncio.Lock()
         self._updates: set[asyncio.Task[Any]] = set()
 
-    async def update(self, program: Program) -> bool:
-        """Replaces the host if a program has other code. Returns False if that code failed, and the old host stays."""
+    async def attach(self, user: User, program: Program) -> bytes:
+        """Replaces the host if a program has other code and need not wait. Returns a code of `users_socket`."""
+        async with self._updating():
+            earlier = self._attached.get(user.process)
+            since_ns = user.since_ns if earlier is None else min(user.since_ns, earlier.since_ns)
+            self._attached[user.process] = _Attached(since_ns, program)
+            return await self._update(program)
+
+    async def detach(self, process: str) -> str | None:
+        """Forgets a process, and lets a new owner's waiting code take over. Returns that owner if its code failed."""
+        async with self._updating():
+            previous = self._owner()
+            self._attached.pop(process, None)
+            owner = self._owner()
+            if owner is None or owner == previous:
+                return None
+            program = self._attached[owner].program
+            if self._is_in_folder_of(program, self._program):
+                self._program = program  # for the next restart
+                return None
+            return owner if await self._update(program) == CODE_FAILED else None
+
+    @contextlib.asynccontextmanager
+    async def _updating(self) -> AsyncIterator[None]:
         task = asyncio.current_task()
         assert task is not None
         self._updates.add(task)
         try:
             async with self._starting:
-                return await self._update(program)
-        except OSError:  # the new host could not be started, or timed out
-            return False
+                yield
         finally:
             self._updates.discard(task)
 
@@ -61,29 +98,59 @@ class ProgramHost(HostProcess):
             await end_task(task)
         await super().stop(waited_s=waited_s)
 
-    async def _update(self, program: Program) -> bool:
-        old, root = self._current, program.root_of(self._actors)
+    def _owner(self) -> str | None:
+        """Returns the longest-attached process, passing over those that only name the actors and cannot import them."""
+        processes = sorted(self._attached, key=lambda process: self._attached[process].since_ns)
+        has_code = (each for each in processes if self._root is None or self._root_of(self._attached[each].program))
+        return next(has_code, None)
+
+    def _root_of(self, program: Program) -> Path | None:
+        return program.root_of(self._actors)
+
+    def _is_in_folder_of(self, program: Program, other: Program) -> bool:
+        root, others = self._root_of(program), self._root_of(other)
+        return root is not None and others is not None and root.resolve() == others.resolve()
+
+    async def _update(self, asking: Program) -> bytes:
+        old, process = self._current, self._owner()
         if old is None:
-            return True
-        if root is None:  # the program only names the actors, or an import hook finds them
-            program, root = self._program, self._root
-        changed = await asyncio.to_thread(changed_files, dict(old.files), self._root, root)
-        if not changed:
+            return CODE_CURRENT
+        owner = _Attached(self._started_for.since_ns, self._program) if process is None else self._attached[process]
+        if self._root_of(asking) is None:  # the program only names the actors, or an import hook finds them
+            asking = self._program
+        if self._is_in_folder_of(asking, owner.program):
+            program = owner.program
+        elif asking is self._program or self._is_in_folder_of(asking, self._program):
+            program = self._program._replace(environment=owner.program.environment)
+        else:
+            return CODE_WAITING if await self._changed_files(old, asking) else CODE_CURRENT
+        changed = await self._changed_files(old, program)
+        # After a crash of the node, a later program may have started the host before the owner was back.
+        is_usurped = (
+            owner.since_ns < self._started_for.since_ns and program.environment != self._started_for.program.environment
+        )
+        if not (changed or is_usurped):
             # For the next restart: the earlier folder may be deleted, and a failing host may need the new environment.
-            if root != self._root or old.process.returncode is not None:
-                self._program = program
-            return True
+            self._program = program
+            return CODE_CURRENT
         forget_bytecode(changed)
-        new = await self._load(program)
+        try:
+            new = await self._load(program)
+        except OSError:  # the new host could not be started, or timed out
+            return CODE_FAILED
         if new is None:
-            return False
-        self._program, self._root = program, root
+            return CODE_FAILED
+        self._program, self._root = program, self._root_of(program)
+        self._started_for = _Attached(owner.since_ns, program)
         self._current, self._child = new, new.process
         old.leave()
         await self._await_exit(old.process, self._stop_timeout_s + _EXIT_TIMEOUT_S)
         with contextlib.suppress(TimeoutError):  # another node has a conflicting definition, which `status` shows
             await asyncio.wait_for(new.registered.wait(), _REGISTER_TIMEOUT_S)
-        return True
+        return CODE_CURRENT
+
+    async def _changed_files(self, host: ReportingHost, program: Program) -> list[str]:
+        return await asyncio.to_thread(changed_files, dict(host.files), self._root, self._root_of(program))
 
     async def _load(self, program: Program) -> ReportingHost | None:
         """Starts another host, and returns it once the node has responded to its registration; None if it failed."""
@@ -104,7 +171,7 @@ class ProgramHost(HostProcess):
         command, options = _command_for(self._program, command), _options_for(self._program)
         if self._follows_files:  # `reload=True` replaces the host by itself
             return await asyncio.create_subprocess_exec(*command, pass_fds=passed, **options)
-        self._root = self._program.root_of(self._actors)
+        self._root = self._root_of(self._program)
         self._current = await ReportingHost.start(command, passed, **options)
         return self._current.process
 

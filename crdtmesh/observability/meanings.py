@@ -438,6 +438,10 @@ embedded.old_code
     The program's changed actors could not replace the host of its embedded node. The previous version keeps running.
   > Fix the error that the message shows, and start the program again.
 
+embedded.code_waits
+    The program has other code than the host, in another folder. It takes over when earlier programs have left.
+  > In a deployment, stop the previous release. A script should open the node without `actors=`.
+
 embedded.actors_dropped
     A system was declared again, as in a notebook, and has replaced a host that had further actors.
   > If you still need those actors, declare them in the new system.

@@ -427,6 +427,94 @@ async def test_only_a_program_with_changed_code_that_loads_replaces_the_host(
         assert 97 == price
 
 
+ACCOUNT = """
+import os
+from crdtmesh.sdk import System, action
+
+system = System("shop")
+
+@system.actor("bank")
+class Bank:
+    @action
+    def account(self, ctx):
+        return {release}, os.environ["ACCOUNT"]
+"""
+
+SERVER = """
+import sys, crdtmesh
+with crdtmesh.embedded("home", data_dir=sys.argv[1], actors="bank:system"):
+    print(flush=True)
+    sys.stdin.read()
+"""
+
+
+@pytest_asyncio.fixture
+async def start_server(data: Path, tmp_path: Path):
+    """Writes a release of the actors, and starts a program for it that stays attached until its input is closed."""
+    started = []
+
+    async def start(folder: str, release: object, account: str) -> asyncio.subprocess.Process:
+        (tmp_path / folder).mkdir(exist_ok=True)
+        (tmp_path / folder / "bank.py").write_text(ACCOUNT.format(release=release))
+        pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, "-c", SERVER, data, cwd=tmp_path / folder, env={**os.environ, "ACCOUNT": account}, **pipes
+        )
+        started.append(process)
+        await process.stdout.readline()
+        return process
+
+    yield start
+    for process in started:
+        await end_server(process)
+
+
+async def end_server(process: asyncio.subprocess.Process) -> bytes:
+    """Returns what the program has logged."""
+    process.stdin.close()
+    return (await process.communicate())[1]
+
+
+async def test_longest_attached_program_with_actors_decides_the_host(data: Path, start_server) -> None:
+    async with crdtmesh.embedded("home", data_dir=data) as script:
+
+        async def runs(release: int, account: str) -> bool:
+            return [release, account] == list(await script.invoke("shop", "bank", "account"))
+
+        assert b"can't host bank:system" in await end_server(await start_server("old", "(", "live"))
+
+        server = await start_server("old", 1, "live")
+        assert await runs(1, "live")
+
+        await end_server(await start_server("old", 2, "cron"))
+        assert await runs(2, "live")
+
+        successor = await start_server("new", 3, "next")
+        async with crdtmesh.embedded("home", data_dir=data):
+            assert await runs(2, "live")
+        await end_server(server)
+        assert await eventually(lambda: runs(3, "next"))
+        assert b"embedded.code_waits" in await end_server(successor)
+
+
+async def test_server_gets_its_host_back_after_a_later_program_has_restarted_the_node(data: Path, start_server) -> None:
+    server = await start_server("shop", 1, "live")
+    await start_server("shop", 1, "cron")
+    async with crdtmesh.embedded("home", data_dir=data) as script:
+
+        async def runs(account: str) -> bool:
+            return account in await script.invoke("shop", "bank", "account")
+
+        server.send_signal(signal.SIGSTOP)
+        try:
+            os.kill(pid := pid_of(data), signal.SIGKILL)
+            assert await eventually(lambda: asyncio.sleep(0, pid_of(data) not in {None, pid}))
+            assert await eventually(lambda: runs("cron"))
+        finally:
+            server.send_signal(signal.SIGCONT)
+        assert await eventually(lambda: runs("live"))
+
+
 async def test_program_does_not_replace_the_host_of_a_node_that_up_started(
     data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

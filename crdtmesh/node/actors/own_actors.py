@@ -7,7 +7,7 @@ import logging
 import math
 import time
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final, TypeVar
 
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.engine.engine import Engine
@@ -24,6 +24,8 @@ TIMEOUT_S: Final = 20.0
 If the import times out, the node does not wait for the registration. The wait must end, because another node may have a
 conflicting definition of an actor and only stop once this node is ready.
 """
+
+Host = TypeVar("Host", bound=HostProcess)
 
 
 class OwnActors:
@@ -59,13 +61,10 @@ class OwnActors:
         if config.actors is not None:
             self._host = make_host(
                 config.actors,
-                socket=config.socket_path,
-                log_level=config.log_level,
-                stop_timeout_s=config.drain_timeout_s,
                 on_refused=self._refused,
                 has_registered=self._has_registered,
-                follows_files=config.reload,
                 keeps_trying=self._keeps_trying,
+                **_host_options(config),
             )
 
     @property
@@ -117,6 +116,31 @@ class OwnActors:
             await self._wait(lambda: engine.own_host.streams > 0, is_stopping)
         self._check()
         self.are_awaited = False
+
+    async def adopt(self, config: NodeConfig, make_host: Callable[..., Host]) -> Host | None:
+        """Starts a host for `config.actors` on a running node that has none, and waits for it as `arrive` does.
+
+        Returns the host, or None if the actors can't be loaded or are rejected. The node keeps running in both cases.
+        """
+        engine, refused, waited = self._engine, asyncio.Event(), asyncio.Event()
+        if engine is None or self._host is not None or self._stopping_s is not None:
+            return None
+
+        def on_refused() -> None:
+            refused.set()
+            self.changed()
+
+        # After the wait, nobody could be told of a refusal, so the host is restarted like one that has run.
+        host = make_host(config.actors, on_refused=on_refused, has_registered=waited.is_set, **_host_options(config))
+        self._host, self._name, self._is_late = host, config.actors, False
+        host.release()
+        host.start()
+        await self._wait(lambda: refused.is_set() or engine.own_host.streams > 0, lambda: self._stopping_s is not None)
+        waited.set()
+        if refused.is_set():
+            self._host = None
+            return None
+        return host
 
     def announced(self) -> None:
         """Allows the actors to use standard output. Called after the node has printed that it is ready."""
@@ -174,3 +198,12 @@ class OwnActors:
     def _check(self) -> None:
         if self._is_refused:
             raise StartError(self.refusal)
+
+
+def _host_options(config: NodeConfig) -> dict[str, Any]:
+    return {
+        "socket": config.socket_path,
+        "log_level": config.log_level,
+        "stop_timeout_s": config.drain_timeout_s,
+        "follows_files": config.reload,
+    }

@@ -7,8 +7,9 @@ the connection however a process ends, so a crashed user needs no cleanup. The n
 
 A node that is shutting down closes the connection without that line. The user then retries until the node is gone.
 
-If the greeting has `updates_host`, the user may describe itself in one line of JSON (`embedding.program`). The node
-responds with one byte, `CODE_CURRENT` or `CODE_FAILED`, once its host runs that program's code or cannot load it.
+If the greeting has `updates_host` or `accepts_actors`, a user that gives actors describes its `Program` in one line of
+JSON (`embedding.program`). With `accepts_actors`, the line has its `User` under the key `user`. The node responds with
+one of the codes below. `CODE_WAITING` may later be followed by `CODE_FAILED`.
 """
 
 from __future__ import annotations
@@ -22,7 +23,13 @@ from typing import Any, Final, NamedTuple
 PROTOCOL: Final = 1
 
 CODE_CURRENT: Final = b"1"
+"""The host runs the program's code."""
 CODE_FAILED: Final = b"0"
+"""The program's code did not load, and the previous host stays."""
+CODE_WAITING: Final = b"2"
+"""The program's code is in another folder, and replaces the host when the earlier programs have left."""
+CODE_REFUSED: Final = b"3"
+"""The node has no host for the program's actors, and could not start one."""
 
 # Enough for settings with a thousand rules of 256 characters.
 HELLO_BYTES_MAX: Final = 1 << 20
@@ -38,6 +45,7 @@ class Hello(NamedTuple):
         folder: working directory of the process that started the node.
         settings: the node's effective settings, from `NodeConfig.dump`.
         updates_host: the node has a host, and replaces it for a program with changed code.
+        accepts_actors: if the node has no host, it starts one for the first program that gives actors.
     """
 
     protocol: int
@@ -46,6 +54,7 @@ class Hello(NamedTuple):
     folder: str
     settings: Mapping[str, Any]
     updates_host: bool = False
+    accepts_actors: bool = False
 
     def encode(self) -> bytes:
         """Returns the greeting as one line of JSON."""
