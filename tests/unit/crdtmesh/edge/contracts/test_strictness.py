@@ -1,0 +1,297 @@
+"""Instance names, operation ids and the setting `strict_contracts`, between a REST request and the actor's call."""
+
+from __future__ import annotations
+
+import json
+import logging
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from multidict import CIMultiDict
+
+from crdtmesh.common.call_metadata import HEADERS_METADATA, QUERY_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.edge.contracts.proto_files import read_protos
+from crdtmesh.edge.contracts.services import Contracts
+from crdtmesh.edge.contracts.transcoding import Transcoding
+from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
+from crdtmesh.edge.http_api.contract_routes import contract_route
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import Kind
+from crdtmesh.wire.payloads import encode
+
+CONTRACT = """
+syntax = "proto3";
+package shop;
+import "google/api/annotations.proto";
+import "google/protobuf/any.proto";
+import "google/protobuf/empty.proto";
+import "spawn/actors/extensions.proto";
+
+enum Colour { PLAIN = 0; RED = 1; }
+message Note {
+  string name = 1 [(spawn.actors.actor_id) = true];
+  int64 view_count = 2;
+  Colour colour = 3;
+  repeated Colour marks = 4;
+  map<string, Colour> by_page = 5;
+  google.protobuf.Any extra = 6;
+  Note parent = 7;
+}
+message One { Note note = 1; }
+message Two { Note source = 1; Note target = 2; }
+message Many { repeated Note notes = 1; map<string, Note> by_name = 2; }
+message Top { Note note = 1; string owner = 2 [(spawn.actors.actor_id) = true]; }
+
+service Notes {
+  rpc Get(Note) returns (Note) { option (google.api.http).get = "/notes/{name}"; }
+  rpc Wrapped(Note) returns (One) { option (google.api.http) = { get: "/wrapped/{name}" response_body: "note" }; }
+  rpc Follow(Note) returns (stream Note) { option (google.api.http).get = "/follow/{name}"; }
+  rpc Update(One) returns (Note) { option (google.api.http) = { post: "/update" body: "note" }; }
+  rpc Copy(Two) returns (Note) { option (google.api.http) = { post: "/copy/{target.name}" body: "*" }; }
+  rpc Swap(Two) returns (Note);
+  rpc Batch(Many) returns (Note);
+  rpc Give(Top) returns (Note);
+}
+service Files {
+  rpc List(google.protobuf.Empty) returns (Note) { option (google.api.http).get = "/files"; }
+  rpc Read(Note) returns (Note) { option (google.api.http).get = "/files/{name=**}"; }
+  rpc Shelf(Note) returns (Note) { option (google.api.http).get = "/{name=shelves/*}/books"; }
+  rpc Book(Note) returns (Note) { option (google.api.http).get = "/{name=shelves/*/books/**}"; }
+  rpc Tree(Note) returns (Note) { option (google.api.http).get = "/tree/{name=**}"; }
+  rpc Other(Note) returns (Note) { option (google.api.http).get = "/{name}"; }
+}
+"""
+TEMPLATE = ActorAddress("shop", "Notes")
+RECORD = {"name": "a", "view_count": 2**53 + 1, "password_hash": "secret", "parent": {"salt": "pepper"}}
+DECLARED = {"name": "a", "viewCount": str(2**53 + 1), "parent": {}}
+NAMELESS = [
+    ("Update", {}, "note.name is empty"),
+    ("Swap", {"source": {"name": "a"}, "target": {"name": "b"}}, "both source.name and target.name"),
+    ("Batch", {"notes": [{"name": "a"}]}, "no field with the option actor_id"),
+]
+
+
+@pytest.fixture(scope="module")
+def files(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("notes")
+    (folder / "notes.proto").write_text(CONTRACT)
+    return Transcoding(read_protos(folder))
+
+
+class Endpoint:
+    """Serves the contract by HTTP. `Notes` is a template with state, and `Files` a stateless actor."""
+
+    def __init__(self, files, *, is_strict=False, result=None):
+        self.kinds = {TEMPLATE: Kind.UNNAMED, ActorAddress("shop", "Files"): Kind.NAMED}
+        instances = SimpleNamespace(
+            kind=self.kinds.get,
+            has_state=TEMPLATE.__eq__,
+            is_recorded=lambda _: False,
+            aliases=SimpleNamespace(actor=lambda actor: actor),
+        )
+        self.runtime = SimpleNamespace(awaits_host=False, instances=instances, gate_0_6=SimpleNamespace(is_open=True))
+        self.api = AsyncMock()
+        self.api.call.return_value = encode(result)
+        engine = SimpleNamespace(runtime=self.runtime)
+        self.contracts = Contracts(engine, self.api, files, schemas=ActionSchemas(), system="shop", is_strict=is_strict)
+
+    async def send(self, path, body=None, headers=()):
+        """Sends a GET, or a POST if there is a body. Returns the status and the first JSON document."""
+        data = b"" if body is None else json.dumps(body).encode()
+        request = Mock(raw_path=path, method="POST" if data else "GET", query={}, content_length=len(data))
+        request.headers = CIMultiDict({"Content-Type": "application/json", **dict(headers)})
+        request.read = AsyncMock(return_value=data)
+        reply = await contract_route(self.contracts, request, ()).serve(request)
+        self.reply_headers = dict(reply.fields)
+        return reply.status, json.loads(
+            reply.body if reply.pieces is None else b"".join([each async for each in reply.pieces])
+        )
+
+    @property
+    def actor(self):
+        return self.api.call.call_args.args[0]
+
+    @property
+    def metadata(self):
+        return self.api.call.call_args.kwargs["extra"].metadata
+
+
+def warnings(caplog, event):
+    return [each.fields for each in caplog.records if each.levelno == logging.WARNING and each.msg == event]
+
+
+@pytest.mark.parametrize(
+    ("method", "request_", "instance"),
+    [
+        ("Update", {"note": {"name": "a", "parent": {"name": "b"}}}, "a"),
+        ("Copy", {"source": {"name": "a"}, "target": {"name": "b"}}, "b"),
+        ("Give", {"note": {"name": "a"}, "owner": "c"}, "c"),
+    ],
+    ids=["the only nested field", "the field in the HTTP path", "a top-level field"],
+)
+async def test_request_reaches_the_instance_that_it_names(files, method, request_, instance):
+    endpoint = Endpoint(files)
+    await endpoint.send(f"/shop.Notes/{method}", request_)
+    assert ActorAddress("shop", instance, "Notes") == endpoint.actor
+
+
+@pytest.mark.parametrize(("method", "request_", "reason"), NAMELESS)
+async def test_request_without_a_name_reaches_the_template_with_one_warning(files, caplog, method, request_, reason):
+    endpoint = Endpoint(files)
+    for _ in range(2):
+        await endpoint.send(f"/shop.Notes/{method}", request_)
+    assert TEMPLATE == endpoint.actor
+    (warning,) = warnings(caplog, "contract.no_instance")
+    assert f"shop.Notes.{method}" == warning["method"]
+    assert reason in warning["reason"]
+    assert "strict_contracts" == warning["setting"]
+
+
+@pytest.mark.parametrize(("method", "request_", "reason"), NAMELESS)
+async def test_strict_node_refuses_a_request_without_a_name(files, method, request_, reason):
+    endpoint = Endpoint(files, is_strict=True)
+    status, error = await endpoint.send(f"/shop.Notes/{method}", request_)
+    assert 400 == status
+    assert reason in error["message"]
+    assert not endpoint.api.call.called
+
+
+async def test_request_that_arrives_before_the_host_reaches_its_instance(files):
+    endpoint = Endpoint(files)
+    del endpoint.kinds[TEMPLATE]
+    endpoint.runtime.awaits_host = True
+    assert 503 == (await endpoint.send("/notes/a"))[0]
+    assert not endpoint.api.call.called
+
+    endpoint.api.host_awaited.side_effect = lambda *_, **__: endpoint.kinds.update({TEMPLATE: Kind.UNNAMED})
+    await endpoint.send("/notes/a")
+    assert "a" == endpoint.actor.name
+
+
+@pytest.mark.parametrize(
+    ("is_strict", "headers", "expected"),
+    [
+        (False, {OPERATION_METADATA: "k"}, "k"),
+        (False, {"Idempotency-Key": "k"}, None),
+        (True, {"Idempotency-Key": '"k"'}, "k"),
+        (True, {"Idempotency-Key": "other", OPERATION_METADATA: "k"}, "k"),
+        (True, {OPERATION_METADATA: ""}, None),
+    ],
+)
+async def test_headers_give_the_operation_id_and_stay_headers(files, is_strict, headers, expected):
+    endpoint = Endpoint(files, is_strict=is_strict)
+    await endpoint.send("/update", {"name": "a"}, headers)
+    assert expected == endpoint.metadata.get(OPERATION_METADATA)
+    received = json.loads(endpoint.metadata[HEADERS_METADATA])
+    assert headers == {name: received[name.lower()] for name in headers}
+
+
+async def test_long_operation_id_is_hashed(files):
+    endpoint = Endpoint(files)
+    await endpoint.send("/update", {"name": "a"}, {OPERATION_METADATA: "k" * 129})
+    assert endpoint.metadata[OPERATION_METADATA].startswith("sha256:")
+
+
+@pytest.mark.parametrize("path", ["/files", "/follow/a"], ids=["stateless", "stream"])
+async def test_operation_id_that_cannot_be_stored_is_ignored_with_one_warning(files, caplog, path):
+    endpoint = Endpoint(files)
+    for _ in range(2):
+        assert 200 == (await endpoint.send(path, headers={OPERATION_METADATA: "k"}))[0]
+    assert OPERATION_METADATA not in endpoint.metadata
+    assert 1 == len(warnings(caplog, "contract.operation_ignored"))
+
+
+@pytest.mark.parametrize(
+    ("path", "result"), [("/notes/a", RECORD), ("/follow/a", RECORD), ("/wrapped/a", {"note": RECORD})]
+)
+async def test_strict_response_is_the_declared_message(files, path, result):
+    assert (200, DECLARED) == await Endpoint(files, is_strict=True, result=result).send(path)
+
+
+async def test_strict_response_that_does_not_fit_fails_without_being_sent(files):
+    endpoint = Endpoint(files, is_strict=True, result=[RECORD])
+    status, error = await endpoint.send("/notes/a")
+    assert 500 == status
+    assert "secret" not in error["message"]
+    assert "unknown" == endpoint.reply_headers["crdtmesh-outcome"]
+
+
+@pytest.mark.parametrize("result", [RECORD, {**RECORD, "marks": 5}], ids=["fits", "does not fit"])
+async def test_lenient_response_is_unchanged_and_its_warning_names_the_undeclared_fields(files, caplog, result):
+    endpoint = Endpoint(files, result=result)
+    for _ in range(2):
+        assert (200, result) == await endpoint.send("/update", {"name": "a"})
+    (warning,) = warnings(caplog, "contract.not_strict")
+    assert ["password_hash", "parent.salt"] == warning["undeclared"]
+    assert "strict_contracts" == warning["setting"]
+    assert "secret" not in str(warning)
+
+
+async def test_response_that_the_setting_would_not_change_causes_no_warning(files, caplog):
+    await Endpoint(files, result=DECLARED).send("/update", {"name": "a", "colour": "RED", "unknown": 1})
+    assert [] == caplog.records
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"colour": "PINK"},
+        {"marks": ["RED", "PINK"]},
+        {"byPage": {"1": "PINK"}},
+        {"parent": {"by_page": {"1": "PINK"}}},
+        {"extra": {"@type": "type.googleapis.com/shop.Note", "colour": "PINK"}},
+    ],
+    ids=str,
+)
+async def test_unknown_enum_name_is_refused_only_by_a_strict_node(files, caplog, fields):
+    note = {"name": "a", **fields}
+    strict, lenient = Endpoint(files, is_strict=True), Endpoint(files)
+    for path, body in (("/update", note), ("/shop.Notes/Update", {"note": note})):
+        status, error = await strict.send(path, body)
+        assert 400 == status
+        assert "one of PLAIN, RED expected, got 'PINK'" in error["message"]
+        assert 200 == (await lenient.send(path, body))[0]
+    assert 1 == len(warnings(caplog, "contract.not_strict"))
+
+
+async def test_strict_node_accepts_unknown_fields_and_enum_numbers(files):
+    note = {"name": "a", "shade": "PINK", "colour": None, "marks": [7, "7", "RED"]}
+    assert 200 == (await Endpoint(files, is_strict=True).send("/update", note))[0]
+
+
+async def test_only_a_strict_get_in_an_upgraded_mesh_is_a_query(files):
+    endpoint = Endpoint(files, is_strict=True)
+    await endpoint.send("/notes/a")
+    assert QUERY_METADATA in endpoint.metadata
+    await endpoint.send("/update", {"name": "a"})
+    assert QUERY_METADATA not in endpoint.metadata
+    endpoint.runtime.gate_0_6.is_open = False
+    await endpoint.send("/notes/a")
+    assert QUERY_METADATA not in endpoint.metadata
+
+
+async def test_each_difference_of_a_method_has_one_warning(files, caplog):
+    endpoint = Endpoint(files)
+    for _ in range(2):
+        await endpoint.send("/notes/a", headers={"Idempotency-Key": "k"})
+    assert QUERY_METADATA not in endpoint.metadata
+    first, second = (each["difference"] for each in warnings(caplog, "contract.not_strict"))
+    assert "GET" in first
+    assert "Idempotency-Key" in second
+
+
+@pytest.mark.parametrize(
+    ("path", "method"),
+    [
+        ("/files", "List"),
+        ("/files/", "Read"),
+        ("/files/a/b", "Read"),
+        ("/shelves/1/books", "Shelf"),
+        ("/shelves/1/books/2", "Book"),
+        ("/tree", "Tree"),
+    ],
+)
+def test_exact_path_wins_over_a_wildcard_that_matches_nothing(files, path, method):
+    assert method == files.find("GET", path).binding.method.name
