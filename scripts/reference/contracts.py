@@ -20,6 +20,7 @@ If no rule applies, or the nested field is empty, the request names no instance.
 
 The header or metadata `crdtmesh.operation` is the call's [operation id](../guides/errors.md#idempotent-retries), in all protocols. With `strict_contracts`, so is `Idempotency-Key`; if a request has both, `crdtmesh.operation` is used. Both stay in `ctx.headers`.
 
+- The response to a retry has the header `crdtmesh-repeat`. With the value `result-stored`, it is the first response. With `result-missing`, that response was too large to be stored, and the message is empty.
 - An id of more than 128 characters is hashed. Quotes around an `Idempotency-Key` are removed.
 - Only a unary method of an actor with state can use an id. Elsewhere a retry runs again, and the node logs `contract.operation_ignored`.
 - A raised `StatusError` stores no id, so a retry runs again. A returned one is committed, and a retry gets it too.

@@ -25,6 +25,21 @@ from crdtmesh.crdts import OR_SETT
 """
 
 
+def generate_classes(page: Path, place: Path) -> None:
+    """Generates the classes that the programs of a page import from its contracts."""
+    for name, text in re.findall(
+        r"`(protos/\w+\.proto)`:\n\n```proto\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL
+    ):
+        (place / name).parent.mkdir(exist_ok=True)
+        (place / name).write_text(text)
+    if (place / "protos").exists():
+        run(sys.executable, "-m", "crdtmesh.cli", "classes", "protos", folder=place)
+    # Editors read the stubs. Those are protoc's code, which does not pass `mypy --strict`.
+    for stub in place.glob("*_pb2.pyi"):
+        stub.write_text(f"# mypy: ignore-errors\n{stub.read_text()}")
+        stub.with_suffix(".py").unlink()
+
+
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder for each page that has programs, with the files that its readers save."""
@@ -33,6 +48,7 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
         place = folder / re.sub(r"\W", "_", str(page.relative_to(ROOT).with_suffix(""))).lower()
         place.mkdir()
         save_programs(page, place, "127.0.0.1:9980")
+        generate_classes(page, place)
         if not list(place.glob("*.py")):
             shutil.rmtree(place)
     assert len(list(folder.iterdir())) > 5

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import sqlite3
 from collections.abc import Iterator
 from contextlib import suppress
@@ -15,6 +16,7 @@ from crdtmesh.common.state_formats import parse_format
 from crdtmesh.crdts.errors import CodecError, CrdtError
 from crdtmesh.edge.adapters import registration
 from crdtmesh.edge.adapters.turn_messages import BadAnswer, decode_answer
+from crdtmesh.edge.contracts.unknown_names import unknown_names
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.awareness import ClientState, pack_states, read_states
 from crdtmesh.edge.documents.encoding import Malformed as MalformedMessage
@@ -61,6 +63,14 @@ def _payload(data: bytes) -> None:
     notes = payloads.notes_in(payloads.JSON_TYPE_URL, data)
     with suppress(payloads.PayloadError):
         apply_notes(notes, payloads.decode(payloads.JSON_TYPE_URL, data))
+
+
+def _unknown_names(data: bytes) -> None:
+    try:
+        document = json.loads(data)
+    except (RecursionError, ValueError):
+        return
+    list(unknown_names(protocol_pb2.RegistrationRequest.DESCRIPTOR, document))
 
 
 def _registration(data: bytes) -> None:
@@ -182,6 +192,17 @@ TARGETS: Final = (
             )
         ],
         _state_format,
+    ),
+    Target(
+        "unknown_names",
+        ("crdtmesh.edge.contracts.unknown_names",),
+        lambda: [
+            (
+                b'{"actorSystem":{"registry":{"actors":{"a":{"settings":{"kind":"X"},"actions":[{"b":1}],'
+                b'"state":{"state":{"@type":"t/spawn.actors.ActorSettings","kind":"1"}}}}}}}'
+            )
+        ],
+        _unknown_names,
     ),
     Target("sql_query", ("crdtmesh.sdk.entries.",), _sql_queries, _sql_query),
     Target("turn_answer", ("crdtmesh.wire.",), _turn_answers, _turn_answer),

@@ -17,6 +17,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import Message
 
 from crdtmesh.common.call_metadata import HEADERS_METADATA, STREAM_METADATA
+from crdtmesh.common.repeats import REPEAT_HEADER, split_repeat
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.edge.contracts.actor_options import option_warning, with_option
@@ -298,7 +299,11 @@ class Contracts:
         )
         assert reply is not None, "only a one-way call has no reply"
         if not isinstance(reply, CallFailure):
-            return Answer(*reply)
+            marked, value = reply
+            repeat, type_url = split_repeat(marked)
+            if repeat:
+                call.headers[REPEAT_HEADER.lower()] = repeat
+            return Answer(type_url, value)
         if reply.refusal:
             call.refused(reply, self._system)
         return Answer(failure=reply)

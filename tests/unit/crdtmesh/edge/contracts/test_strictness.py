@@ -12,6 +12,7 @@ from multidict import CIMultiDict
 
 from crdtmesh.common.call_metadata import HEADERS_METADATA, QUERY_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.repeats import RESULT_MISSING, RESULT_STORED, mark_repeat
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.contracts.transcoding import Transcoding
@@ -186,6 +187,15 @@ async def test_headers_give_the_operation_id_and_stay_headers(files, is_strict, 
     assert expected == endpoint.metadata.get(OPERATION_METADATA)
     received = json.loads(endpoint.metadata[HEADERS_METADATA])
     assert headers == {name: received[name.lower()] for name in headers}
+
+
+@pytest.mark.parametrize(("repeat", "result"), [(RESULT_STORED, DECLARED), (RESULT_MISSING, None)])
+async def test_response_to_a_retry_says_that_it_is_a_repeat(files, repeat, result):
+    endpoint = Endpoint(files)
+    type_url, payload = encode(result)
+    endpoint.api.call.return_value = mark_repeat(repeat, type_url), payload
+    assert (200, result or {}) == await endpoint.send("/update", {"name": "a"}, {OPERATION_METADATA: "k"})
+    assert repeat == endpoint.reply_headers["crdtmesh-repeat"]
 
 
 async def test_long_operation_id_is_hashed(files):
