@@ -18,6 +18,8 @@ type cell struct {
 	broken     error // why the state can't be used
 	isActive   bool  // whether it is in turns.active
 
+	succeededTurn uint64 // the number of its last successful turn
+
 	// The tasks that the worker has taken, and the index of the next. taken and queue are swapped to avoid allocations.
 	taken []task
 	next  int
@@ -41,6 +43,8 @@ type task struct {
 	context *turnContext
 	// isQueued marks work that can wait for another release, and must not run with an unknown field dropped.
 	isQueued bool
+	// afterTurn is the turn that must have succeeded before this one starts; 0 for none.
+	afterTurn uint64
 }
 
 func newCell(turns *turns, id *wire.ActorId) *cell {
@@ -118,6 +122,10 @@ func (c *cell) load(update *wire.StateUpdate) error {
 // run runs a turn and answers it. A panic in the handler fails only this turn.
 func (c *cell) run(next *task) {
 	defer c.turns.forget(next)
+	if next.afterTurn != 0 && next.afterTurn != c.succeededTurn {
+		c.turns.answers.fail(&wire.TurnFailure{Turn: next.turn, IsReturned: true})
+		return
+	}
 	hasReturned := false
 	defer func() {
 		if reason := recover(); reason != nil || !hasReturned {
@@ -201,6 +209,7 @@ func (c *cell) do(next *task, handle *handler) error {
 		c.definition.warnOfInitWrite()
 	}
 	c.state.commit()
+	c.succeededTurn = next.turn
 	return nil
 }
 

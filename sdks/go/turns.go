@@ -281,6 +281,7 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 		turns: t, number: next.turn,
 	}}
 	next.isQueued = extra.GetIsQueued()
+	next.afterTurn = extra.GetAfterTurn()
 	next.context.shutdown = t.shutdown.closed
 	if extra.GetMetadata()[jobMetadata] != "" && cell.definition != nil && !cell.definition.declared.GetSettings().GetStateful() {
 		cell = newCell(t, cell.id) // a job may run for days, and must not block its actor

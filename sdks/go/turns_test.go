@@ -59,3 +59,38 @@ func TestActorKeepsItsStateUnderANewHandleUntilItIsReleased(t *testing.T) {
 		}
 	}
 }
+
+func TestChainedTurnIsGivenBackUnlessTheTurnThatItNamesHasSucceeded(t *testing.T) {
+	visits := NewActor("visits", PNCounter)
+	visits.Handle("count", func(_ context.Context, s *Counter, _ any) (int64, error) {
+		s.Increment(1)
+		return s.Value(), nil
+	})
+	defined, err := visits.definition("home")
+	if err != nil {
+		t.Fatal(err)
+	}
+	host := &Host{mesh: &Mesh{}, actors: map[string]*definition{"visits": defined}, leaving: newLatch()}
+	sent := make(replies, 1)
+	turns := newTurns(t.Context(), host, sent)
+	go turns.write()
+
+	for i, step := range []struct {
+		action, expected string
+		afterTurn        uint64
+	}{{"count", "1", 0}, {"count", "2", 1}, {"other", `visits has no action "other"`, 2}, {"count", "", 3}, {"count", "3", 0}} {
+		turn := uint64(i + 1)
+		batch := &wire.TurnBatch{Turn: []uint64{turn}, Actor: []uint32{1}, Action: []uint32{1}}
+		batch.Extras = []*wire.TurnExtra{{Turn: turn, AfterTurn: step.afterTurn}}
+		batch.Bindings = []*wire.Binding{
+			{Handle: 1, Target: &wire.Binding_Actor{Actor: &wire.ActorId{System: "home", Name: "visits"}}},
+			{Handle: 1, Target: &wire.Binding_Action{Action: step.action}},
+		}
+		if err := turns.take(batch); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-sent; step.expected != got {
+			t.Errorf("turn %d: expected %q, got %q", turn, step.expected, got)
+		}
+	}
+}

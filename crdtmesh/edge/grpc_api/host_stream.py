@@ -225,6 +225,8 @@ class HostStream:
             self._engine.runtime.host_reports_starts(host)
         if first.applies_parts:
             self._engine.runtime.host_applies_parts(host)
+        if first.chains_turns:
+            self._engine.runtime.host_chains_turns(host)
         if self._is_own:
             self._engine.own_host.streams += 1
             self._engine.own_host.refusal = ""
@@ -351,6 +353,8 @@ class HostStream:
         for turn, actor, action in zip(columns.turns[cut], columns.actors[cut], columns.actions[cut], strict=True):
             if turn in extras:
                 message = _extra(turn, extras[turn])
+                if turn in columns.predecessors:
+                    message.after_turn = columns.predecessors[turn]
                 if message.is_queued and (paths := self._fields.of_others(actor, action)) is not None:
                     message.other_fields.SetInParent()
                     message.other_fields.paths.extend(paths)
@@ -392,6 +396,7 @@ def _merged(items: list[TurnColumns]) -> Iterator[TurnColumns]:
         whole.payloads += more.payloads
         whole.timeouts_ms += more.timeouts_ms
         whole.extras += more.extras
+        whole.predecessors.update(more.predecessors)
         whole.cancelled += more.cancelled
         whole.recalled += more.recalled
         whole.released += more.released
