@@ -34,7 +34,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
 from crdtmesh.runtime.messages import CallExtra, HostId, Operations, TurnColumns, TurnEffects, TurnFailure
 from crdtmesh.runtime.origins import QUEUED, origin_of
-from crdtmesh.runtime.refusals import as_final, as_unreadable, with_refusal
+from crdtmesh.runtime.refusals import as_final, as_invalid_argument, as_unreadable, with_refusal
 from crdtmesh.runtime.state.history.recording import BaseSnapshot, Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire import values
@@ -451,10 +451,12 @@ def _failure(failed: actors_pb2.TurnFailure) -> TurnFailure:
         return TurnFailure(failed.turn, "given back before it started", ErrorCode.NO_HOST)
     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
     if failed.is_unreadable:
-        return TurnFailure(failed.turn, as_unreadable(failed.message), code)
-    if failed.is_final and not failed.refusal:
-        return TurnFailure(failed.turn, as_final(failed.message), code)
-    return TurnFailure(failed.turn, with_refusal(failed.message, failed.refusal), code)
+        message = as_unreadable(failed.message)
+    elif failed.is_final and not failed.refusal:
+        message = as_final(failed.message)
+    else:
+        message = with_refusal(failed.message, failed.refusal)
+    return TurnFailure(failed.turn, as_invalid_argument(message) if failed.is_invalid_argument else message, code)
 
 
 def _operations(mutations: bytes) -> tuple[Operation, ...] | InvalidOperation:
