@@ -11,9 +11,10 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.sqlite_values import distinct, only_reads, quoted
 from crdtmesh.common.state_formats import StateFormat
-from crdtmesh.sdk.entries.comparisons import Parameters, without_annotations
+from crdtmesh.sdk.entries.comparisons import without_annotations
 from crdtmesh.sdk.entries.declared_actors import DeclaredActor
 from crdtmesh.sdk.entries.queries import MIXED_ZONES, prepare
+from crdtmesh.sdk.entries.query_words import Parameters
 from crdtmesh.sdk.entries.tables import Entry, Tables
 
 DELETED: Final = object()

@@ -8,8 +8,9 @@ import sqlite3
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.sqlite_values import only_reads, quoted
-from crdtmesh.sdk.entries.comparisons import Parameters, by_value
-from crdtmesh.sdk.entries.query_words import BOUNDARIES, COMPARISONS, Words
+from crdtmesh.sdk.entries.comparisons import by_value
+from crdtmesh.sdk.entries.query_words import Parameters, Words
+from crdtmesh.sdk.entries.strftime import compares_text_with_number
 from crdtmesh.sdk.entries.table import Table
 from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.entries.text_decimals import may_compare_as_text
@@ -19,7 +20,7 @@ MIXED_ZONES: Final = (
     "give it an offset, as in 2030-01-31T00:00-08:00"
 )
 
-_TEXT_AND_NUMBER: Final = "strftime returns text, which SQLite finds greater than any number; quote the number"
+_TEXT_AND_NUMBER: Final = "this format of strftime returns text, which SQLite finds greater than any number; use text"
 
 # In these versions, the Bloom filter of an automatic index ignores the collation, so a join misses 9.5 = 9.50.
 _HAS_FAULTY_BLOOM_FILTER: Final = (3, 38) <= sqlite3.sqlite_version_info < (3, 42)
@@ -51,7 +52,7 @@ def prepare(tables: Tables, query: str, option: str, parameters: Parameters = ()
     warnings = [warning for table in read for warning in table.warnings()]
     if not tables.has_numeric_decimals and (risky := _risky_columns(words, read, parameters)):
         warnings.append(f"the decimals in {', '.join(risky)} are text, and may compare as text here; use {option}")
-    if _compares_strftime_with_number(words):
+    if compares_text_with_number(words, words.parameters(parameters)):
         warnings.append(_TEXT_AND_NUMBER)
     text = by_value(query, words, read, parameters, has_numeric_decimals=tables.has_numeric_decimals)
     if _HAS_FAULTY_BLOOM_FILTER:
@@ -127,16 +128,6 @@ def _risky_columns(words: Words, read: dict[Table, set[str]], parameters: Parame
         for column in sorted(columns)
         if any(may_compare_as_text(words, column, shape, texts) for shape in table.shapes_of(column))
     ]
-
-
-def _compares_strftime_with_number(words: Words) -> bool:
-    """Whether a query has a filter such as `strftime('%Y', at) = 2030`, which no row matches."""
-    for at, word in enumerate(words.all):
-        if word == "strftime" and (words[at - 1] in BOUNDARIES or words[at - 1] == "("):
-            end = words.closing(at + 1)
-            if words[end + 1] in COMPARISONS and words[end + 2].isdigit():
-                return True
-    return False
 
 
 def _with_join_columns(tables: Tables, words: Words, read: dict[Table, set[str]]) -> dict[Table, set[str]]:

@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
 from crdtmesh.common.sqlite_values import TOKEN
+
+Parameters = Sequence[Any] | Mapping[str, Any]
+
+STRFTIME: Final = "strftime("
+"""Stands for a call of that function among the names of an operand."""
 
 COMPARISONS: Final = frozenset({"=", "==", "!=", "<>", "<", "<=", ">", ">=", "between"})
 
@@ -54,6 +60,36 @@ class Words:
         """Whether a token is a literal or a parameter."""
         return self[at].lstrip("-")[:1].isdigit() or self[at].startswith(("'", "?", ":", "@", "$"))
 
+    def is_number(self, at: int, values: Mapping[int, Any]) -> bool:
+        """Whether a token is a numeric literal, or a parameter whose value in `values` is an int or a float."""
+        is_subtracted = self[at][0] == "-" and self[at - 1] != "(" and self[at - 1] not in BOUNDARIES
+        return (self[at].lstrip("-")[:1].isdigit() and not is_subtracted) or isinstance(values.get(at), int | float)
+
+    def parameters(self, given: Parameters) -> dict[int, Any]:
+        """Returns the values of the query's parameters, by the position of their tokens."""
+        values: dict[int, Any] = {}
+        highest = 0
+        for at, match in enumerate(self.matches):
+            token = match[0]
+            if token[0] == "?" and not isinstance(given, Mapping):
+                number = int(token[1:] or highest + 1)
+                highest = max(highest, number)
+                values[at] = given[number - 1] if 0 < number <= len(given) else None
+            elif token[0] in ":@$" and isinstance(given, Mapping):
+                values[at] = given.get(token[1:])
+        return values
+
+    def compared_with(self, at: int) -> int | None:
+        """Returns the position of the nearest token of the other operand, if the token at `at` is in a comparison."""
+        start = self.start(at)
+        if self[start - 1] == "and" and self[start - 3] == "between":
+            start -= 2
+        if self[start - 1] in COMPARISONS:
+            return start - 3 if self[start - 2] == "not" else start - 2
+        if self[at + 1] not in COMPARISONS or self[start - 1] == "->>":
+            return None
+        return at + 3 if self[at + 3].startswith(".") else at + 2
+
     def is_nested(self, at: int) -> bool:
         """Whether a token is in parentheses."""
         return self.all[:at].count("(") > self.all[:at].count(")")
@@ -67,6 +103,8 @@ class Words:
                 break
             if self[at + 1][:1] not in ("(", "."):  # those are functions and tables
                 names.add(self.name(at))
+            elif self[at] == "strftime":
+                names.add(STRFTIME)
             at += step
         return names
 
@@ -74,7 +112,7 @@ class Words:
         """Returns the names that are given, with or without `AS`, to expressions which use any of these names."""
         found: set[str] = set()
         for at, word in enumerate(self.all):
-            if word == "as" or self._is_bare_alias(at + 1):
+            if word == "as" or self.is_bare_alias(at + 1):
                 last = at - 1 if word == "as" else at
                 if self.operand_names(last, -1) & (names | found):
                     found.add(self.name(at + 1))
@@ -96,7 +134,7 @@ class Words:
             depth += (self[at] == "(") - (self[at] == ")")
         return at
 
-    def _is_bare_alias(self, at: int) -> bool:
+    def is_bare_alias(self, at: int) -> bool:
         """Whether a name ends a result column, and directly follows an operand."""
         is_last = self[at + 1] in (",", "from") and self[at] not in BOUNDARIES and self[at] != "end"
         return is_last and bool(_NAME_START.match(self[at]) and _OPERAND_END.match(self[at - 1][-1:]))

@@ -13,6 +13,7 @@ from crdtmesh.cli.state.sql import csv_text
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.sdk.actors.state_reader import StateReader
 from crdtmesh.sdk.entries import queries
+from crdtmesh.sdk.entries.comparisons import without_annotations
 from crdtmesh.sdk.entries.read_values import JsonState
 from crdtmesh.sdk.entries.tables import Tables
 
@@ -105,15 +106,69 @@ def test_decimal_under_the_name_of_another_column_compares_by_value(query):
         assert ["1"] == [name for name, *_ in rows(tables, query)]
 
 
+def months(query, *parameters, **options):
+    """Runs a query on bills of January, February and October. Returns its rows and warnings."""
+    later = [{"at": f"2030-{month}-05T09:30:00Z", "stock": int(month)} for month in ("02", "10")]
+    with bills(*later, **options) as tables:
+        text, warnings = queries.prepare(tables, query, "", parameters, parameters)
+        return tables.database.execute(text, parameters).fetchall(), warnings
+
+
+@pytest.mark.parametrize("has_numeric_decimals", [False, True])
 @pytest.mark.parametrize(
-    ("condition", "count"),
-    [("strftime('%Y', date(at)) = 2030", 0), ("strftime('%Y', at) = '2030'", 1), ("0 + strftime('%Y', at) = 2030", 1)],
+    ("condition", "parameters", "expected"),
+    [
+        ("strftime('%Y', date(at)) = 2030", (), ["01", "02", "10"]),
+        ("strftime('%m', at) = ?", (2,), ["02"]),
+        ("strftime(?, at) >= ?", ("%m", 2.0), ["02", "10"]),
+        ("9 < STRFTIME('%m', at)", (), ["10"]),
+        ("m between 2 and 9", (), ["02"]),
+        ("m in (1, ?)", (10,), ["01", "10"]),
+        ("m is not 2", (), ["01", "10"]),
+        ("m = ? + 1", (1,), ["02"]),
+        ("m = stock", (), ["02", "10"]),
+        ("case m when 2 then 1 end", (), ["02"]),
+        ("coalesce(m, 0) = 2", (), ["02"]),
+        ("strftime('%j', at) in (36)", (), ["02"]),
+        ("strftime('%H%M', at) >= 930", (), ["02", "10"]),
+        ("strftime('%s', at) > 100 * 9", (), ["01", "02", "10"]),
+        ("m = '02'", (), ["02"]),
+        ("strftime('%Y%m%d', at) < '203002'", (), ["01"]),
+        ("strftime('%H', at) < '03:00'", (), ["01"]),
+        ("length(strftime('%Y-%m', at)) = 7 and strftime('%Y-%m', at) = '2030-02'", (), ["02"]),
+    ],
 )
-def test_year_that_is_compared_as_text_with_a_number_warns(condition, count):
-    query = f"select total from bill where {condition}"
+def test_strftime_compares_with_numbers_and_stays_text(condition, parameters, expected, has_numeric_decimals):
+    query = f"select strftime('%m', at) m from bill where {condition} order by m"
+    found = months(query, *parameters, has_numeric_decimals=has_numeric_decimals)
+    assert ([(month,) for month in expected], []) == found
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "select m from (select strftime('%m', at) as m from bill) where m = 2",
+        "with t(m) as (select strftime('%m', at) from bill) select m from t where t.m in (2)",
+        "with t(n) as (values (2)) select strftime('%m', at) from bill join t on strftime('%m', at) = n",
+        "select max(strftime('%m', at)) from bill group by name having max(strftime('%m', at)) = 2",
+    ],
+)
+def test_strftime_compares_with_numbers_outside_its_own_select(query):
+    assert ([("02",)], []) == months(query)
+
+
+@pytest.mark.parametrize("condition", ["strftime('%Y-%m', at) = ?", "? = strftime('%Y-%m', at)", "month = ?"])
+def test_format_that_yields_no_number_warns(condition):
+    found, warnings = months(f"select strftime('%Y-%m', at) as month from bill where {condition}", 2030)
+    assert [] == found
+    assert "strftime" in warnings[0]
+
+
+def test_column_with_strftime_keeps_its_name():
+    columns = ["strftime('%m', at)", "cast(strftime('%Y',at)=2030 as text)", "1<strftime('%j',at)"]
     with bills() as tables:
-        assert count == len(rows(tables, query))
-        assert (count == 0) == ("strftime" in str(queries.prepare(tables, query, "").warnings))
+        cursor = tables.database.execute(queries.prepare(tables, f"select {', '.join(columns)} from bill", "").text)
+        assert columns == [without_annotations(name) for name, *_ in cursor.description]
 
 
 def test_numeric_decimals_convert_only_what_is_declared_as_a_decimal():
