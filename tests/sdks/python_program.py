@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import sys
+import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -143,6 +144,34 @@ class Runner:
     @action(retry=Retry(attempts=2, backoff=0.001, repeat_calls=True))
     async def repeat(self, ctx: Context, calls: list[Any]) -> list[Any]:
         return await self.flaky(ctx, calls)
+
+
+@system.actor("crowd", concurrent=3)
+class Crowd(Runner):
+    def __init__(self) -> None:
+        self.running: list[None] = []
+        self.counts = {0}
+        self.seconds: list[float] = []
+
+    @action
+    def wait(self, ctx: Context, seconds: float) -> None:
+        self.running.append(None)
+        self.counts.add(len(self.running))
+        time.sleep(seconds)
+        self.running.pop()
+
+    @action
+    def peak(self, ctx: Context) -> int:
+        return max(self.counts)
+
+    @listens("line", in_order=True)
+    def line(self, ctx: Context, seconds: float) -> None:
+        time.sleep(seconds)
+        self.seconds.append(seconds)
+
+    @action
+    def lined(self, ctx: Context) -> list[float]:
+        return self.seconds
 
 
 @system.actor("clerk", state=Lines)

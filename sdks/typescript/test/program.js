@@ -181,6 +181,27 @@ const runner = actor(
   { retries: { flaky: twice, repeat: { ...twice, repeatCalls: true } } },
 )
 
+const crowding = { running: 0, peak: 0, lined: [] }
+const crowd = actor(
+  'crowd',
+  Stateless,
+  {
+    nest,
+    async wait(_, seconds) {
+      crowding.peak = Math.max(crowding.peak, ++crowding.running)
+      await sleep(seconds * 1_000)
+      crowding.running--
+    },
+    peak: () => crowding.peak,
+    async line(_, seconds) {
+      await sleep(seconds * 1_000)
+      crowding.lined.push(seconds)
+    },
+    lined: () => crowding.lined,
+  },
+  { concurrent: 3, listens: { line: 'line' }, inOrder: ['line'] },
+)
+
 const heard = actor(
   'heard',
   ORSet,
@@ -222,6 +243,7 @@ const host = await mesh.serve(
   replicated('mirrored', PNCounter, { write: 'to(2)' }),
   actor('diary', notes.State, notes.handlers, { template: true }),
   runner,
+  crowd,
   notes,
   basket,
   clerk,
