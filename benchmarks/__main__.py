@@ -48,6 +48,7 @@ BENCHMARKS: Final = (
     "documents",
     "holds",
     "overload",
+    "concurrent_calls",
     "idle_cluster",
     "large_mesh",
     "actor_calls",
