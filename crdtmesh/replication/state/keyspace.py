@@ -21,8 +21,8 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 
 _PERSON: Final = b"crdtmesh shard"
 
-# Size of the cache of shard numbers by key (about 2 MB). A lookup is ten times faster than hashing.
-_REMEMBERED: Final = 16_384
+# Size of the cache of shard numbers by key (about 1 MB). A lookup is ten times faster than hashing.
+_REMEMBERED: Final = 4_096
 
 
 def co_located(key: str) -> str:

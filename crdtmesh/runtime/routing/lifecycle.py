@@ -370,6 +370,7 @@ class Lifecycle:
         concurrent = [activation for group in host.concurrent.values() for activation in group]
         for activation in [*host.activations.values(), *concurrent]:
             waiting += self._take_from_host(activation, "went away during the call")
+        self._drop_all_ended()  # they refer to the host, and may hold copies of their states
         self._turns.drop(host)
         self._place_again(waiting, now_ns)
 
@@ -527,8 +528,11 @@ class Lifecycle:
         """Frees the activations that have ended before their idle deadline, once they are the majority."""
         idle = self._idle
         if len(idle) > 2 * (len(self.activations) + len(self.by_key)) + 1_024:  # registers are only in `by_key`
-            idle[:] = [item for item in idle if item[2].phase is not Phase.COLD]
-            heapify(idle)
+            self._drop_all_ended()
+
+    def _drop_all_ended(self) -> None:
+        self._idle[:] = [item for item in self._idle if item[2].phase is not Phase.COLD]
+        heapify(self._idle)
 
     def next_move_ns(self) -> int | None:
         """Returns when `move` should next check for activations that belong on another node, or None."""
