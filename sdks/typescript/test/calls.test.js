@@ -56,6 +56,6 @@ test('a call whose write a stopping node refused is not resent, because its hand
     { ...refused, id: id + 1n, code: ErrorCode.DRAINING },
     { ...refused, id, code: ErrorCode.STORAGE_FAILED },
   ]
-  calls.receive({ bindings: [], id: [], failures })
+  calls.receive({ bindings: [], id: [], missingResults: [], failures })
   assert.equal(await result, 'storage_failed')
 })
