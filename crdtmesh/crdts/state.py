@@ -18,6 +18,7 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.core.mutation import LocalMutation
 from crdtmesh.crdts.core.operations import Operation, require_operation
+from crdtmesh.crdts.core.reader import MESSAGE_SIZE_BYTES_MAX
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import DataTypeMismatch, InvalidOperation, shorten
 
@@ -173,14 +174,20 @@ class State(Generic[S]):
         """The canonical bytes of the state with its context."""
         return deltas.encode_delta(self.data_type, self._as_delta())
 
-    def join_encoded(self, data: bytes | bytearray | memoryview, *, now_ms: int = 0) -> Touched:
+    def join_encoded(
+        self, data: bytes | bytearray | memoryview, *, now_ms: int = 0, size_bytes_max: int = MESSAGE_SIZE_BYTES_MAX
+    ) -> Touched:
         """Decodes a delta or state, such as the result of `encode` in another process, and joins it.
 
+        `size_bytes_max` bounds the memory that untrusted bytes can take, and is a little over 4 MiB by default.
+        `encode` has no limit, so raise it to load a larger state.
+
         Raises:
-            CodecError: the bytes are not a delta of this type; nothing was changed.
+            CodecError: the bytes are too large, or are not a delta of this type; nothing was changed.
         """
         whole = data if isinstance(data, bytes) else memoryview(data).tobytes()
-        return self.join(deltas.decode_delta(self.data_type, whole, self.table), now_ms=now_ms)
+        delta = deltas.decode_delta(self.data_type, whole, self.table, size_bytes_max=size_bytes_max)
+        return self.join(delta, now_ms=now_ms)
 
     def _as_delta(self) -> Delta[S]:
         return Delta(self._store, self._context)

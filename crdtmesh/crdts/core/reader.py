@@ -50,6 +50,7 @@ class Reader:
         "_replicas",
         "_seen",
         "_used",
+        "size_bytes_max",
         "table",
     )
 
@@ -67,6 +68,7 @@ class Reader:
         if type(ids) is not bytes:
             raise CodecError(f"expected replica ids, got {shorten(ids)}")
         self.table = table
+        self.size_bytes_max = size_bytes_max
         # The items are unvalidated, so each method must check the type of the item that it reads.
         self._items: list[Any] = items
         self._at = 2

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.clock import TIME_MAX
-from crdtmesh.crdts.core.codec import Reader, Writer, require_ascending
+from crdtmesh.crdts.core.codec import MESSAGE_SIZE_BYTES_MAX, Reader, Writer, require_ascending
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot
 from crdtmesh.crdts.core.gil_yield import pause
 from crdtmesh.crdts.core.scalars import pack_scalar
@@ -44,7 +44,8 @@ POSITIONS_BYTES_MAX: Final = 64 * 1024 * 1024
 """Maximum total size of the decoded positions in a message.
 
 Shared prefixes are written once, so without a limit a small message could expand to a thousand times its size. The
-limit allows 190 bytes for each of the 350,000 elements that fit in a 4 MiB entry.
+limit allows 190 bytes for each of the 350,000 elements that fit in a 4 MiB entry. It grows in proportion if a caller
+raises the limit on the message's own size.
 """
 
 _WRITES: Final = 0b11
@@ -238,7 +239,8 @@ class _Decoder:
     def __init__(self, reader: Reader) -> None:
         self._reader = reader
         self._time = 0
-        self._room = POSITIONS_BYTES_MAX
+        scaled_bytes = POSITIONS_BYTES_MAX * reader.size_bytes_max // MESSAGE_SIZE_BYTES_MAX
+        self._limit_bytes = self._room = max(POSITIONS_BYTES_MAX, scaled_bytes)
         # The run (see `positions`) of the previous position. Most elements of a list share a run, so it is parsed only
         # once.
         self._run = b""
@@ -416,7 +418,7 @@ class _Decoder:
     def _take_room(self, size_bytes: int) -> None:
         self._room -= size_bytes
         if self._room < 0:
-            raise CodecError(f"the positions of a document exceed {POSITIONS_BYTES_MAX} bytes")
+            raise CodecError(f"the positions of a document exceed {self._limit_bytes} bytes; raise size_bytes_max")
 
     def _element(self, path: Path, before: bytes) -> Uid:
         reader = self._reader
