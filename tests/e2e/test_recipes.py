@@ -68,6 +68,13 @@ async def says(process: asyncio.subprocess.Process, wanted: str) -> str:
     raise AssertionError(f"it ended without {wanted!r}")
 
 
+async def is_page_up(session: ClientSession) -> bool:
+    with contextlib.suppress(OSError):
+        async with session.get("/") as page:
+            return "EventSource" in await page.text()
+    return False
+
+
 async def test_commands_print_what_the_page_says(machine: Machine) -> None:
     found = [(line, expected) for line, expected in commands("guides/recipes.md") if not line.startswith(STARTS)]
     assert len(found) > 8
@@ -132,14 +139,7 @@ async def test_the_list_in_the_browser_is_live_and_ends_with_ctrl_c(machine: Mac
     program = machine.folder / "live.py"
     program.write_text(program.read_text().replace("8000", str(port)))
     async with running(machine, "python live.py") as server, ClientSession(f"http://127.0.0.1:{port}") as session:
-
-        async def is_up() -> bool:
-            with contextlib.suppress(OSError):
-                async with session.get("/") as page:
-                    return "EventSource" in await page.text()
-            return False
-
-        assert await eventually(is_up)
+        assert await eventually(lambda: is_page_up(session))
         async with session.get("/list") as events:
             await machine.run("crdtmesh state update home/shopping add jam --type ORSet")
             async with asyncio.timeout(20):
@@ -156,6 +156,31 @@ async def test_the_next_leader_has_a_later_term(machine: Machine) -> None:
         async with running(machine, "python leader.py") as second:
             first.send_signal(signal.SIGINT)
             assert term < int((await says(second, "leader")).split()[-1])
+
+
+async def test_list_and_leader_come_back_after_their_node_has_restarted(tmp_path: Path) -> None:
+    own = Machine.make(tmp_path / "shop", cluster=tmp_path.name)
+    (port,) = free_ports(1)
+    for match in PYTHON.finditer(PAGE.read_text()):
+        (own.folder / match["name"]).write_text(match["text"].replace("8000", str(port)))
+    async with contextlib.AsyncExitStack() as exits, asyncio.timeout(90):
+        session = await exits.enter_async_context(ClientSession(f"http://127.0.0.1:{port}"))
+        async with running(own, "crdtmesh up") as node:
+            await says(node, "")
+            await own.run("crdtmesh state update home/shopping add jam --type ORSet")
+            await exits.enter_async_context(running(own, "python live.py"))
+            leader = await exits.enter_async_context(running(own, "python leader.py"))
+            term = int((await says(leader, "leader")).split()[-1])
+            assert await eventually(lambda: is_page_up(session))
+            events = await exits.enter_async_context(session.get("/list"))
+            shown = [await events.content.readuntil(b"\n\n")]
+        await says(leader, "no longer")
+        async with running(own, "crdtmesh up"):
+            assert term < int((await says(leader, "leader")).split()[-1])
+            await own.run("crdtmesh state update home/shopping add tea --type ORSet")
+            while b"tea" not in shown[-1]:
+                shown.append(await events.content.readuntil(b"\n\n"))
+    assert [] == [each for each in shown if b"jam" not in each]
 
 
 def test_the_page_has_its_programs() -> None:
