@@ -53,6 +53,14 @@ def build_typescript(project: Path) -> list[str]:
     return ["node", "dist/main.js"]
 
 
+def test_typescript_project_builds_with_pnpm(tmp_path: Path) -> None:
+    require("npm")
+    run(sys.executable, "-m", "crdtmesh", "new", "inn", "--language", "typescript", folder=tmp_path)
+    pnpm = ("npm", "exec", "--prefer-offline", "--yes", "pnpm@10", "--")
+    run(*pnpm, "install", "--prefer-offline", folder=tmp_path / "inn")
+    assert "pass 2" in run(*pnpm, "test", folder=tmp_path / "inn")
+
+
 @pytest.mark.parametrize("language", ["go", "typescript"])
 async def test_new_project_passes_its_tests_and_serves_calls(language: str, tmp_path: Path) -> None:
     run(sys.executable, "-m", "crdtmesh", "new", "My Inn", "--language", language, folder=tmp_path)

@@ -46,6 +46,7 @@ _TYPESCRIPT_TEMPLATES: Final = {
     ".gitignore": "typescript/ignore.in",
     "README.md": "typescript/README.md.in",
     "package.json": "typescript/package.json.in",
+    "pnpm-workspace.yaml": "typescript/pnpm-workspace.yaml.in",
     "src/actors.test.ts": "typescript/actors.test.ts.in",
     "src/actors.ts": "typescript/actors.ts.in",
     "src/main.ts": "typescript/main.ts.in",
