@@ -18,7 +18,9 @@ import { own, Unreadable } from './releases.js'
 import { isExcluded } from './retry.js'
 import { Replicated } from './states.js'
 import { inTurn } from './tracing.js'
+import type { Turn } from './turn.js'
 import { fromData } from './values.js'
+import { warnOnce } from './warnings.js'
 import type { StateUpdate } from './wire/crdtmesh/v1/actors_pb.js'
 
 export interface Task extends Input {
@@ -167,6 +169,7 @@ export class Cell {
     try {
       const state = this.#state
       const operations = state instanceof Replicated ? state.done : []
+      if (state instanceof Replicated) warnOfLostEdit(state, task.context)
       const left = state instanceof Opaque ? state.left() : undefined
       this.answers.add(task.turn, encodePayload(result), operations, left, task.context.workflow, task.context.kept)
       this.#succeededTurn = task.turn
@@ -191,6 +194,11 @@ export class Cell {
     if (task.progress) this.answers.trace(stackOf(reason))
     this.onFailure(task.context, reason)
   }
+}
+
+function warnOfLostEdit(state: Replicated, turn: Turn): void {
+  const warning = state.lostEdit()
+  if (warning) warnOnce(warning, turn.logFields)
 }
 
 /** Accepts any thenable, such as a library's query object that runs when it is awaited. */

@@ -6,6 +6,8 @@ import type { ChangedParts } from './wire/crdtmesh/v1/actors_pb.js'
 
 abstract class Entries<T extends Value> extends Replicated {
   protected now = new UndoMap<T>()
+  /** The statements that store an edited value. */
+  protected abstract readonly storing: string
 
   /** The number of elements or keys. */
   get size(): number {
@@ -17,6 +19,11 @@ abstract class Entries<T extends Value> extends Replicated {
     if (!this.now.size) return
     this.record('clear')
     this.now.clear()
+  }
+
+  override lostEdit(): string | undefined {
+    if (!this.now.hasUnstoredEdit) return undefined
+    return `a value of an ${this.typeName} was changed in place, which does not change the state; ${this.storing}`
   }
 
   override commit(): void {
@@ -33,6 +40,7 @@ abstract class Entries<T extends Value> extends Replicated {
 /** A set in which an add wins over concurrent removals. */
 export class ORSet<T extends Value = Value> extends Entries<T> implements Iterable<T> {
   readonly typeName = 'ORSet'
+  protected readonly storing = 'call state.remove(element) before the change, and state.add(element) after it'
 
   get value(): T[] {
     return [...this]
@@ -79,6 +87,7 @@ export class ORSet<T extends Value = Value> extends Entries<T> implements Iterab
 /** A map from strings to values. If a key is written concurrently, the later write wins. */
 export class LWWMap<T extends Value = Value> extends Entries<T> implements Iterable<[string, T]> {
   readonly typeName = 'LWWMap'
+  protected readonly storing = 'call state.put(key, value) after the change'
 
   get value(): Record<string, T> {
     return Object.fromEntries(this)

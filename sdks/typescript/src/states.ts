@@ -23,6 +23,11 @@ export abstract class Replicated {
     throw new TypeError(`expected a whole ${this.typeName}, got ${added.length + removed.length} changed elements`)
   }
 
+  /** Returns a warning if the turn has edited a value in place, and has not stored it. */
+  lostEdit(): string | undefined {
+    return undefined
+  }
+
   commit(): void {
     this.done = []
   }

@@ -1,5 +1,5 @@
 /** The entries of a set or map in a host. An undo log makes the cost of a turn depend only on what it touches. */
-import { copyOf, type Value } from './values.js'
+import { copyOf, isUnchanged, type Value } from './values.js'
 
 interface Slot<T> {
   readonly value: T
@@ -24,6 +24,15 @@ export class UndoMap<T extends Value> {
 
   get size(): number {
     return this.#slots.size
+  }
+
+  /** Whether the handler has changed an object in place since it was last read or written. */
+  get hasUnstoredEdit(): boolean {
+    for (const [key, lent] of this.#lent) {
+      const slot = this.#slots.get(key)
+      if (typeof slot?.value === 'object' && !isUnchanged(lent, slot.value)) return true
+    }
+    return false
   }
 
   has(key: string): boolean {

@@ -102,6 +102,23 @@ export function copyOf<T extends Value>(value: T): T {
   return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, copyOf(item)])) as T
 }
 
+/** Whether a result of `copyOf` is still equal to its original. */
+export function isUnchanged(copy: unknown, original: Value): boolean {
+  if (copy === original) return true
+  if (typeof copy !== 'object' || typeof original !== 'object' || copy === null || original === null) {
+    // A handler's arithmetic turns a Float into a number.
+    return original instanceof Float && original.value === copy
+  }
+  if (original instanceof Uint8Array) return copy instanceof Uint8Array && Buffer.compare(copy, original) === 0
+  if (Array.isArray(original)) {
+    const isAlike = Array.isArray(copy) && copy.length === original.length
+    return isAlike && original.every((item, index) => isUnchanged(copy[index], item))
+  }
+  const entries = Object.entries(original)
+  if (Array.isArray(copy) || Object.keys(copy).length !== entries.length) return false
+  return entries.every(([key, item]) => isUnchanged((copy as Record<string, unknown>)[key], item))
+}
+
 function whole(value: bigint): number | bigint {
   const number = Number(value)
   return Number.isSafeInteger(number) ? number : value

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { LWWMap } from 'crdtmesh'
+import { actor, LWWMap, ORSet, setLogger, TestActor } from 'crdtmesh'
 import { fromData, toData } from '../dist/values.js'
 
 function loaded(value) {
@@ -35,4 +35,47 @@ test('a value that is changed in place counts only if it is put and committed', 
   state.get('milk').stock = 0
   state.commit()
   assert.deepEqual(state.get('milk'), { stock: 4 })
+})
+
+/** Runs `edit` twice on a state that `fill` has written, and returns the warnings. */
+async function warningsOf(t, State, fill, edit) {
+  const warnings = []
+  setLogger({ warn: (_, message) => warnings.push(message) })
+  t.after(() => setLogger())
+  const tested = new TestActor('shop', actor(t.name, State, { fill, edit }))
+  for (const action of ['fill', 'edit', 'edit']) await tested.call(action)
+  return warnings
+}
+
+const putTea = (state) => state.put('tea', { cents: 100, tags: ['hot'], image: Uint8Array.of(1) })
+
+for (const [name, edit] of Object.entries({
+  'a field': (tea) => (tea.cents += 1),
+  'a nested array': (tea) => tea.tags.push('new'),
+  'a new field': (tea) => (tea.isNew = true),
+  'a removed field': (tea) => delete tea.cents,
+  bytes: (tea) => tea.image.fill(2),
+})) {
+  test(`an edit of ${name} that is not put warns once, and names the statement`, async (t) => {
+    const warnings = await warningsOf(t, LWWMap, putTea, (state) => void edit(state.get('tea')))
+    assert.equal(warnings.length, 1)
+    assert.match(warnings[0], /state\.put\(key, value\)/)
+  })
+}
+
+for (const [name, edit] of Object.entries({
+  'only reads': (state) => state.value.tea.cents,
+  'puts its edit': (state) => state.put('tea', Object.assign(state.get('tea'), { cents: 1 })),
+  'removes the edited value': (state) => state.get('tea')?.tags.pop() && state.remove('tea'),
+  'replaces an object by a number': (state) => state.get('tea') && state.put('tea', 5),
+})) {
+  test(`a handler that ${name} gets no warning`, async (t) => {
+    assert.deepEqual(await warningsOf(t, LWWMap, putTea, edit), [])
+  })
+}
+
+test('an edit of an element of a set warns', async (t) => {
+  const fill = (state) => state.add({ cents: 100 })
+  const [warning] = await warningsOf(t, ORSet, fill, (state) => (state.value[0].cents += 1))
+  assert.match(warning, /state\.remove\(element\) before the change/)
 })
