@@ -200,6 +200,11 @@ def warn_of_unfit_dict(class_name: str) -> None:
     warn_once(f"a dict that does not fit {class_name} was stored, and readers that name this class will refuse it")
 
 
+def can_hold_objects(container: type) -> bool:
+    """Whether a class of `ctx.state` may be declared with a dataclass or Pydantic model as its value type."""
+    return container in _CLASSES
+
+
 def holds_objects(state: Any) -> bool:
     """Whether an annotation names a map or register of a dataclass or Pydantic model."""
     if get_origin(state) not in _CLASSES:

@@ -44,6 +44,7 @@ from crdtmesh.sdk.actors.specs import ActorSpec as ActorSpec  # noqa: PLC0414 - 
 from crdtmesh.sdk.actors.ttl import ttl_text
 from crdtmesh.sdk.actors.type_aliases import without_aliases
 from crdtmesh.sdk.actors.type_hints import excluded_fields
+from crdtmesh.sdk.actors.value_types import warn_of_value_type
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.live.registry import live_type
@@ -161,6 +162,7 @@ class System:
             warnings.warn(f"state: {name} has init=False, so it is not stored and its changes are lost", stacklevel=2)
         for name in excluded_fields(state):
             warn_once(f"state: {name} has exclude=True, so it is not stored and its changes are lost")
+        warn_of_value_type(f"{self.name}/{names[0] if names else ''}", state)
         return self._declare(names, options, is_template=unnamed, was=earlier_names("actor", was))
 
     def _declare(
@@ -190,6 +192,8 @@ class System:
             state, initial = options.state, options.initial
             if any(action.follows for action in actions.values()):
                 state, initial = _projection_state(actor_class, options)
+            if state is not None:
+                _warn_of_rates(f"{self.name}/{names[0]}", actions)
             _warn_of_wrong_contexts(actor_class, options.annotation or (None if state is None else Any))
             methods = checking_methods(
                 {
@@ -370,6 +374,14 @@ def _warn_of_wrong_contexts(actor_class: type, state: Any) -> None:
         method = inspect.getattr_static(actor_class, attribute)
         if marks_of(method) is not None and (problem := contradiction(method, state)):
             warnings.warn(f"{actor_class.__name__}.{attribute}: {problem}", stacklevel=3)
+
+
+def _warn_of_rates(actor: str, actions: Mapping[str, ActionSpec]) -> None:
+    for name in (name for name, spec in actions.items() if spec.rate is not None):
+        warn_once(
+            f"actor {actor}: the rate of {name} has no effect, because it limits only jobs, and an actor with a state "
+            "runs none; move the action to a stateless actor, and submit it as a job"
+        )
 
 
 def _warn_of_hidden_action(actor_class: type, attribute: str) -> None:

@@ -5,7 +5,7 @@ import { BoundedCounter } from './bounded.js'
 import { concurrencyOf } from './concurrent.js'
 import { warn } from './logging.js'
 import { Opaque } from './opaque.js'
-import { checkRates } from './rate.js'
+import { checkRates, warnOfRates } from './rate.js'
 import { type Retry, retryTag } from './retry.js'
 import { Replicated } from './states.js'
 import type { Turn } from './turn.js'
@@ -112,6 +112,7 @@ export function actor<S extends AnyState>(
   const { timers = {}, crons = {}, listens = {}, schemas = {}, retries = {}, limits = {}, rates = {} } = options
   retryTag(retries)
   checkRates(rates)
+  if (Object.keys(rates).length && stateType(new State())) warnOfRates(name, rates)
   if (concurrencyOf(options) && stateType(new State())) {
     const why = 'because the turns of a state run one at a time; use a template, whose instances run in parallel'
     throw new TypeError(`actor ${name}: concurrent is for stateless actors, ${why}`)
