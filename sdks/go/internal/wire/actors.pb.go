@@ -664,6 +664,8 @@ type HostBatch struct {
 	// With `register`: the host applies `StateUpdate.parts` to maps and documents, and `StateUpdate.set` to every type of
 	// set. Other hosts get changes only for an ORSet, and otherwise the full state.
 	AppliesParts bool `protobuf:"varint,50,opt,name=applies_parts,json=appliesParts,proto3" json:"applies_parts,omitempty"`
+	// With `applies_parts`: the host applies `ChangedParts.edits` to documents. Other hosts get a changed list whole.
+	AppliesEdits bool `protobuf:"varint,51,opt,name=applies_edits,json=appliesEdits,proto3" json:"applies_edits,omitempty"`
 	// With `register`: the host obeys `TurnExtra.after_turn`. A projection then gets many events of one source at once.
 	ChainsTurns   bool `protobuf:"varint,70,opt,name=chains_turns,json=chainsTurns,proto3" json:"chains_turns,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -829,6 +831,13 @@ func (x *HostBatch) GetBusyUs() uint64 {
 func (x *HostBatch) GetAppliesParts() bool {
 	if x != nil {
 		return x.AppliesParts
+	}
+	return false
+}
+
+func (x *HostBatch) GetAppliesEdits() bool {
+	if x != nil {
+		return x.AppliesEdits
 	}
 	return false
 }
@@ -1812,7 +1821,9 @@ func (x *SetChange) GetRemoved() []*Data {
 type ChangedParts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for a map. For a document, one for each object that has changed keys.
-	Objects       []*ChangedKeys `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	Objects []*ChangedKeys `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	// For a document, in place of `objects`, if the host has registered with `applies_edits`. Apply them in order.
+	Edits         []*DocumentEdit `protobuf:"bytes,2,rep,name=edits,proto3" json:"edits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1854,6 +1865,147 @@ func (x *ChangedParts) GetObjects() []*ChangedKeys {
 	return nil
 }
 
+func (x *ChangedParts) GetEdits() []*DocumentEdit {
+	if x != nil {
+		return x.Edits
+	}
+	return nil
+}
+
+// A change of one list of a document if it has `splices`, and otherwise of one object.
+type DocumentEdit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The keys (text) and list indices (integer) that lead to the list or object, after the earlier edits. Where the copy
+	// has no object before a key, or at the end of an object's path, the host first puts an empty one.
+	Path []*Data `protobuf:"bytes,1,rep,name=path,proto3" json:"path,omitempty"`
+	// As in `ChangedKeys`.
+	Changed map[string]*Data `protobuf:"bytes,2,rep,name=changed,proto3" json:"changed,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Removed []string         `protobuf:"bytes,3,rep,name=removed,proto3" json:"removed,omitempty"`
+	// Apply them in order.
+	Splices       []*ListSplice `protobuf:"bytes,4,rep,name=splices,proto3" json:"splices,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DocumentEdit) Reset() {
+	*x = DocumentEdit{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DocumentEdit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DocumentEdit) ProtoMessage() {}
+
+func (x *DocumentEdit) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DocumentEdit.ProtoReflect.Descriptor instead.
+func (*DocumentEdit) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *DocumentEdit) GetPath() []*Data {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *DocumentEdit) GetChanged() map[string]*Data {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
+func (x *DocumentEdit) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *DocumentEdit) GetSplices() []*ListSplice {
+	if x != nil {
+		return x.Splices
+	}
+	return nil
+}
+
+// Replaces `removed_count` elements of a list, from `index` on, by the `inserted` elements.
+type ListSplice struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	RemovedCount  uint32                 `protobuf:"varint,2,opt,name=removed_count,json=removedCount,proto3" json:"removed_count,omitempty"`
+	Inserted      []*Data                `protobuf:"bytes,3,rep,name=inserted,proto3" json:"inserted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListSplice) Reset() {
+	*x = ListSplice{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListSplice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListSplice) ProtoMessage() {}
+
+func (x *ListSplice) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListSplice.ProtoReflect.Descriptor instead.
+func (*ListSplice) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ListSplice) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ListSplice) GetRemovedCount() uint32 {
+	if x != nil {
+		return x.RemovedCount
+	}
+	return 0
+}
+
+func (x *ListSplice) GetInserted() []*Data {
+	if x != nil {
+		return x.Inserted
+	}
+	return nil
+}
+
 type ChangedKeys struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The keys that lead to the object; empty for a map and for the root of a document. Where the copy has no object on
@@ -1869,7 +2021,7 @@ type ChangedKeys struct {
 
 func (x *ChangedKeys) Reset() {
 	*x = ChangedKeys{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1881,7 +2033,7 @@ func (x *ChangedKeys) String() string {
 func (*ChangedKeys) ProtoMessage() {}
 
 func (x *ChangedKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1894,7 +2046,7 @@ func (x *ChangedKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangedKeys.ProtoReflect.Descriptor instead.
 func (*ChangedKeys) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ChangedKeys) GetPath() []string {
@@ -1949,7 +2101,7 @@ type StreamItem struct {
 
 func (x *StreamItem) Reset() {
 	*x = StreamItem{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1961,7 +2113,7 @@ func (x *StreamItem) String() string {
 func (*StreamItem) ProtoMessage() {}
 
 func (x *StreamItem) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1974,7 +2126,7 @@ func (x *StreamItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamItem.ProtoReflect.Descriptor instead.
 func (*StreamItem) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StreamItem) GetIsEnd() bool {
@@ -2053,7 +2205,7 @@ type CallStatus struct {
 
 func (x *CallStatus) Reset() {
 	*x = CallStatus{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2065,7 +2217,7 @@ func (x *CallStatus) String() string {
 func (*CallStatus) ProtoMessage() {}
 
 func (x *CallStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2078,7 +2230,7 @@ func (x *CallStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallStatus.ProtoReflect.Descriptor instead.
 func (*CallStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CallStatus) GetCode() int32 {
@@ -2116,7 +2268,7 @@ type RefusalInfo struct {
 
 func (x *RefusalInfo) Reset() {
 	*x = RefusalInfo{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2128,7 +2280,7 @@ func (x *RefusalInfo) String() string {
 func (*RefusalInfo) ProtoMessage() {}
 
 func (x *RefusalInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2141,7 +2293,7 @@ func (x *RefusalInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalInfo.ProtoReflect.Descriptor instead.
 func (*RefusalInfo) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RefusalInfo) GetReason() string {
@@ -2175,7 +2327,7 @@ type DeleteActorsRequest struct {
 
 func (x *DeleteActorsRequest) Reset() {
 	*x = DeleteActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2187,7 +2339,7 @@ func (x *DeleteActorsRequest) String() string {
 func (*DeleteActorsRequest) ProtoMessage() {}
 
 func (x *DeleteActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2200,7 +2352,7 @@ func (x *DeleteActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteActorsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteActorsRequest) GetActors() []*ActorId {
@@ -2220,7 +2372,7 @@ type DeleteActorsResponse struct {
 
 func (x *DeleteActorsResponse) Reset() {
 	*x = DeleteActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2232,7 +2384,7 @@ func (x *DeleteActorsResponse) String() string {
 func (*DeleteActorsResponse) ProtoMessage() {}
 
 func (x *DeleteActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2245,7 +2397,7 @@ func (x *DeleteActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteActorsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteActorsResponse) GetFound() []bool {
@@ -2265,7 +2417,7 @@ type StopActorsRequest struct {
 
 func (x *StopActorsRequest) Reset() {
 	*x = StopActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2429,7 @@ func (x *StopActorsRequest) String() string {
 func (*StopActorsRequest) ProtoMessage() {}
 
 func (x *StopActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2442,7 @@ func (x *StopActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopActorsRequest.ProtoReflect.Descriptor instead.
 func (*StopActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StopActorsRequest) GetActors() []*ActorId {
@@ -2310,7 +2462,7 @@ type StopActorsResponse struct {
 
 func (x *StopActorsResponse) Reset() {
 	*x = StopActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2322,7 +2474,7 @@ func (x *StopActorsResponse) String() string {
 func (*StopActorsResponse) ProtoMessage() {}
 
 func (x *StopActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2335,7 +2487,7 @@ func (x *StopActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopActorsResponse.ProtoReflect.Descriptor instead.
 func (*StopActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StopActorsResponse) GetStopped() []bool {
@@ -2356,7 +2508,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2368,7 +2520,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2381,7 +2533,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SubscribeRequest) GetSystem() string {
@@ -2412,7 +2564,7 @@ type ChannelMessage struct {
 
 func (x *ChannelMessage) Reset() {
 	*x = ChannelMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2424,7 +2576,7 @@ func (x *ChannelMessage) String() string {
 func (*ChannelMessage) ProtoMessage() {}
 
 func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2437,7 +2589,7 @@ func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelMessage.ProtoReflect.Descriptor instead.
 func (*ChannelMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ChannelMessage) GetLagged() uint64 {
@@ -2471,7 +2623,7 @@ type ListActorsRequest struct {
 
 func (x *ListActorsRequest) Reset() {
 	*x = ListActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2635,7 @@ func (x *ListActorsRequest) String() string {
 func (*ListActorsRequest) ProtoMessage() {}
 
 func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2648,7 @@ func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsRequest.ProtoReflect.Descriptor instead.
 func (*ListActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{29}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListActorsRequest) GetSystem() string {
@@ -2515,7 +2667,7 @@ type ListActorsResponse struct {
 
 func (x *ListActorsResponse) Reset() {
 	*x = ListActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2679,7 @@ func (x *ListActorsResponse) String() string {
 func (*ListActorsResponse) ProtoMessage() {}
 
 func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2692,7 @@ func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsResponse.ProtoReflect.Descriptor instead.
 func (*ListActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{30}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListActorsResponse) GetActors() []*ActorInfo {
@@ -2579,7 +2731,7 @@ type ActorInfo struct {
 
 func (x *ActorInfo) Reset() {
 	*x = ActorInfo{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2743,7 @@ func (x *ActorInfo) String() string {
 func (*ActorInfo) ProtoMessage() {}
 
 func (x *ActorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2756,7 @@ func (x *ActorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorInfo.ProtoReflect.Descriptor instead.
 func (*ActorInfo) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ActorInfo) GetId() *ActorId {
@@ -2705,7 +2857,7 @@ type ActionTimes struct {
 
 func (x *ActionTimes) Reset() {
 	*x = ActionTimes{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2717,7 +2869,7 @@ func (x *ActionTimes) String() string {
 func (*ActionTimes) ProtoMessage() {}
 
 func (x *ActionTimes) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2730,7 +2882,7 @@ func (x *ActionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionTimes.ProtoReflect.Descriptor instead.
 func (*ActionTimes) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ActionTimes) GetAction() string {
@@ -2774,7 +2926,7 @@ type JobStep struct {
 
 func (x *JobStep) Reset() {
 	*x = JobStep{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2786,7 +2938,7 @@ func (x *JobStep) String() string {
 func (*JobStep) ProtoMessage() {}
 
 func (x *JobStep) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2799,7 +2951,7 @@ func (x *JobStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStep.ProtoReflect.Descriptor instead.
 func (*JobStep) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *JobStep) GetTurn() uint64 {
@@ -2841,7 +2993,7 @@ type JobRequest struct {
 
 func (x *JobRequest) Reset() {
 	*x = JobRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +3005,7 @@ func (x *JobRequest) String() string {
 func (*JobRequest) ProtoMessage() {}
 
 func (x *JobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +3018,7 @@ func (x *JobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRequest.ProtoReflect.Descriptor instead.
 func (*JobRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JobRequest) GetId() string {
@@ -2938,7 +3090,7 @@ type JobState struct {
 
 func (x *JobState) Reset() {
 	*x = JobState{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2950,7 +3102,7 @@ func (x *JobState) String() string {
 func (*JobState) ProtoMessage() {}
 
 func (x *JobState) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2963,7 +3115,7 @@ func (x *JobState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobState.ProtoReflect.Descriptor instead.
 func (*JobState) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *JobState) GetId() string {
@@ -3063,7 +3215,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3227,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3240,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RebuildRequest) GetActor() *ActorId {
@@ -3126,7 +3278,7 @@ type RebuildProgress struct {
 
 func (x *RebuildProgress) Reset() {
 	*x = RebuildProgress{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3138,7 +3290,7 @@ func (x *RebuildProgress) String() string {
 func (*RebuildProgress) ProtoMessage() {}
 
 func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3151,7 +3303,7 @@ func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildProgress.ProtoReflect.Descriptor instead.
 func (*RebuildProgress) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RebuildProgress) GetIsProjection() bool {
@@ -3193,7 +3345,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3205,7 +3357,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3218,7 +3370,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HistoryRequest) GetActor() *ActorId {
@@ -3272,7 +3424,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3284,7 +3436,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3297,7 +3449,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *HistoryResponse) GetEvents() []*HistoryEvent {
@@ -3347,7 +3499,7 @@ type HistoryEvent struct {
 
 func (x *HistoryEvent) Reset() {
 	*x = HistoryEvent{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3359,7 +3511,7 @@ func (x *HistoryEvent) String() string {
 func (*HistoryEvent) ProtoMessage() {}
 
 func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3372,7 +3524,7 @@ func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryEvent.ProtoReflect.Descriptor instead.
 func (*HistoryEvent) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HistoryEvent) GetPlace() uint64 {
@@ -3437,7 +3589,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3449,7 +3601,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3462,7 +3614,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PublishRequest) GetSystem() string {
@@ -3531,7 +3683,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3543,7 +3695,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3556,7 +3708,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PublishResponse) GetWrite() string {
@@ -3593,7 +3745,7 @@ type ConsumeBatch struct {
 
 func (x *ConsumeBatch) Reset() {
 	*x = ConsumeBatch{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3605,7 +3757,7 @@ func (x *ConsumeBatch) String() string {
 func (*ConsumeBatch) ProtoMessage() {}
 
 func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3618,7 +3770,7 @@ func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeBatch.ProtoReflect.Descriptor instead.
 func (*ConsumeBatch) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ConsumeBatch) GetSystem() string {
@@ -3704,7 +3856,7 @@ type Taken struct {
 
 func (x *Taken) Reset() {
 	*x = Taken{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +3868,7 @@ func (x *Taken) String() string {
 func (*Taken) ProtoMessage() {}
 
 func (x *Taken) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +3881,7 @@ func (x *Taken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Taken.ProtoReflect.Descriptor instead.
 func (*Taken) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Taken) GetId() uint64 {
@@ -3772,7 +3924,7 @@ type KeptMessage struct {
 
 func (x *KeptMessage) Reset() {
 	*x = KeptMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3784,7 +3936,7 @@ func (x *KeptMessage) String() string {
 func (*KeptMessage) ProtoMessage() {}
 
 func (x *KeptMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3797,7 +3949,7 @@ func (x *KeptMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptMessage.ProtoReflect.Descriptor instead.
 func (*KeptMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *KeptMessage) GetId() uint64 {
@@ -3854,7 +4006,7 @@ type CreateSubscriptionRequest struct {
 
 func (x *CreateSubscriptionRequest) Reset() {
 	*x = CreateSubscriptionRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3866,7 +4018,7 @@ func (x *CreateSubscriptionRequest) String() string {
 func (*CreateSubscriptionRequest) ProtoMessage() {}
 
 func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3879,7 +4031,7 @@ func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CreateSubscriptionRequest) GetSystem() string {
@@ -3913,7 +4065,7 @@ type CreateSubscriptionResponse struct {
 
 func (x *CreateSubscriptionResponse) Reset() {
 	*x = CreateSubscriptionResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3925,7 +4077,7 @@ func (x *CreateSubscriptionResponse) String() string {
 func (*CreateSubscriptionResponse) ProtoMessage() {}
 
 func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3938,7 +4090,7 @@ func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionResponse.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CreateSubscriptionResponse) GetCreated() bool {
@@ -3959,7 +4111,7 @@ type UnsubscribeRequest struct {
 
 func (x *UnsubscribeRequest) Reset() {
 	*x = UnsubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4123,7 @@ func (x *UnsubscribeRequest) String() string {
 func (*UnsubscribeRequest) ProtoMessage() {}
 
 func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4136,7 @@ func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeRequest.ProtoReflect.Descriptor instead.
 func (*UnsubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UnsubscribeRequest) GetSystem() string {
@@ -4018,7 +4170,7 @@ type UnsubscribeResponse struct {
 
 func (x *UnsubscribeResponse) Reset() {
 	*x = UnsubscribeResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4030,7 +4182,7 @@ func (x *UnsubscribeResponse) String() string {
 func (*UnsubscribeResponse) ProtoMessage() {}
 
 func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4043,7 +4195,7 @@ func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeResponse.ProtoReflect.Descriptor instead.
 func (*UnsubscribeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UnsubscribeResponse) GetFound() bool {
@@ -4064,7 +4216,7 @@ type ReleasePage struct {
 
 func (x *ReleasePage) Reset() {
 	*x = ReleasePage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4076,7 +4228,7 @@ func (x *ReleasePage) String() string {
 func (*ReleasePage) ProtoMessage() {}
 
 func (x *ReleasePage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4089,7 +4241,7 @@ func (x *ReleasePage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasePage.ProtoReflect.Descriptor instead.
 func (*ReleasePage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{50}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReleasePage) GetRefusals() []string {
@@ -4129,7 +4281,7 @@ type StoredItem struct {
 
 func (x *StoredItem) Reset() {
 	*x = StoredItem{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4141,7 +4293,7 @@ func (x *StoredItem) String() string {
 func (*StoredItem) ProtoMessage() {}
 
 func (x *StoredItem) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4154,7 +4306,7 @@ func (x *StoredItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredItem.ProtoReflect.Descriptor instead.
 func (*StoredItem) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{51}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StoredItem) GetKind() string {
@@ -4223,7 +4375,7 @@ type ListCallsRequest struct {
 
 func (x *ListCallsRequest) Reset() {
 	*x = ListCallsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4235,7 +4387,7 @@ func (x *ListCallsRequest) String() string {
 func (*ListCallsRequest) ProtoMessage() {}
 
 func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4248,7 +4400,7 @@ func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListCallsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{52}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListCallsRequest) GetLimit() uint32 {
@@ -4269,7 +4421,7 @@ type ListCallsResponse struct {
 
 func (x *ListCallsResponse) Reset() {
 	*x = ListCallsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[53]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4281,7 +4433,7 @@ func (x *ListCallsResponse) String() string {
 func (*ListCallsResponse) ProtoMessage() {}
 
 func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[53]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4294,7 +4446,7 @@ func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListCallsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{53}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListCallsResponse) GetCalls() []*OpenCall {
@@ -4330,7 +4482,7 @@ type OpenCall struct {
 
 func (x *OpenCall) Reset() {
 	*x = OpenCall{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[54]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4342,7 +4494,7 @@ func (x *OpenCall) String() string {
 func (*OpenCall) ProtoMessage() {}
 
 func (x *OpenCall) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[54]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4355,7 +4507,7 @@ func (x *OpenCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenCall.ProtoReflect.Descriptor instead.
 func (*OpenCall) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{54}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *OpenCall) GetActor() *ActorId {
@@ -4456,7 +4608,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
 	"\arefusal\x18\x05 \x01(\tR\arefusal\x12.\n" +
-	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\"\xd1\x06\n" +
+	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\"\xf6\x06\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -4477,7 +4629,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x0ereports_starts\x18\x1e \x01(\bR\rreportsStarts\x12\x18\n" +
 	"\astarted\x18\x1f \x01(\rR\astarted\x12\x17\n" +
 	"\abusy_us\x18  \x01(\x04R\x06busyUs\x12#\n" +
-	"\rapplies_parts\x182 \x01(\bR\fappliesParts\x12!\n" +
+	"\rapplies_parts\x182 \x01(\bR\fappliesParts\x12#\n" +
+	"\rapplies_edits\x183 \x01(\bR\fappliesEdits\x12!\n" +
 	"\fchains_turns\x18F \x01(\bR\vchainsTurns\x1a?\n" +
 	"\x11StateFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -4571,9 +4724,23 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x06update\"a\n" +
 	"\tSetChange\x12'\n" +
 	"\x05added\x18\x01 \x03(\v2\x11.crdtmesh.v1.DataR\x05added\x12+\n" +
-	"\aremoved\x18\x02 \x03(\v2\x11.crdtmesh.v1.DataR\aremoved\"B\n" +
+	"\aremoved\x18\x02 \x03(\v2\x11.crdtmesh.v1.DataR\aremoved\"s\n" +
 	"\fChangedParts\x122\n" +
-	"\aobjects\x18\x01 \x03(\v2\x18.crdtmesh.v1.ChangedKeysR\aobjects\"\xcb\x01\n" +
+	"\aobjects\x18\x01 \x03(\v2\x18.crdtmesh.v1.ChangedKeysR\aobjects\x12/\n" +
+	"\x05edits\x18\x02 \x03(\v2\x19.crdtmesh.v1.DocumentEditR\x05edits\"\x93\x02\n" +
+	"\fDocumentEdit\x12%\n" +
+	"\x04path\x18\x01 \x03(\v2\x11.crdtmesh.v1.DataR\x04path\x12@\n" +
+	"\achanged\x18\x02 \x03(\v2&.crdtmesh.v1.DocumentEdit.ChangedEntryR\achanged\x12\x18\n" +
+	"\aremoved\x18\x03 \x03(\tR\aremoved\x121\n" +
+	"\asplices\x18\x04 \x03(\v2\x17.crdtmesh.v1.ListSpliceR\asplices\x1aM\n" +
+	"\fChangedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12'\n" +
+	"\x05value\x18\x02 \x01(\v2\x11.crdtmesh.v1.DataR\x05value:\x028\x01\"v\n" +
+	"\n" +
+	"ListSplice\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x12#\n" +
+	"\rremoved_count\x18\x02 \x01(\rR\fremovedCount\x12-\n" +
+	"\binserted\x18\x03 \x03(\v2\x11.crdtmesh.v1.DataR\binserted\"\xcb\x01\n" +
 	"\vChangedKeys\x12\x12\n" +
 	"\x04path\x18\x01 \x03(\tR\x04path\x12?\n" +
 	"\achanged\x18\x02 \x03(\v2%.crdtmesh.v1.ChangedKeys.ChangedEntryR\achanged\x12\x18\n" +
@@ -4828,7 +4995,7 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
 	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
@@ -4849,223 +5016,232 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*StateUpdate)(nil),                // 16: crdtmesh.v1.StateUpdate
 	(*SetChange)(nil),                  // 17: crdtmesh.v1.SetChange
 	(*ChangedParts)(nil),               // 18: crdtmesh.v1.ChangedParts
-	(*ChangedKeys)(nil),                // 19: crdtmesh.v1.ChangedKeys
-	(*StreamItem)(nil),                 // 20: crdtmesh.v1.StreamItem
-	(*CallStatus)(nil),                 // 21: crdtmesh.v1.CallStatus
-	(*RefusalInfo)(nil),                // 22: crdtmesh.v1.RefusalInfo
-	(*DeleteActorsRequest)(nil),        // 23: crdtmesh.v1.DeleteActorsRequest
-	(*DeleteActorsResponse)(nil),       // 24: crdtmesh.v1.DeleteActorsResponse
-	(*StopActorsRequest)(nil),          // 25: crdtmesh.v1.StopActorsRequest
-	(*StopActorsResponse)(nil),         // 26: crdtmesh.v1.StopActorsResponse
-	(*SubscribeRequest)(nil),           // 27: crdtmesh.v1.SubscribeRequest
-	(*ChannelMessage)(nil),             // 28: crdtmesh.v1.ChannelMessage
-	(*ListActorsRequest)(nil),          // 29: crdtmesh.v1.ListActorsRequest
-	(*ListActorsResponse)(nil),         // 30: crdtmesh.v1.ListActorsResponse
-	(*ActorInfo)(nil),                  // 31: crdtmesh.v1.ActorInfo
-	(*ActionTimes)(nil),                // 32: crdtmesh.v1.ActionTimes
-	(*JobStep)(nil),                    // 33: crdtmesh.v1.JobStep
-	(*JobRequest)(nil),                 // 34: crdtmesh.v1.JobRequest
-	(*JobState)(nil),                   // 35: crdtmesh.v1.JobState
-	(*RebuildRequest)(nil),             // 36: crdtmesh.v1.RebuildRequest
-	(*RebuildProgress)(nil),            // 37: crdtmesh.v1.RebuildProgress
-	(*HistoryRequest)(nil),             // 38: crdtmesh.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 39: crdtmesh.v1.HistoryResponse
-	(*HistoryEvent)(nil),               // 40: crdtmesh.v1.HistoryEvent
-	(*PublishRequest)(nil),             // 41: crdtmesh.v1.PublishRequest
-	(*PublishResponse)(nil),            // 42: crdtmesh.v1.PublishResponse
-	(*ConsumeBatch)(nil),               // 43: crdtmesh.v1.ConsumeBatch
-	(*Taken)(nil),                      // 44: crdtmesh.v1.Taken
-	(*KeptMessage)(nil),                // 45: crdtmesh.v1.KeptMessage
-	(*CreateSubscriptionRequest)(nil),  // 46: crdtmesh.v1.CreateSubscriptionRequest
-	(*CreateSubscriptionResponse)(nil), // 47: crdtmesh.v1.CreateSubscriptionResponse
-	(*UnsubscribeRequest)(nil),         // 48: crdtmesh.v1.UnsubscribeRequest
-	(*UnsubscribeResponse)(nil),        // 49: crdtmesh.v1.UnsubscribeResponse
-	(*ReleasePage)(nil),                // 50: crdtmesh.v1.ReleasePage
-	(*StoredItem)(nil),                 // 51: crdtmesh.v1.StoredItem
-	(*ListCallsRequest)(nil),           // 52: crdtmesh.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),          // 53: crdtmesh.v1.ListCallsResponse
-	(*OpenCall)(nil),                   // 54: crdtmesh.v1.OpenCall
-	nil,                                // 55: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                                // 56: crdtmesh.v1.ReplyBatch.TemplatesEntry
-	nil,                                // 57: crdtmesh.v1.HostBatch.StateFormatsEntry
-	nil,                                // 58: crdtmesh.v1.TurnBatch.AliasesEntry
-	nil,                                // 59: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                                // 60: crdtmesh.v1.ChangedKeys.ChangedEntry
-	nil,                                // 61: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                                // 62: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                                // 63: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),                    // 64: spawn.actors.ActorId
-	(ErrorCode)(0),                     // 65: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                       // 66: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),        // 67: spawn.RegistrationRequest
-	(*ActorState)(nil),                 // 68: spawn.actors.ActorState
-	(*Workflow)(nil),                   // 69: spawn.Workflow
-	(*anypb.Any)(nil),                  // 70: google.protobuf.Any
-	(*RegistrationResponse)(nil),       // 71: spawn.RegistrationResponse
-	(*Value)(nil),                      // 72: crdtmesh.v1.Value
-	(*Data)(nil),                       // 73: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),               // 74: spawn.SpawnRequest
-	(*InvocationRequest)(nil),          // 75: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),       // 76: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),                // 77: crdtmesh.v1.KeptCallIds
-	(*WorkSelector)(nil),               // 78: crdtmesh.v1.WorkSelector
-	(*WorkRequest)(nil),                // 79: crdtmesh.v1.WorkRequest
-	(*ForgetSiteRequest)(nil),          // 80: crdtmesh.v1.ForgetSiteRequest
-	(*CancelCallRequest)(nil),          // 81: crdtmesh.v1.CancelCallRequest
-	(*ScheduleRequest)(nil),            // 82: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 83: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 84: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 85: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 86: crdtmesh.v1.KeptCallsChanged
-	(*PauseResponse)(nil),              // 87: crdtmesh.v1.PauseResponse
-	(*WorkPage)(nil),                   // 88: crdtmesh.v1.WorkPage
-	(*ForgetSiteResponse)(nil),         // 89: crdtmesh.v1.ForgetSiteResponse
-	(*CancelCallResponse)(nil),         // 90: crdtmesh.v1.CancelCallResponse
-	(*ScheduleResponse)(nil),           // 91: crdtmesh.v1.ScheduleResponse
+	(*DocumentEdit)(nil),               // 19: crdtmesh.v1.DocumentEdit
+	(*ListSplice)(nil),                 // 20: crdtmesh.v1.ListSplice
+	(*ChangedKeys)(nil),                // 21: crdtmesh.v1.ChangedKeys
+	(*StreamItem)(nil),                 // 22: crdtmesh.v1.StreamItem
+	(*CallStatus)(nil),                 // 23: crdtmesh.v1.CallStatus
+	(*RefusalInfo)(nil),                // 24: crdtmesh.v1.RefusalInfo
+	(*DeleteActorsRequest)(nil),        // 25: crdtmesh.v1.DeleteActorsRequest
+	(*DeleteActorsResponse)(nil),       // 26: crdtmesh.v1.DeleteActorsResponse
+	(*StopActorsRequest)(nil),          // 27: crdtmesh.v1.StopActorsRequest
+	(*StopActorsResponse)(nil),         // 28: crdtmesh.v1.StopActorsResponse
+	(*SubscribeRequest)(nil),           // 29: crdtmesh.v1.SubscribeRequest
+	(*ChannelMessage)(nil),             // 30: crdtmesh.v1.ChannelMessage
+	(*ListActorsRequest)(nil),          // 31: crdtmesh.v1.ListActorsRequest
+	(*ListActorsResponse)(nil),         // 32: crdtmesh.v1.ListActorsResponse
+	(*ActorInfo)(nil),                  // 33: crdtmesh.v1.ActorInfo
+	(*ActionTimes)(nil),                // 34: crdtmesh.v1.ActionTimes
+	(*JobStep)(nil),                    // 35: crdtmesh.v1.JobStep
+	(*JobRequest)(nil),                 // 36: crdtmesh.v1.JobRequest
+	(*JobState)(nil),                   // 37: crdtmesh.v1.JobState
+	(*RebuildRequest)(nil),             // 38: crdtmesh.v1.RebuildRequest
+	(*RebuildProgress)(nil),            // 39: crdtmesh.v1.RebuildProgress
+	(*HistoryRequest)(nil),             // 40: crdtmesh.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 41: crdtmesh.v1.HistoryResponse
+	(*HistoryEvent)(nil),               // 42: crdtmesh.v1.HistoryEvent
+	(*PublishRequest)(nil),             // 43: crdtmesh.v1.PublishRequest
+	(*PublishResponse)(nil),            // 44: crdtmesh.v1.PublishResponse
+	(*ConsumeBatch)(nil),               // 45: crdtmesh.v1.ConsumeBatch
+	(*Taken)(nil),                      // 46: crdtmesh.v1.Taken
+	(*KeptMessage)(nil),                // 47: crdtmesh.v1.KeptMessage
+	(*CreateSubscriptionRequest)(nil),  // 48: crdtmesh.v1.CreateSubscriptionRequest
+	(*CreateSubscriptionResponse)(nil), // 49: crdtmesh.v1.CreateSubscriptionResponse
+	(*UnsubscribeRequest)(nil),         // 50: crdtmesh.v1.UnsubscribeRequest
+	(*UnsubscribeResponse)(nil),        // 51: crdtmesh.v1.UnsubscribeResponse
+	(*ReleasePage)(nil),                // 52: crdtmesh.v1.ReleasePage
+	(*StoredItem)(nil),                 // 53: crdtmesh.v1.StoredItem
+	(*ListCallsRequest)(nil),           // 54: crdtmesh.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),          // 55: crdtmesh.v1.ListCallsResponse
+	(*OpenCall)(nil),                   // 56: crdtmesh.v1.OpenCall
+	nil,                                // 57: crdtmesh.v1.CallExtra.MetadataEntry
+	nil,                                // 58: crdtmesh.v1.ReplyBatch.TemplatesEntry
+	nil,                                // 59: crdtmesh.v1.HostBatch.StateFormatsEntry
+	nil,                                // 60: crdtmesh.v1.TurnBatch.AliasesEntry
+	nil,                                // 61: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 62: crdtmesh.v1.DocumentEdit.ChangedEntry
+	nil,                                // 63: crdtmesh.v1.ChangedKeys.ChangedEntry
+	nil,                                // 64: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 65: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 66: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 67: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 68: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 69: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 70: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 71: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 72: spawn.Workflow
+	(*anypb.Any)(nil),                  // 73: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 74: spawn.RegistrationResponse
+	(*Value)(nil),                      // 75: crdtmesh.v1.Value
+	(*Data)(nil),                       // 76: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 77: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 78: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 79: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 80: crdtmesh.v1.KeptCallIds
+	(*WorkSelector)(nil),               // 81: crdtmesh.v1.WorkSelector
+	(*WorkRequest)(nil),                // 82: crdtmesh.v1.WorkRequest
+	(*ForgetSiteRequest)(nil),          // 83: crdtmesh.v1.ForgetSiteRequest
+	(*CancelCallRequest)(nil),          // 84: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 85: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 86: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 87: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 88: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 89: crdtmesh.v1.KeptCallsChanged
+	(*PauseResponse)(nil),              // 90: crdtmesh.v1.PauseResponse
+	(*WorkPage)(nil),                   // 91: crdtmesh.v1.WorkPage
+	(*ForgetSiteResponse)(nil),         // 92: crdtmesh.v1.ForgetSiteResponse
+	(*CancelCallResponse)(nil),         // 93: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 94: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	64,  // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	67,  // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
 	0,   // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
 	4,   // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
-	55,  // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	64,  // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	57,  // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
+	67,  // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
 	0,   // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
 	6,   // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	56,  // 7: crdtmesh.v1.ReplyBatch.templates:type_name -> crdtmesh.v1.ReplyBatch.TemplatesEntry
-	65,  // 8: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	66,  // 9: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	67,  // 10: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	58,  // 7: crdtmesh.v1.ReplyBatch.templates:type_name -> crdtmesh.v1.ReplyBatch.TemplatesEntry
+	68,  // 8: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	69,  // 9: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	70,  // 10: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
 	0,   // 11: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
 	12,  // 12: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
 	9,   // 13: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
 	8,   // 14: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
-	33,  // 15: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	57,  // 16: crdtmesh.v1.HostBatch.state_formats:type_name -> crdtmesh.v1.HostBatch.StateFormatsEntry
-	68,  // 17: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	69,  // 18: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	35,  // 15: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
+	59,  // 16: crdtmesh.v1.HostBatch.state_formats:type_name -> crdtmesh.v1.HostBatch.StateFormatsEntry
+	71,  // 17: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	72,  // 18: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
 	10,  // 19: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
 	11,  // 20: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	70,  // 21: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	70,  // 22: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	71,  // 23: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	73,  // 21: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	73,  // 22: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	74,  // 23: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
 	0,   // 24: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
 	16,  // 25: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
 	14,  // 26: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	58,  // 27: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
-	59,  // 28: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	64,  // 29: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	60,  // 27: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
+	61,  // 28: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	67,  // 29: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
 	15,  // 30: crdtmesh.v1.TurnExtra.other_fields:type_name -> crdtmesh.v1.FieldPaths
-	72,  // 31: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	75,  // 31: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
 	17,  // 32: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	68,  // 33: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	71,  // 33: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
 	18,  // 34: crdtmesh.v1.StateUpdate.parts:type_name -> crdtmesh.v1.ChangedParts
-	73,  // 35: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	73,  // 36: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	19,  // 37: crdtmesh.v1.ChangedParts.objects:type_name -> crdtmesh.v1.ChangedKeys
-	60,  // 38: crdtmesh.v1.ChangedKeys.changed:type_name -> crdtmesh.v1.ChangedKeys.ChangedEntry
-	70,  // 39: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	70,  // 40: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	61,  // 41: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	62,  // 42: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
-	21,  // 43: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	66,  // 44: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	70,  // 45: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	63,  // 46: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	64,  // 47: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	64,  // 48: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	70,  // 49: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	64,  // 50: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
-	31,  // 51: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	64,  // 52: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
-	32,  // 53: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
-	8,   // 54: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	64,  // 55: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	70,  // 56: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
-	6,   // 57: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	64,  // 58: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
-	64,  // 59: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
-	40,  // 60: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
-	11,  // 61: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	70,  // 62: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	70,  // 63: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
-	44,  // 64: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	70,  // 65: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	70,  // 66: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	64,  // 67: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
-	45,  // 68: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
-	51,  // 69: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
-	64,  // 70: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
-	70,  // 71: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
-	72,  // 72: crdtmesh.v1.StoredItem.crdt_value:type_name -> crdtmesh.v1.Value
-	15,  // 73: crdtmesh.v1.StoredItem.declared_fields:type_name -> crdtmesh.v1.FieldPaths
-	54,  // 74: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	64,  // 75: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	73,  // 76: crdtmesh.v1.ChangedKeys.ChangedEntry.value:type_name -> crdtmesh.v1.Data
-	67,  // 77: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	74,  // 78: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	75,  // 79: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	23,  // 80: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	25,  // 81: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	27,  // 82: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	41,  // 83: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	43,  // 84: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	46,  // 85: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	48,  // 86: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	75,  // 87: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
-	1,   // 88: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	2,   // 89: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
-	29,  // 90: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	38,  // 91: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	36,  // 92: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
-	34,  // 93: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	52,  // 94: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	76,  // 95: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	77,  // 96: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	77,  // 97: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	78,  // 98: crdtmesh.v1.Actors.PauseCalls:input_type -> crdtmesh.v1.WorkSelector
-	78,  // 99: crdtmesh.v1.Actors.ResumeCalls:input_type -> crdtmesh.v1.WorkSelector
-	79,  // 100: crdtmesh.v1.Actors.FindWork:input_type -> crdtmesh.v1.WorkRequest
-	79,  // 101: crdtmesh.v1.Actors.DropWork:input_type -> crdtmesh.v1.WorkRequest
-	80,  // 102: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
-	81,  // 103: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	82,  // 104: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	67,  // 105: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
-	7,   // 106: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	71,  // 107: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	83,  // 108: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	84,  // 109: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	24,  // 110: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	26,  // 111: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	28,  // 112: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	42,  // 113: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	45,  // 114: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	47,  // 115: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	49,  // 116: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	84,  // 117: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	5,   // 118: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	3,   // 119: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
-	30,  // 120: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	39,  // 121: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	37,  // 122: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	35,  // 123: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	53,  // 124: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	85,  // 125: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	86,  // 126: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	86,  // 127: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	87,  // 128: crdtmesh.v1.Actors.PauseCalls:output_type -> crdtmesh.v1.PauseResponse
-	87,  // 129: crdtmesh.v1.Actors.ResumeCalls:output_type -> crdtmesh.v1.PauseResponse
-	88,  // 130: crdtmesh.v1.Actors.FindWork:output_type -> crdtmesh.v1.WorkPage
-	88,  // 131: crdtmesh.v1.Actors.DropWork:output_type -> crdtmesh.v1.WorkPage
-	89,  // 132: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
-	90,  // 133: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	91,  // 134: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	50,  // 135: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
-	13,  // 136: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	107, // [107:137] is the sub-list for method output_type
-	77,  // [77:107] is the sub-list for method input_type
-	77,  // [77:77] is the sub-list for extension type_name
-	77,  // [77:77] is the sub-list for extension extendee
-	0,   // [0:77] is the sub-list for field type_name
+	76,  // 35: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	76,  // 36: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	21,  // 37: crdtmesh.v1.ChangedParts.objects:type_name -> crdtmesh.v1.ChangedKeys
+	19,  // 38: crdtmesh.v1.ChangedParts.edits:type_name -> crdtmesh.v1.DocumentEdit
+	76,  // 39: crdtmesh.v1.DocumentEdit.path:type_name -> crdtmesh.v1.Data
+	62,  // 40: crdtmesh.v1.DocumentEdit.changed:type_name -> crdtmesh.v1.DocumentEdit.ChangedEntry
+	20,  // 41: crdtmesh.v1.DocumentEdit.splices:type_name -> crdtmesh.v1.ListSplice
+	76,  // 42: crdtmesh.v1.ListSplice.inserted:type_name -> crdtmesh.v1.Data
+	63,  // 43: crdtmesh.v1.ChangedKeys.changed:type_name -> crdtmesh.v1.ChangedKeys.ChangedEntry
+	73,  // 44: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	73,  // 45: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	64,  // 46: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	65,  // 47: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	23,  // 48: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
+	69,  // 49: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	73,  // 50: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	66,  // 51: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	67,  // 52: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	67,  // 53: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	73,  // 54: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	67,  // 55: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	33,  // 56: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
+	67,  // 57: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	34,  // 58: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
+	8,   // 59: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
+	67,  // 60: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	73,  // 61: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	6,   // 62: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
+	67,  // 63: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
+	67,  // 64: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	42,  // 65: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
+	11,  // 66: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	73,  // 67: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	73,  // 68: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	46,  // 69: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
+	73,  // 70: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	73,  // 71: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	67,  // 72: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	47,  // 73: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
+	53,  // 74: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
+	67,  // 75: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
+	73,  // 76: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
+	75,  // 77: crdtmesh.v1.StoredItem.crdt_value:type_name -> crdtmesh.v1.Value
+	15,  // 78: crdtmesh.v1.StoredItem.declared_fields:type_name -> crdtmesh.v1.FieldPaths
+	56,  // 79: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	67,  // 80: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	76,  // 81: crdtmesh.v1.DocumentEdit.ChangedEntry.value:type_name -> crdtmesh.v1.Data
+	76,  // 82: crdtmesh.v1.ChangedKeys.ChangedEntry.value:type_name -> crdtmesh.v1.Data
+	70,  // 83: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	77,  // 84: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	78,  // 85: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	25,  // 86: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	27,  // 87: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	29,  // 88: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	43,  // 89: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	45,  // 90: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	48,  // 91: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	50,  // 92: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	78,  // 93: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	1,   // 94: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
+	2,   // 95: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
+	31,  // 96: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	40,  // 97: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	38,  // 98: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	36,  // 99: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	54,  // 100: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	79,  // 101: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	80,  // 102: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	80,  // 103: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	81,  // 104: crdtmesh.v1.Actors.PauseCalls:input_type -> crdtmesh.v1.WorkSelector
+	81,  // 105: crdtmesh.v1.Actors.ResumeCalls:input_type -> crdtmesh.v1.WorkSelector
+	82,  // 106: crdtmesh.v1.Actors.FindWork:input_type -> crdtmesh.v1.WorkRequest
+	82,  // 107: crdtmesh.v1.Actors.DropWork:input_type -> crdtmesh.v1.WorkRequest
+	83,  // 108: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
+	84,  // 109: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	85,  // 110: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	70,  // 111: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	7,   // 112: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	74,  // 113: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	86,  // 114: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	87,  // 115: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	26,  // 116: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	28,  // 117: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	30,  // 118: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	44,  // 119: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	47,  // 120: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	49,  // 121: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	51,  // 122: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	87,  // 123: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	5,   // 124: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	3,   // 125: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
+	32,  // 126: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	41,  // 127: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	39,  // 128: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	37,  // 129: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	55,  // 130: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	88,  // 131: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	89,  // 132: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	89,  // 133: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	90,  // 134: crdtmesh.v1.Actors.PauseCalls:output_type -> crdtmesh.v1.PauseResponse
+	90,  // 135: crdtmesh.v1.Actors.ResumeCalls:output_type -> crdtmesh.v1.PauseResponse
+	91,  // 136: crdtmesh.v1.Actors.FindWork:output_type -> crdtmesh.v1.WorkPage
+	91,  // 137: crdtmesh.v1.Actors.DropWork:output_type -> crdtmesh.v1.WorkPage
+	92,  // 138: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
+	93,  // 139: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	94,  // 140: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	52,  // 141: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	13,  // 142: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	113, // [113:143] is the sub-list for method output_type
+	83,  // [83:113] is the sub-list for method input_type
+	83,  // [83:83] is the sub-list for extension type_name
+	83,  // [83:83] is the sub-list for extension extendee
+	0,   // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_actors_proto_init() }
@@ -5088,14 +5264,14 @@ func file_crdtmesh_v1_actors_proto_init() {
 		(*StateUpdate_Opaque)(nil),
 		(*StateUpdate_Parts)(nil),
 	}
-	file_crdtmesh_v1_actors_proto_msgTypes[44].OneofWrappers = []any{}
+	file_crdtmesh_v1_actors_proto_msgTypes[46].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   64,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -124,7 +124,7 @@ class CallFailure(_message.Message):
     def __init__(self, id: _Optional[int] = ..., code: _Optional[_Union[_values_pb2.ErrorCode, str]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., message: _Optional[str] = ..., refusal: _Optional[str] = ..., is_invalid_argument: _Optional[bool] = ...) -> None: ...
 
 class HostBatch(_message.Message):
-    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "returns_turns", "state_formats", "reports_starts", "started", "busy_us", "applies_parts", "chains_turns")
+    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "returns_turns", "state_formats", "reports_starts", "started", "busy_us", "applies_parts", "applies_edits", "chains_turns")
     class StateFormatsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -151,6 +151,7 @@ class HostBatch(_message.Message):
     STARTED_FIELD_NUMBER: _ClassVar[int]
     BUSY_US_FIELD_NUMBER: _ClassVar[int]
     APPLIES_PARTS_FIELD_NUMBER: _ClassVar[int]
+    APPLIES_EDITS_FIELD_NUMBER: _ClassVar[int]
     CHAINS_TURNS_FIELD_NUMBER: _ClassVar[int]
     register: _protocol_pb2.RegistrationRequest
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
@@ -171,8 +172,9 @@ class HostBatch(_message.Message):
     started: int
     busy_us: int
     applies_parts: bool
+    applies_edits: bool
     chains_turns: bool
-    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., returns_turns: _Optional[bool] = ..., state_formats: _Optional[_Mapping[str, str]] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ..., applies_parts: _Optional[bool] = ..., chains_turns: _Optional[bool] = ...) -> None: ...
+    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., returns_turns: _Optional[bool] = ..., state_formats: _Optional[_Mapping[str, str]] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ..., applies_parts: _Optional[bool] = ..., applies_edits: _Optional[bool] = ..., chains_turns: _Optional[bool] = ...) -> None: ...
 
 class ActionSchema(_message.Message):
     __slots__ = ("actor", "action", "argument", "answer", "summary", "reads_requests")
@@ -355,10 +357,41 @@ class SetChange(_message.Message):
     def __init__(self, added: _Optional[_Iterable[_Union[_values_pb2.Data, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[_values_pb2.Data, _Mapping]]] = ...) -> None: ...
 
 class ChangedParts(_message.Message):
-    __slots__ = ("objects",)
+    __slots__ = ("objects", "edits")
     OBJECTS_FIELD_NUMBER: _ClassVar[int]
+    EDITS_FIELD_NUMBER: _ClassVar[int]
     objects: _containers.RepeatedCompositeFieldContainer[ChangedKeys]
-    def __init__(self, objects: _Optional[_Iterable[_Union[ChangedKeys, _Mapping]]] = ...) -> None: ...
+    edits: _containers.RepeatedCompositeFieldContainer[DocumentEdit]
+    def __init__(self, objects: _Optional[_Iterable[_Union[ChangedKeys, _Mapping]]] = ..., edits: _Optional[_Iterable[_Union[DocumentEdit, _Mapping]]] = ...) -> None: ...
+
+class DocumentEdit(_message.Message):
+    __slots__ = ("path", "changed", "removed", "splices")
+    class ChangedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: _values_pb2.Data
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[_values_pb2.Data, _Mapping]] = ...) -> None: ...
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_FIELD_NUMBER: _ClassVar[int]
+    SPLICES_FIELD_NUMBER: _ClassVar[int]
+    path: _containers.RepeatedCompositeFieldContainer[_values_pb2.Data]
+    changed: _containers.MessageMap[str, _values_pb2.Data]
+    removed: _containers.RepeatedScalarFieldContainer[str]
+    splices: _containers.RepeatedCompositeFieldContainer[ListSplice]
+    def __init__(self, path: _Optional[_Iterable[_Union[_values_pb2.Data, _Mapping]]] = ..., changed: _Optional[_Mapping[str, _values_pb2.Data]] = ..., removed: _Optional[_Iterable[str]] = ..., splices: _Optional[_Iterable[_Union[ListSplice, _Mapping]]] = ...) -> None: ...
+
+class ListSplice(_message.Message):
+    __slots__ = ("index", "removed_count", "inserted")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_COUNT_FIELD_NUMBER: _ClassVar[int]
+    INSERTED_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    removed_count: int
+    inserted: _containers.RepeatedCompositeFieldContainer[_values_pb2.Data]
+    def __init__(self, index: _Optional[int] = ..., removed_count: _Optional[int] = ..., inserted: _Optional[_Iterable[_Union[_values_pb2.Data, _Mapping]]] = ...) -> None: ...
 
 class ChangedKeys(_message.Message):
     __slots__ = ("path", "changed", "removed")
