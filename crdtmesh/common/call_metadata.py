@@ -1,7 +1,7 @@
 """The control keys in a call's metadata. The table `HEIRS` says which further calls inherit each of them."""
 
 import enum
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Final
 
 from crdtmesh.common.levels import (
@@ -189,7 +189,13 @@ TIMEOUT_METADATA: Final = "request-timeout"
 TRACEPARENT: Final = "traceparent"
 """The key of the id of a call's trace and of its parent span."""
 
-TRACE_KEYS: Final = (TRACEPARENT, "tracestate")
+TRACESTATE: Final = "tracestate"
+"""The key of the data that tracing vendors add to a trace."""
+
+TRACESTATE_CHARS_MAX: Final = 512
+"""The length that W3C Trace Context asks every system to pass on."""
+
+TRACE_KEYS: Final = (TRACEPARENT, TRACESTATE)
 """The keys of the W3C trace context. They are inherited like a user's keys, and also by messages and nested calls."""
 
 
@@ -260,6 +266,23 @@ def inherited(metadata: Mapping[str, str], *, is_route: bool, voters: int = 1) -
         elif heirs is Heirs.CAPPED:
             result[key] = at_most_majority(text, voters)
     return result
+
+
+def trace_in_headers(headers: Iterable[tuple[str, object]]) -> dict[str, str]:
+    """Returns the trace context in the headers of a request; empty if it has no `traceparent`.
+
+    Several `tracestate` headers are one list. If that is too long, its last entries are dropped.
+    """
+    found = [(name.lower(), str(value)) for name, value in headers if name.lower() in TRACE_KEYS]
+    parent = next((value for name, value in found if name == TRACEPARENT), "")
+    if not parent:
+        return {}
+    state = ",".join(value for name, value in found if name == TRACESTATE)
+    if len(state) > TRACESTATE_CHARS_MAX:
+        state = state[: TRACESTATE_CHARS_MAX + 1].rpartition(",")[0]
+    if not state or not state.isascii():
+        return {TRACEPARENT: parent}
+    return {TRACEPARENT: parent, TRACESTATE: state}
 
 
 def trace_context(metadata: Mapping[str, str]) -> dict[str, str]:

@@ -62,7 +62,8 @@ class PendingCalls:
     ) -> Reply | CallFailure:
         """Makes one call, and returns its reply or its failure. Cancelling the waiting task cancels the call."""
         if extra is not None and tracing.is_on():
-            with tracing.passing(actor.parent or actor.name, action, extra.metadata) as metadata:
+            instance = actor._replace(parent=self._engine.runtime.instances.template_of(actor))
+            with tracing.passing(instance, action, extra.metadata) as metadata:
                 extra = extra._replace(metadata=metadata)
                 return await self._invoke((actor, action, type_url, payload, timeout_ms, extra))
         return await self._invoke((actor, action, type_url, payload, timeout_ms, extra))

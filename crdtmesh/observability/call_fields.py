@@ -4,10 +4,9 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_ENDED_METADATA, JOB_METADATA
+from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_ENDED_METADATA, JOB_METADATA, TRACEPARENT
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.observability import logs
-from crdtmesh.observability.tracing import TRACEPARENT
 
 # W3C Trace Context: version, trace id, parent id and flags. A later version may append fields.
 _TRACEPARENT: Final = re.compile(r"[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}(-[!-~]{1,256})?")

@@ -3,8 +3,10 @@
 Until OpenTelemetry is set up, tracing costs one dictionary lookup per call. A client program sets it up itself. Nodes
 and their actor hosts follow the standard environment variables.
 
-The context travels as a W3C `traceparent` in a call's metadata, which every node forwards, including older versions. A
-trace begins at a client, so a call without `traceparent` gets no spans.
+The context travels as W3C `traceparent` and `tracestate` in a call's metadata, which every node forwards, including
+older versions. A trace begins at a client, so a call without `traceparent` gets no spans.
+
+A span is named `actor/action`. For an instance that is the template, because backends group and index spans by name.
 """
 
 from __future__ import annotations
@@ -17,10 +19,11 @@ import sys
 import threading
 import types
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 from crdtmesh.common import call_metadata
 from crdtmesh.observability import logs
+from crdtmesh.observability.call_fields import call_fields
 
 if TYPE_CHECKING:
     from opentelemetry.trace import Span
@@ -30,6 +33,11 @@ _LOG: Final = logging.getLogger(__name__)
 T = TypeVar("T")
 
 TRACEPARENT: Final = call_metadata.TRACEPARENT
+
+Actor: TypeAlias = tuple[str, str, str]
+"""An actor's system, name and template."""
+
+_ATTRIBUTES: Final = ("system", "actor", "instance", "action", "attempt")
 
 _SDK: Final = "opentelemetry.sdk.trace"
 _ENDPOINTS: Final = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
@@ -96,11 +104,20 @@ def _chosen(variables: Iterable[str], values: Mapping[str, T]) -> T:
     return values.get(value, values[first])
 
 
+class _Carried(dict[str, str]):
+    """The metadata of a client's call, with the span that it names."""
+
+    span: Span
+
+
 @contextlib.contextmanager
-def calling(actor: str, action: str, metadata: Mapping[str, str] | None) -> Iterator[Mapping[str, str]]:
+def calling(
+    target: Actor | str, action: str, metadata: Mapping[str, str] | None, *, system: str = ""
+) -> Iterator[Mapping[str, str]]:
     """Runs a client's call in a new span, if tracing is on. Yields the metadata to send, which names that span.
 
-    The span is a child of the current span, unless the metadata names another trace.
+    The span is a child of the current span, unless the metadata names another trace. `target` is an actor, or the name
+    of a topic of `system`.
     """
     metadata = metadata or {}
     if not is_on():
@@ -110,18 +127,33 @@ def calling(actor: str, action: str, metadata: Mapping[str, str] | None) -> Iter
 
     current = f"-{trace.get_current_span().get_span_context().trace_id:032x}-"
     parent = _context(metadata) if TRACEPARENT in metadata and current not in metadata[TRACEPARENT] else None
-    with _tracer().start_as_current_span(f"{actor}/{action}", context=parent, kind=trace.SpanKind.CLIENT) as span:
-        yield _carried(metadata, span)
+    if isinstance(target, str):
+        name, attributes = f"{target}/{action}", {"crdtmesh.system": system, "crdtmesh.topic": target}
+    else:
+        name, attributes = _name(target, action), _attributes(target, action, metadata)
+    kind = trace.SpanKind.CLIENT
+    with _tracer().start_as_current_span(name, context=parent, kind=kind, attributes=attributes) as span:
+        carried = _Carried(_carried(metadata, span))
+        carried.span = span
+        yield carried
 
 
-def traced(handler: Callable[..., Any], actor: str, action: str, metadata: Mapping[str, str]) -> Callable[..., Any]:
+def name_template(carried: Mapping[str, str] | None, actor: Actor, action: str, template: str) -> None:
+    """Corrects the span of `calling` once the node has reported that a bare name is an instance of `template`."""
+    if template and isinstance(carried, _Carried):
+        system, name, _ = actor
+        carried.span.update_name(_name((system, name, template), action))
+        carried.span.set_attributes(_attributes((system, name, template), action, carried))
+
+
+def traced(handler: Callable[..., Any], actor: Actor, action: str, metadata: Mapping[str, str]) -> Callable[..., Any]:
     """Wraps a handler in a new span, which is the parent of its own calls. Untraced calls are not wrapped."""
     if TRACEPARENT not in metadata:
         return handler
     from opentelemetry import trace
 
     def run(*arguments: Any) -> Any:
-        span = _tracer().start_span(f"{actor}/{action}", context=_context(metadata), kind=trace.SpanKind.SERVER)
+        span = _start(actor, action, metadata, kind=trace.SpanKind.SERVER)
         result = None
         try:
             with trace.use_span(span):
@@ -142,7 +174,7 @@ async def _awaited(handler: Coroutine[Any, Any, Any], span: Span) -> Any:
 
 
 @contextlib.contextmanager
-def passing(actor: str, action: str, metadata: dict[str, str]) -> Iterator[dict[str, str]]:
+def passing(actor: Actor, action: str, metadata: dict[str, str]) -> Iterator[dict[str, str]]:
     """Runs the block in the span of a node that forwards one call. Yields the metadata to send."""
     spans = Spans()
     carried = spans.begin(0, actor, action, metadata)
@@ -158,11 +190,11 @@ class Spans:
     def __init__(self) -> None:
         self._open: dict[int, Span] = {}
 
-    def begin(self, number: int, actor: str, action: str, metadata: dict[str, str]) -> dict[str, str]:
+    def begin(self, number: int, actor: Actor, action: str, metadata: dict[str, str]) -> dict[str, str]:
         """Starts the span of a call, and returns the metadata to forward. An untraced call's metadata is unchanged."""
         if TRACEPARENT not in metadata:
             return metadata
-        span = _tracer().start_span(f"{actor}/{action}", context=_context(metadata))
+        span = _start(actor, action, metadata)
         self._open[number] = span
         return _carried(metadata, span)
 
@@ -185,6 +217,22 @@ class Spans:
     def close(self) -> None:
         """Ends all open spans as `cancelled`, since the stream has ended."""
         self.fail([(number, "cancelled") for number in self._open])
+
+
+def _start(actor: Actor, action: str, metadata: Mapping[str, str], **options: Any) -> Span:
+    attributes = _attributes(actor, action, metadata)
+    span: Span = _tracer().start_span(_name(actor, action), _context(metadata), attributes=attributes, **options)
+    return span
+
+
+def _name(actor: Actor, action: str) -> str:
+    _, name, template = actor
+    return f"{template or name}/{action}"
+
+
+def _attributes(actor: Actor, action: str, metadata: Mapping[str, str]) -> dict[str, Any]:
+    fields = call_fields(actor, action, metadata)
+    return {f"crdtmesh.{name}": fields[name] for name in _ATTRIBUTES if name in fields}
 
 
 def _tracer() -> Any:

@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, TypeAlias, TypeVar
 from urllib.parse import unquote
 
+from crdtmesh.common.call_metadata import TRACEPARENT, trace_in_headers
 from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.repeats import REPEAT_HEADER, RESULT_MISSING, RESULT_STORED
@@ -23,7 +24,6 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.edge.http_api.request import Fields, Reply, Request
 from crdtmesh.edge.http_api.routes import Route, Unusable
 from crdtmesh.observability.call_fields import trace_id_of
-from crdtmesh.observability.tracing import TRACEPARENT
 from crdtmesh.sdk.actors.effects import invocation
 from crdtmesh.sdk.client.cluster import actors_of, calls_of, explanation_of, members_of, status_of
 from crdtmesh.sdk.entries.entry_changes import changes_of
@@ -321,7 +321,7 @@ class MeshApi:
         message = invocation(target, action, argument, at=None, delay=None, metadata=None)
         message.ClearField("async")
         if trace_id_of(request.headers.get(TRACEPARENT, "")):
-            message.metadata[TRACEPARENT] = request.headers[TRACEPARENT]
+            message.metadata.update(trace_in_headers(request.headers.items()))
         response = await _invoke_once(self._source(request), target, message, request)
         try:
             answer = payload_json(decode(response.value.type_url, response.value.value))

@@ -4,7 +4,7 @@ This is the API of the web UI, and any program may use it. A request needs the s
 method](grpc.md). If one of your own services declares the same path, that service takes precedence.
 
 Names are percent-encoded as usual. Slashes in a key need no encoding, and `?key=` accepts any key. A body needs the
-content type `application/json`. A call passes its header `traceparent` on.
+content type `application/json`. A call passes its headers `traceparent` and `tracestate` on.
 
 The response header `Crdtmesh-Ignored` names the parameters and fields that the request has, but that had no effect. It
 also names `Idempotency-Key` if the actor is stateless, because a retry then runs again. The node logs each name once.

@@ -59,7 +59,7 @@ func (m *Mesh) publish(ctx context.Context, request *wire.PublishRequest, messag
 		return notApplied("invalid_request", "the message for %s: %v", request.GetTopic(), err)
 	}
 	if turn := TurnOf(ctx); turn != nil {
-		request.Traceparent = turn.Traceparent()
+		request.Traceparent, request.Tracestate = turn.Traceparent(), turn.metadata[tracestateMetadata]
 	}
 	response, err := ask[wire.PublishRequest, wire.PublishResponse](ctx, m, "crdtmesh.v1.Actors/Publish", request)
 	if err != nil {

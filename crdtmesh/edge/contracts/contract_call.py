@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 import grpc
 
-from crdtmesh.common.call_metadata import TRACE_KEYS, trace_context
+from crdtmesh.common.call_metadata import TRACEPARENT, trace_in_headers
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.edge.adapters.rollbacks import STREAM_ITEM
 from crdtmesh.edge.grpc_api.errors import STATUS
@@ -40,7 +40,7 @@ ERROR_INFO: Final = "type.googleapis.com/google.rpc.ErrorInfo"
 _DEADLINE: Final = "grpc-timeout"
 _KEY: Final = KEY_HEADER.lower()
 # The headers that the node interprets. The action receives them too.
-_INTERPRETED: Final = frozenset({*TRACE_KEYS, OPERATION_METADATA, _KEY})
+_INTERPRETED: Final = frozenset({TRACEPARENT, OPERATION_METADATA, _KEY})
 _STATUSES: Final = {status.value[0]: status for status in grpc.StatusCode if status is not grpc.StatusCode.OK}
 
 
@@ -107,7 +107,7 @@ class ContractCall:
         self._send = send
         given = tuple([field for field in headers if field[0].lower() not in CREDENTIALS])
         own = {name.lower(): str(value) for name, value in reversed(given) if name.lower() in _INTERPRETED}
-        self.trace = trace_context(own)
+        self.trace = trace_in_headers(given) if TRACEPARENT in own else {}
         self.operation = own.get(OPERATION_METADATA, "")
         self.idempotency_key = key_in(own.get(_KEY, ""))
         self.is_get = verb in ("GET", "HEAD")

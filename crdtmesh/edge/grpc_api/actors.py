@@ -6,7 +6,7 @@ from asyncio import Future
 from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
-from crdtmesh.common.call_metadata import STORE_METADATA, VIA_METADATA
+from crdtmesh.common.call_metadata import STORE_METADATA, TRACEPARENT, VIA_METADATA, trace_in_headers
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.adapters import registration
 from crdtmesh.edge.adapters.invocations import address_from
@@ -29,7 +29,6 @@ from crdtmesh.edge.grpc_api.subscription import subscribe
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
-from crdtmesh.observability import tracing
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.announcements import Announcements
 from crdtmesh.runtime.definition import ActorDefinition, Kind
@@ -101,11 +100,15 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
     async def Invoke(  # noqa: N802
         self, request: protocol_pb2.InvocationRequest, context: CallerContext
     ) -> protocol_pb2.InvocationResponse:
-        """Makes one call with Spawn's messages, and passes on the request's `traceparent` header."""
-        for name, value in context.invocation_metadata() or ():
-            if name == tracing.TRACEPARENT and name not in request.metadata:
-                request.metadata[name] = str(value)
+        """Makes one call with Spawn's messages, and passes on the trace context in the request's headers."""
+        if TRACEPARENT not in request.metadata:
+            request.metadata.update(trace_in_headers(context.invocation_metadata() or ()))
         invoked = await self._spawn.invoke(request, system=self._system, timeout_ms=timeout_ms_of(context))
+        called = request.actor.id
+        if TRACEPARENT in request.metadata and invoked.failure is None and not called.parent:
+            # The client names its span after the template.
+            actor = ActorAddress(called.system or request.system.name or self._system, called.name)
+            invoked.response.actor.id.parent = self._engine.runtime.instances.template_of(actor)
         if invoked.failure is not None:
             failure = invoked.failure
             reason = (INVALID_ARGUMENT_TRAILER,) if failure.is_invalid_argument else ()

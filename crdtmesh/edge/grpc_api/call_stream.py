@@ -60,6 +60,8 @@ class CallStream:
         self._pump: Pump[ReplyColumns] = Pump(context.write, messages, passed=passed(context))
         self._replied = asyncio.Event()
         self._spans = tracing.Spans() if tracing.is_on() else None
+        # By call id, until the reply: the template of each traced call that has named an instance without it.
+        self._templates: dict[int, str] = {}
 
     async def run(self, requests: AsyncIterator[actors_pb2.CallBatch]) -> None:
         """Serves the stream until the client has closed its side and has all replies, or until it disconnects.
@@ -95,13 +97,33 @@ class CallStream:
         calls = self._calls(batch)
         if self._forwarder and (remote := self._engine.runtime.remote_systems.names):
             calls = _with_path(calls, self._forwarder, remote)
-        if self._spans is not None:
-            calls = _traced(calls, self._spans)
+        if batch.extras:
+            calls = self._traced(calls)
         is_checked = self._access.limits_calls or bool(self._forwarder and batch.extras)
         self._engine.woken().invoke(caller, self._permitted(calls) if is_checked else calls)
         if batch.cancelled:
             self._engine.woken().cancel(caller, batch.cancelled)
+            self._take_templates(batch.cancelled)
         return None if self._pump.has_room else self._pump.room()
+
+    def _traced(self, calls: Iterable[tuple[Any, ...]]) -> Iterator[tuple[Any, ...]]:
+        """Yields the calls. For each call of a trace, records its template and starts a span."""
+        for call in calls:
+            number, actor, action, _, _, _, extra = call
+            if extra is None or tracing.TRACEPARENT not in extra.metadata:
+                yield call
+                continue
+            template = self._engine.runtime.instances.template_of(actor)
+            if template and not actor.parent:
+                self._templates[number] = template
+            if self._spans is not None:
+                metadata = self._spans.begin(number, actor._replace(parent=template), action, extra.metadata)
+                extra = extra._replace(metadata=metadata)
+            yield (*call[:6], extra)
+
+    def _take_templates(self, ids: Iterable[int]) -> dict[int, str]:
+        templates = self._templates
+        return {number: templates.pop(number) for number in ids if number in templates} if templates else {}
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
         """Queues replies for writing."""
@@ -140,6 +162,7 @@ class CallStream:
             else:
                 refused.failures.append(CallFailure(call[0], refusal.code, Outcome.NOT_APPLIED, refusal.reason))
         if refused.failures:
+            self._take_templates(failure.id for failure in refused.failures)  # the caller may not know of them
             self.deliver_replies(refused)
 
     def _calls(self, batch: actors_pb2.CallBatch) -> Iterator[tuple[Any, ...]]:
@@ -174,6 +197,10 @@ class CallStream:
             columns.failures += more.failures
             columns.repeats += more.repeats
         repeats = set(columns.repeats)
+        if self._templates:
+            ended = [*columns.ids, *(failure.id for failure in columns.failures)]
+            if templates := self._take_templates(ended):
+                yield actors_pb2.ReplyBatch(templates=templates)
         failures = [failure_to_proto(failure) for failure in columns.failures]
         if len(failures) > 1:
             # The last group of failures is sent with the first results.
@@ -213,17 +240,6 @@ def _with_path(calls: Iterable[tuple[Any, ...]], forwarder: str, remote: Collect
             yield (*call[:6], extra._replace(metadata={**extra.metadata, VIA_METADATA: path}))
         else:
             yield call
-
-
-def _traced(calls: Iterable[tuple[Any, ...]], spans: tracing.Spans) -> Iterator[tuple[Any, ...]]:
-    """Yields the calls, and starts a span for each one that belongs to a trace."""
-    for call in calls:
-        extra = call[6]
-        if extra is None:
-            yield call
-        else:
-            metadata = spans.begin(call[0], call[1].parent or call[1].name, call[2], extra.metadata)
-            yield (*call[:6], extra._replace(metadata=metadata))
 
 
 def _extras(batch: actors_pb2.CallBatch, ids: list[int]) -> list[CallExtra | None]:

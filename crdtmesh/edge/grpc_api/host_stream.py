@@ -375,8 +375,7 @@ def _trace(columns: TurnColumns, spans: tracing.Spans) -> None:
     """Starts a span on this node for each turn that belongs to a trace."""
     places = {turn: place for place, turn in enumerate(columns.turns)}
     for at, (turn, extra) in enumerate(columns.extras):
-        actor = columns.actors[places[turn]]
-        metadata = spans.begin(turn, actor.parent or actor.name, columns.actions[places[turn]], extra.metadata)
+        metadata = spans.begin(turn, columns.actors[places[turn]], columns.actions[places[turn]], extra.metadata)
         columns.extras[at] = turn, extra._replace(metadata=metadata)
 
 

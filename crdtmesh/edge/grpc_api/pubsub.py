@@ -79,7 +79,7 @@ class Messages:
             refusal = self._access.check_call(actor, action, None, runtime.instances.template_of)
             if refusal is not None:
                 raise Failed(refusal.code, f"{refusal.reason}: {action[:64]!r} of {str(actor)[:128]} listens")
-        options = request.operation_id, request.write, request.traceparent
+        options = request.operation_id, request.write, request.traceparent, request.tracestate
         done(await self._pending.request(runtime.publishing.send, system, broadcast, *options))
 
     async def create(self, system: str, topic: str, name: str) -> bool:

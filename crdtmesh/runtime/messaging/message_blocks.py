@@ -17,7 +17,8 @@ A message is written atomically with the state of the actor that publishes it. A
 shard, so the block must be in that state's shard. ANCHOR is a name that hashes to that shard.
 
 A traced message has 25 more bytes after its id: the trace id, the parent span and the flags. Version 0.4.0 would skip a
-message with a further field, but it reads and removes one with a longer id.
+message with a further field, but it reads and removes one with a longer id. The trace's `tracestate` follows
+these bytes. Version 0.5.0 delivers such a message without a valid trace.
 
 A message's *position* orders it for delivery. It is the time in milliseconds followed by a counter. Each new position
 is higher than the positions that the node has assigned or seen before.
@@ -28,7 +29,7 @@ from collections.abc import Callable
 from itertools import count
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import TRACEPARENT
+from crdtmesh.common.call_metadata import TRACEPARENT, TRACESTATE
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.crdts.core.values import PlainValue, decode, first_items_of
@@ -52,6 +53,7 @@ _SEPARATOR: Final = "\x1f"
 _HEAD: Final = re.compile(rb"(?:\xc7.|\xc8..|\xc9....)\x01\xcf(.{8})\xc4[\x14\x2d](.{20})", re.DOTALL)
 
 _NAME_BYTES: Final = 20
+_TRACEPARENT_BYTES: Final = 25
 _TRACEPARENT: Final = re.compile("00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})")
 
 # Messages are stored in blocks of up to `MESSAGES_MAX`. A node remembers at most this many unfinished blocks, to append
@@ -92,8 +94,10 @@ class Message(NamedTuple):
         """The metadata of the call that delivers the message: its operation id and its trace context."""
         metadata = {OPERATION_METADATA: self.name.hex()}
         if self.trace:
-            text = self.trace.hex()
+            text = self.trace[:_TRACEPARENT_BYTES].hex()
             metadata[TRACEPARENT] = f"00-{text[:32]}-{text[32:48]}-{text[48:]}"
+        if state := self.trace[_TRACEPARENT_BYTES:]:
+            metadata[TRACESTATE] = state.decode(errors="replace")
         return metadata
 
     def to_plain(self) -> PlainValue:
@@ -102,10 +106,10 @@ class Message(NamedTuple):
         return [self.place, self.name + self.trace, self.type_url, self.payload, publisher, self.answers]
 
 
-def packed_trace(traceparent: str) -> bytes:
-    """Returns a W3C `traceparent` as it is stored with a message; empty if it is malformed."""
+def packed_trace(traceparent: str, tracestate: str = "") -> bytes:
+    """Returns a W3C trace context as it is stored with a message; empty if `traceparent` is malformed."""
     match = _TRACEPARENT.fullmatch(traceparent)
-    return b"" if match is None else bytes.fromhex("".join(match.groups()))
+    return b"" if match is None else bytes.fromhex("".join(match.groups())) + tracestate.encode()
 
 
 def message_in(element: bytes) -> Message | None:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
-from crdtmesh.common.call_metadata import CALL_ID_METADATA, STORE_METADATA, TRACEPARENT
+from crdtmesh.common.call_metadata import CALL_ID_METADATA, STORE_METADATA, TRACEPARENT, TRACESTATE, trace_in_headers
 from crdtmesh.crdts.core.values import decode, encode
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.errors import ReplicationError
@@ -172,11 +172,12 @@ class Publishing:
         operation_id: str = "",
         level: str = "",
         traceparent: str = "",
+        tracestate: str = "",
     ) -> None:
         """Publishes a client's message. Replies once it is sent or, if it is durable, stored at `level`."""
         metadata = {STORE_METADATA: level} if level else {}
         if traceparent and packed_trace(traceparent):
-            metadata[TRACEPARENT] = traceparent
+            metadata.update(trace_in_headers([(TRACEPARENT, traceparent), (TRACESTATE, tracestate)]))
         extra = CallExtra(metadata, None) if metadata else None
         if (turn := self._admit(caller, call_id, system, extra)) is not None:
             turn.operation_id = operation_id

@@ -17,7 +17,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, TypeVar, Unpack
 
-from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA
+from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA, TRACEPARENT, TRACESTATE
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.observability import tracing
 from crdtmesh.sdk.actors import passed_metadata
@@ -376,8 +376,9 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         type_url, data = payloads.encode(payload)
         if type_url:
             request.value.type_url, request.value.value = type_url, data
-        with tracing.calling(topic, "publish", passed_metadata.completed(None)) as carried:
-            request.traceparent = carried.get(tracing.TRACEPARENT, "")
+        with tracing.calling(topic, "publish", passed_metadata.completed(None), system=system) as carried:
+            request.traceparent = carried.get(TRACEPARENT, "")
+            request.tracestate = carried.get(TRACESTATE, "")
             response = await self.unary("Actors.Publish", request, timeout)
         require_stored(write, response.write)
 
@@ -706,10 +707,11 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         request = invocation(target, action, argument, at=at, delay=delay, metadata=terms, call_id=call_id)
         with (
             passed_metadata.calling(metadata, target, (action, request.value.value)) as passed,
-            tracing.calling(parent or actor, action, passed) as carried,
+            tracing.calling(target, action, passed) as carried,
         ):
             request.MergeFrom(message_of(type(request), metadata={**carried, **request.metadata}))
             response = await send(self.unary, request, timeout)
+            tracing.name_template(carried, target, action, response.actor.id.parent)
         require_stored(write, response.status.message)
 
     @typed_submit
@@ -776,9 +778,10 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         request = invocation(target, action, argument, at=at, delay=delay, metadata=named)
         if not job_id:
             request.metadata[JOB_NEW_METADATA] = named[JOB_METADATA]
-        with tracing.calling(parent or actor, action, named) as carried:
+        with tracing.calling(target, action, named) as carried:
             request.metadata.update(carried)
             response = await persistent(self.unary, "Actors.Invoke", request, self.timeout)
+            tracing.name_template(carried, target, action, response.actor.id.parent)
         require_stored(write, response.status.message)
         return Job(self.unary, self._run, named[JOB_METADATA], timeout_s=self.timeout, returns=returns)
 

@@ -487,7 +487,7 @@ class Turns:
 def _traced(call: Callable[..., Any], route: Route, context: Context[Any]) -> Callable[..., Any]:
     if not tracing.is_on():
         return call
-    return tracing.traced(call, route.record.spec.name, route.action.name, context.metadata)
+    return tracing.traced(call, route.record.ref, route.action.name, context.metadata)
 
 
 def _undo_stray_operations(actor: str, state: LiveState) -> None:

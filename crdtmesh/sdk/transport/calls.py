@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
+from crdtmesh.observability import tracing
 from crdtmesh.sdk.errors import (
     CallError,
     CallTimeout,
@@ -236,6 +237,8 @@ class Calls:
         for number in batch.missing_results:
             if (repeat := self._sent.get(number)) is not None:
                 warn_once(f"{repeat.action} of system {repeat.actor.system}: {_RESULT_MISSING}")
+        if batch.templates:
+            self._name_templates(batch.templates)
         count = len(batch.id)
         type_urls: Sequence[int] = batch.type_url or [0] * count
         contents: Sequence[bytes] = batch.payload or [b""] * count
@@ -263,6 +266,11 @@ class Calls:
                 self._unsent[call.id] = call
             else:
                 self._fail(call, error)
+
+    def _name_templates(self, templates: Mapping[int, str]) -> None:
+        for number, template in templates.items():
+            if (call := self._sent.get(number)) is not None:
+                tracing.name_template(call.metadata, call.actor, call.action, template)
 
     def _deliver(self, replies: list[tuple[int, int, bytes]]) -> None:
         for number, type_url, payload in replies:

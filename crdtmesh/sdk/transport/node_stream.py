@@ -183,7 +183,7 @@ class NodeStream:
         metadata: Mapping[str, str] | None,
         caller: ActorRef | None,
     ) -> tuple[str, bytes]:
-        with tracing.calling(actor.parent or actor.name, action, metadata) as carried:
+        with tracing.calling(actor, action, metadata) as carried:
             return await self._call(actor, action, type_url, payload, deadline, carried, caller)
 
     async def _call(

@@ -328,7 +328,7 @@ export class Mesh implements Transport {
   ): Promise<void> {
     const [system, topic] = split(path)
     const { value } = anyOf(message)
-    const { traceparent = '' } = withTrace()
+    const { traceparent = '', tracestate = '' } = withTrace()
     const response = await this.ask(
       Actors.method.publish,
       create(PublishRequestSchema, {
@@ -337,6 +337,7 @@ export class Mesh implements Transport {
         keep: keep || write !== '',
         write,
         traceparent,
+        tracestate,
         ...(value && { value }),
       }),
     )
