@@ -1,7 +1,7 @@
 """Storage keys of actor states: the actor's name, combined with the template's name for an instance of a template."""
 
 import base64
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias
 
 MESH_SYSTEM: Final = "_mesh"
 """The system in which the mesh stores its own metadata. Clients may read it."""
@@ -29,6 +29,17 @@ SPAWN_IMPORTED: Final = ("spawn-import", "done", "EWFlag")
 
 The command does not write to Spawn's database, and an actor's state is no proof, because it may have started empty.
 """
+
+
+class SystemPattern(NamedTuple):
+    """A pattern for the keys of one system."""
+
+    system: str
+    pattern: str
+
+
+KeyPattern: TypeAlias = str | SystemPattern
+"""The pattern of a rule in the setting `ttl` or `durability`. A plain pattern applies in every system."""
 
 
 def entry_key(name: str, parent: str = "") -> str:

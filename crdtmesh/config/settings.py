@@ -21,6 +21,7 @@ from typing import Any, Final, Literal, TypeVar
 from crdtmesh.common.bind_targets import BindTarget
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.common.durations import durability_ms, duration_ms
+from crdtmesh.common.entry_keys import KeyPattern, SystemPattern
 from crdtmesh.common.levels import Level, LevelInvalid, parse_level
 from crdtmesh.common.networks import AllowedNetwork
 from crdtmesh.common.operating_system import SOCKET_PATH_SIZE_BYTES_MAX
@@ -153,7 +154,9 @@ class NodeConfig:
             available memory.
         types: `PATTERN=TYPE` rules for the data types of actors' states. A pattern with a slash matches `SYSTEM/ACTOR`.
         ttl: `PATTERN=TIME` rules for keys, with the wildcards `*` and `?`; the first match applies. After each update
-            at this node the entry lives that long, and then all nodes drop it. The file also accepts a table.
+            at this node the entry lives that long, and then all nodes drop it. A pattern matches the key without its
+            system. `PATTERN=TIME@SYSTEM` applies in one system, and before the other rules. The file also accepts the
+            tables `[ttl]` and `[ttl.SYSTEM]`.
         ttl_wait_s: how long the removal of an expired entry waits for an unreachable node; less while memory is short.
             The entry is hidden at once, and removed when all nodes have confirmed that its TTL was not extended.
         durability: `PATTERN=MODE` rules for keys, written like `ttl`. With `sync` (the default), updates are
@@ -326,14 +329,14 @@ class NodeConfig:
                 )
 
     @property
-    def ttl_rules(self) -> tuple[tuple[str, int], ...]:
+    def ttl_rules(self) -> tuple[tuple[KeyPattern, int], ...]:
         """The `ttl` rules as pairs of key pattern and milliseconds."""
-        return tuple(_rule("ttl", rule, duration_ms) for rule in self.ttl)
+        return tuple(_key_rule("ttl", rule, duration_ms) for rule in self.ttl)
 
     @property
-    def durability_rules(self) -> tuple[tuple[str, int], ...]:
+    def durability_rules(self) -> tuple[tuple[KeyPattern, int], ...]:
         """The `durability` rules as pairs of key pattern and maximum write delay; see `durability_ms`."""
-        return tuple(_rule("durability", rule, durability_ms) for rule in self.durability)
+        return tuple(_key_rule("durability", rule, durability_ms) for rule in self.durability)
 
     @property
     def document_level(self) -> Level:
@@ -463,6 +466,22 @@ def _rule(setting: str, rule: str, read: Callable[[str], V]) -> tuple[str, V]:
             f"set it by {how_to_set(setting)}"
         )
     return pattern, found
+
+
+def _key_rule(setting: str, rule: str, read: Callable[[str], int]) -> tuple[KeyPattern, int]:
+    """Like `_rule`, but also accepts `PATTERN=VALUE@SYSTEM`.
+
+    The system follows the value, because version 0.5.0 then refuses the rule, and does not take it for a pattern.
+    """
+
+    def read_with_system(text: str) -> tuple[int, str]:
+        value, at, system = text.partition("@")
+        if at and not system.strip():
+            raise ValueError("expected the name of a system after @")
+        return read(value.rstrip() if at else value), system.strip()
+
+    pattern, (found, system) = _rule(setting, rule, read_with_system)
+    return SystemPattern(system, pattern) if system else pattern, found
 
 
 def _check_bind(value: str) -> None:

@@ -278,6 +278,21 @@ def _rules(value: Any) -> tuple[str, ...]:
     return _addresses(value)
 
 
+def _key_rules(value: Any) -> tuple[str, ...]:
+    """Like `_rules`, but a table may contain a table of rules for each system."""
+    if not isinstance(value, Mapping):
+        return _rules(value)
+    rules: list[str] = []
+    for name, inner in value.items():
+        if not isinstance(inner, Mapping):
+            rules += _rules({name: inner})
+        elif "=" in name:  # the rule would be split there
+            raise ValueError
+        else:
+            rules += [f"{rule}@{name}" for rule in _rules(inner)]
+    return tuple(rules)
+
+
 def _remotes(value: Any) -> tuple[str, ...]:
     if isinstance(value, Mapping):
         return tuple(f"{system}={','.join(_addresses(addresses))}" for system, addresses in value.items())
@@ -326,7 +341,8 @@ _CONVERTERS: Final[Mapping[str, Any]] = {
     ),
     **dict.fromkeys((*COUNTS, "voters_max"), _integer),
     **dict.fromkeys(("join", "callback_allow", "gossip_allow", "origin_allow"), _addresses),
-    **dict.fromkeys(("ttl", "durability", "types"), _rules),
+    **dict.fromkeys(("ttl", "durability"), _key_rules),
+    "types": _rules,
     "remote": _remotes,
     "discovery": _choice(*get_args(Discovery)),
     "log_level": _choice(*get_args(LogLevel), warn="warning"),

@@ -168,6 +168,10 @@ def warnings_of(
         yield Condition.DESCRIPTORS_USED.says(used=used, most=most)
     yield from overload_warnings(engine.runtime.queue_stats, now_ns=time.monotonic_ns())
     yield from engine.replica.audit_warnings()
+    for setting, misses in engine.replica.rule_misses().items():
+        for pattern, key in misses.items():
+            shown = f"{key.system}/{key.key}"
+            yield Condition.PATTERN_HAS_SYSTEM.says(pattern=pattern, setting=setting, shown=shown, system=key.system)
     yield from ageing_warnings(engine.replica, wall_ms=wall_clock_ms())
     for actor, _, messages, since_ms, *_ in engine.runtime.backlogs():
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS

@@ -89,6 +89,7 @@ class EventWriter:
         # For each shard transfer, the `Changed` events that are still to be emitted.
         self._delayed: Final[deque[Iterator[Changed]]] = deque()
         self._durability: Final = Durability(options.durability_rules)
+        self.rule_misses: Final = self._durability.misses
         self._postponed_bytes = 0
         # True if the next flush must also write the postponed records, which normally wait for a timer or a later
         # commit.

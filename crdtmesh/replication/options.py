@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from typing import Final
 
+from crdtmesh.common.entry_keys import KeyPattern
+
 SECOND_NS: Final = 1_000_000_000
 
 # Limit on a key. An actor's key fits with space to spare: a parent and a name of 256 bytes each, and a separator.
@@ -219,9 +221,9 @@ class ReplicationOptions:
     audit_interval_ns: int = 60 * SECOND_NS
     drift_max_ms: int = 60_000
     expected_nodes: int = 0
-    ttl_rules: tuple[tuple[str, int], ...] = ()
+    ttl_rules: tuple[tuple[KeyPattern, int], ...] = ()
     expiry_wait_ms_max: int = 86_400_000
-    durability_rules: tuple[tuple[str, int], ...] = ()
+    durability_rules: tuple[tuple[KeyPattern, int], ...] = ()
     document_bytes_max: int = DOCUMENT_BYTES_MAX
     keeps_deleted: bool = False
     offload_bytes_min: int = 0

@@ -608,6 +608,10 @@ class Replica:
         """Returns the findings of shard audits that need an operator's attention."""
         return self._transfer.auditor.warnings()
 
+    def rule_misses(self) -> dict[str, dict[str, EntryKey]]:
+        """Returns `KeyRules.misses` for the keys that were written since the start, by the name of the setting."""
+        return {"ttl": self._expiry.rule_misses, "durability": self._event_writer.rule_misses}
+
     def relieve(self) -> None:
         """Reacts to memory pressure: packs entries, and for a while removes expired ones without asking the voters."""
         self._systems.decoded.shrink()

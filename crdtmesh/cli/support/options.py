@@ -91,7 +91,10 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "memory_mb_max": (
         "Memory use of the node above which idle actors are evicted. Default: 0, half of the available memory."
     ),
-    "ttl": "Time to live for keys that match a pattern (wildcards * and ?): 'session/*=30m'; may be repeated.",
+    "ttl": (
+        "Time to live for keys that match a pattern (wildcards * and ?): 'draft-*=7d' in every system, or "
+        "'*=30m@session' in one; may be repeated."
+    ),
     "ttl_wait_s": "How long an unreachable voter can delay the deletion of expired entries, in seconds.",
     "document_write": "Consistency level at which a Yjs edit counts as saved: local, to(2), majority or all.",
     "document_mb_max": "Maximum size of a Yjs document in MiB; at most 64.",
@@ -99,7 +102,7 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "types": "CRDT type for actors that match a pattern (wildcards * and ?): 'stock-*=PNCounter'; may be repeated.",
     "durability": (
         "When updates of matching keys reach the disk: before the reply (sync), within some milliseconds "
-        "(interval(100)), or eventually (none)."
+        "(interval(100)), or eventually (none). Written like ttl: '*=none@cache'."
     ),
     "push_interval_ms": (
         "Batch updates for this long and relay them from node to node, to save bandwidth. Default: "

@@ -158,6 +158,11 @@ class Condition(Enum):
         "queued work for {target:.200} waits, because this node's host cannot read it: {reason:.300}; deploy a release "
         "that can within a day, or drop the work with crdtmesh calls drop ID",
     )
+    PATTERN_HAS_SYSTEM = _Row(
+        "the pattern {pattern!r} of the setting {setting} does not apply to {shown!r:.200}, because patterns match the "
+        "key without its system. Put a pattern for the key alone under [{setting}.{system}], or write "
+        "PATTERN=VALUE@{system}. Shown until a restart"
+    )
     WRITE_DIVERGED = _Row(
         "a retried job or other task of {caller:.128} wrote to {target:.200} with another argument than an earlier "
         "attempt, so both writes were applied (cases: {cases}). If only a timestamp or a random id differed, correct "

@@ -12,6 +12,7 @@ has a new replica id.
 from collections.abc import Iterable, Sequence
 
 from crdtmesh.common.durations import NEVER_MS, SYNC_MS
+from crdtmesh.common.entry_keys import KeyPattern
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.key_rules import KeyRules
@@ -20,8 +21,9 @@ from crdtmesh.replication.state.key_rules import KeyRules
 class Durability:
     """Looks up how long updates may wait to be written, from pairs of key pattern and interval."""
 
-    def __init__(self, rules: Sequence[tuple[str, int]]) -> None:
+    def __init__(self, rules: Sequence[tuple[KeyPattern, int]]) -> None:
         self._rules = KeyRules(rules)
+        self.misses = self._rules.misses
 
     def of(self, system: str, events: Iterable[Event]) -> int:
         """Returns how many milliseconds these events may wait to be written, by the strictest rule of their keys.

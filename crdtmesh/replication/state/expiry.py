@@ -130,6 +130,7 @@ class Expiry:
         changed: Callable[[Changed], None],
     ) -> None:
         self._rules = KeyRules(options.ttl_rules)
+        self.rule_misses = self._rules.misses
         self._systems = systems
         self._changed = changed
         # An entry's expiry time is in either `_due` or `_distant`. `_queue` has the time at which to check it next.

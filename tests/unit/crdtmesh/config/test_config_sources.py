@@ -2,6 +2,7 @@ from pathlib import Path
 
 import pytest
 
+from crdtmesh.common.entry_keys import SystemPattern
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.config.sources import load, settings_of
 from crdtmesh.errors import ConfigError
@@ -212,6 +213,28 @@ def test_ttls_come_as_a_table_in_their_order_or_as_pairs(tmp_path: Path) -> None
 
     assert (("session/*", 1_800_000), ("a=b", 1_000)) == load(file=file).ttl_rules
     assert (("x", 5_000), ("y", 1_000)) == load(environment={"CRDTMESH_TTL": "x=5s, y=1s"}).ttl_rules
+
+
+def test_rules_name_a_system_by_a_table_or_after_their_value(tmp_path: Path) -> None:
+    file = tmp_path / "crdtmesh.toml"
+    file.write_text('[ttl]\n"a@b" = 5\n[ttl.session]\n"*" = "30m"\n[durability."my cache"]\n"x=*" = "none"\n')
+
+    config = load(file=file)
+
+    assert (("a@b", 5_000), (SystemPattern("session", "*"), 1_800_000)) == config.ttl_rules
+    assert ((SystemPattern("my cache", "x=*"), -1),) == config.durability_rules
+    assert config.ttl_rules == load(environment={"CRDTMESH_TTL": "a@b=5, * = 30m @ session"}).ttl_rules
+
+
+@pytest.mark.parametrize(
+    "text", ['ttl = ["*=30m@"]', '[ttl.a.b]\n"*" = 5', '[ttl."a=1s"]\n"*" = 5', '[types.shop]\n"*" = "ORSet"']
+)
+def test_rule_with_a_malformed_system_is_refused(tmp_path: Path, text: str) -> None:
+    file = tmp_path / "crdtmesh.toml"
+    file.write_text(text)
+
+    with pytest.raises(ConfigError, match=r"ttl|types"):
+        load(file=file)
 
 
 def test_durability_modes_come_as_a_table_in_their_order(tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from crdtmesh.common.entry_keys import SystemPattern
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.key_rules import PATTERN_CHARS_MAX, KeyRules
 
@@ -46,3 +47,19 @@ def test_no_rule_applies_to_mesh_entries() -> None:
 def test_empty_or_overlong_pattern_is_rejected(pattern: str) -> None:
     with pytest.raises(ValueError, match="characters expected"):
         KeyRules([(pattern, 1)])
+
+
+def test_one_key_gets_the_rule_of_each_system_and_a_system_comes_before_plain_patterns() -> None:
+    rules = KeyRules([("an*", 1), (SystemPattern("session", "*"), 0), (SystemPattern("cache", "b*"), 3)])
+    for _ in range(2):  # the second round uses the cache
+        assert [1, 0, 1] == [rules.of(key("anna", system)) for system in ("shop", "session", "cache")]
+        assert [None, 0, 3] == [rules.of(key("bert", system)) for system in ("shop", "session", "cache")]
+
+
+def test_pattern_that_includes_the_system_matches_nothing_and_is_reported() -> None:
+    rules = KeyRules([("session/*", 1), ("*a", 2)])
+    assert 1 == rules.of(key("session/anna"))
+    assert {} == rules.misses
+
+    assert rules.of(key("bert", "session")) is None
+    assert {"session/*": key("bert", "session")} == rules.misses
