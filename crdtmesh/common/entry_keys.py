@@ -18,6 +18,9 @@ NAMESAKE_PREFIX: Final = "namesake\x1f"
 TIMED_PREFIX: Final = "timed\x1f"
 """Prefix of the keys in `MESH_SYSTEM` that register the actors with timers."""
 
+DEADLINE_PREFIX: Final = "deadline\x1f"
+"""Prefix of the keys in `MESH_SYSTEM` that register the instances which end with their states."""
+
 SCHEDULE_PREFIX: Final = "schedule\x1f"
 """Prefix of the keys in `MESH_SYSTEM` that hold the durable calls which belong to no actor's state."""
 

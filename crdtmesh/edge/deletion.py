@@ -13,6 +13,7 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.expiry import NO_EXPIRY_MS
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
@@ -97,7 +98,9 @@ class Removal:
                     f"a {key.type_name} can't be removed; its rights can only be spent by the replicas that hold them"
                 )
                 return CallFailure(0, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, message)
-            reply = await self._pending.update(Update(key, (removal,)))
+            # Like any other change, the removal would otherwise renew the lifetime of an instance.
+            ttl_ms = NO_EXPIRY_MS if self._engine.replica.lifetimes.ttl_of(key) else None
+            reply = await self._pending.update(Update(key, (removal,), ttl_ms=ttl_ms))
             if isinstance(reply, CallFailure):
                 return reply
             found = found or reply[0] == STATE_CHANGED

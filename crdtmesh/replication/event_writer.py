@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Final
 
 from crdtmesh.common.durations import NEVER_MS, SYNC_MS
-from crdtmesh.common.entry_keys import NAMESAKE_PREFIX, SCHEDULE_PREFIX, SPAWNED_PREFIX, TIMED_PREFIX
+from crdtmesh.common.entry_keys import DEADLINE_PREFIX, NAMESAKE_PREFIX, SCHEDULE_PREFIX, SPAWNED_PREFIX, TIMED_PREFIX
 from crdtmesh.crdts.core.base import WHOLE
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.persistence.base import LogRecord, Record
@@ -53,7 +53,7 @@ _CHECKS_PER_ENTRY: Final = 4
 
 # The entries of `_mesh` whose number grows with the application: instances, their timers, clients' calls and jobs. The
 # runtime reads such an entry again before it acts on it, so a late `Changed` is like a late transfer.
-_NUMEROUS: Final = (SPAWNED_PREFIX, NAMESAKE_PREFIX, TIMED_PREFIX, SCHEDULE_PREFIX, JOB_PREFIX)
+_NUMEROUS: Final = (SPAWNED_PREFIX, NAMESAKE_PREFIX, DEADLINE_PREFIX, TIMED_PREFIX, SCHEDULE_PREFIX, JOB_PREFIX)
 _NUMEROUS_BYTES: Final = tuple(prefix.encode() for prefix in _NUMEROUS)
 
 
@@ -76,7 +76,7 @@ class EventWriter:
         options = kernel.options
         self.relay: Final = Relay(options, kernel.node, kernel.timers)
         self.checkpoints: Final = Checkpoints(options)
-        self.erasures: Final = Erasures(kernel)
+        self.erasures: Final = Erasures(kernel.timers, lambda: kernel.now_ns)
         expiry.on_deleted = self.erasures.deleted
         self.formats: Final = FormatTracker(kernel.barrier.postpone)
         self.changes: Final = kernel.systems.recent

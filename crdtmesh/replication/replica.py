@@ -44,7 +44,8 @@ from crdtmesh.replication.outputs import Event as OutputEvent
 from crdtmesh.replication.push.tree import RelayBatch
 from crdtmesh.replication.quorum.expiry_polls import Poll, Polls
 from crdtmesh.replication.quorum.expiry_removal import ExpiryRemoval
-from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.replication.quorum.lease import Lease, LeaseState
+from crdtmesh.replication.quorum.lease_voters import LeaseVoters
 from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.quorum.session_tokens import Tokens
 from crdtmesh.replication.quorum.voter_registrations import VoterList
@@ -57,6 +58,7 @@ from crdtmesh.replication.state.entry_sizes import value_length_of
 from crdtmesh.replication.state.events import covers
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.keyspace import checked_system, require_name, shard_number
+from crdtmesh.replication.state.lifetimes import Lifetimes
 from crdtmesh.replication.state.recent_changes import EntryChange
 from crdtmesh.replication.state.systems import Systems, SystemSummary, require_replica_id
 from crdtmesh.replication.stored_events import StoredEvents
@@ -84,6 +86,7 @@ class Replica:
         bootstrap: forms a new mesh with this node as its first voter, or lets the node join another mesh.
         lease: says whether this node's state is current enough to run durable calls and jobs, and provides the median
             of the voters' clocks.
+        lifetimes: applies the ttls of templates to the states of their instances.
         succession: decides which ended runs this run may fold into its counter totals.
         recent: the in-memory change history of all entries; see `changes`.
         pending_events: the events that `take_events` would return now.
@@ -110,6 +113,7 @@ class Replica:
         self._has_outbox_calls = False
         self._expiry: Final = Expiry(options, self._systems, wall_ms=wall_ms, now_ns=now_ns, changed=kernel.changed)
         self._event_writer: Final = EventWriter(kernel, self._expiry)
+        self.lifetimes: Final = Lifetimes(self._systems, self._expiry, LeaseVoters(kernel, self._lease))
         self._updates: Final = Updates(kernel, self._event_writer, self._expiry)
         self.begin_offloaded: Final = self._updates.begin_offloaded
         offload_policy = OffloadPolicy(kernel)
@@ -162,6 +166,9 @@ class Replica:
             FlushStep.TOKENS: self._tokens.flush,
             FlushStep.EVENT_WRITER: self._event_writer.flush,
         }
+
+    def _lease(self) -> Lease:
+        return self.lease
 
     # --- storage
 
@@ -845,6 +852,11 @@ class Replica:
     def next_deadline_ns(self) -> int | None:
         """Returns when `tick` must be called next, or None if nothing is scheduled."""
         return self._kernel.next_deadline_ns(min(self._expiry.due_ms, self._polls.due_ms))
+
+    @property
+    def next_expiry_ms(self) -> int:
+        """No entry is hidden or removed before this wall-clock time."""
+        return self._expiry.due_ms
 
     @property
     def has_news(self) -> bool:

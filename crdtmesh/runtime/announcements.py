@@ -18,6 +18,7 @@ from crdtmesh.common.retry_policy import parse_policies, policies_text
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.abilities import ABILITIES, Ability
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, Channel, Kind, StateKind
@@ -47,6 +48,13 @@ def is_entry_key(key: EntryKey) -> bool:
     An announcement's key is its node's name. All other keys in the internal system `_mesh` contain a control character.
     """
     return key.system == MESH_SYSTEM and key.type_name == ANNOUNCEMENT_TYPE and key.key.isprintable()
+
+
+def last_lacked(replica: Replica, node: str, ability: Ability) -> bool:
+    """Whether a node's stored announcement was written by a version without an ability."""
+    entry = replica.peek(entry_key(node))
+    announced = None if entry is None else _read(entry.value())
+    return announced is not None and ability not in announced.abilities
 
 
 def announcement(
@@ -118,6 +126,11 @@ def announcement(
     ]
     if formats and sum(len(text) for offer in offers for text in offer.formats) <= _FORMATS_CHARS_MAX:
         entry["formats"] = formats
+    ttls: list[PlainValue] = [
+        [offer.address.system, offer.address.name, offer.ttl_ms] for offer in offers if offer.ttl_ms
+    ]
+    if ttls:
+        entry["ttls"] = ttls
     if topics:
         entry["topics"] = [list(topic) for topic in topics]
     if remote:
@@ -286,6 +299,7 @@ def _read(value: Any) -> _Entry | None:
         concurrent = {(system, name): names for system, name, names in value.get("concurrent", ())}
         retries = {(system, name): parse_policies(text) for system, name, text in value.get("retries", ())}
         formats = {(system, name): tuple(map(str, texts)) for system, name, texts in value.get("formats", ())}
+        ttls = {(system, name): max(0, int(ttl_ms)) for system, name, ttl_ms in value.get("ttls", ())}
         offers = [
             ActorOffer(
                 address=ActorAddress(system, name),
@@ -301,6 +315,7 @@ def _read(value: Any) -> _Entry | None:
                 event_only=frozenset(map(str, event_only.get((system, name), ()))),
                 concurrent_actions=frozenset(map(str, concurrent.get((system, name), ()))),
                 formats=formats.get((system, name), ("",)),
+                ttl_ms=ttls.get((system, name), 0),
                 limits=limits.get((system, name), ()),
                 consumers=tuple(consumers.get((system, name), ())),
             )

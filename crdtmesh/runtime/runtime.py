@@ -136,6 +136,7 @@ class Runtime:
         self._requests = parts.requests
         self.liveness = parts.liveness
         self._stranded = parts.stranded
+        self._expiry = parts.expiry
         self._shared_calls = parts.shared_calls
         self._relay = parts.relay
         self._outbox = parts.outbox
@@ -409,6 +410,7 @@ class Runtime:
             self._scheduler.stop(actor)
         found = self._channels.end(actor) or found
         self._messages.drop(actor)
+        self._expiry.forget(actor)
         return found
 
     # --- callers
@@ -608,6 +610,7 @@ class Runtime:
         hosting = self._remote_offers.hosting()
         hosting.update(dict.fromkeys(self._hosts.hosted_systems(), self._kernel.placement.node))
         self.remote_systems.set_hosting(hosting)
+        self._expiry.hosts_changed()
 
     def _placement_changed(self) -> None:
         self._update_hosting()
@@ -629,6 +632,8 @@ class Runtime:
         is_of_mesh, is_companion = key.system == MESH_SYSTEM, SEPARATOR in key.key
         if key.type_name == COUNTER_TYPE or (is_of_mesh and key.type_name == RECORD_TYPE):
             self._rights.changed(key)
+        if is_of_mesh or is_companion:
+            self._expiry.changed(key)
         if is_of_mesh and self.jobs.changed(key):
             self._scheduler.companion_changed(key, touched)  # the scheduler lists jobs and their dead letters too
             return
@@ -695,6 +700,7 @@ class Runtime:
             return
         self.jobs.answered(event)
         self._shared_calls.answered(event)
+        self._expiry.answered(event)
         ticket, now_ns, projections = event.ticket, self._kernel.now_ns, self._scheduler.projections
         if isinstance(event, ReadAt):
             self._loaded(ticket, None, event.ballot)
@@ -887,7 +893,9 @@ class Runtime:
 
         Unlike `next_deadline_ns`, it leaves out periodic checks, so that the test kit can skip idle days.
         """
-        timeout_ns = min(self._turns.deadlines.next_ns(), self._requests.next_ns() or NEVER_NS)
+        timeout_ns = min(
+            self._turns.deadlines.next_ns(), self._requests.next_ns() or NEVER_NS, self._expiry.next_ns() or NEVER_NS
+        )
         return min(self._scheduler.next_work_ns(), self.jobs.next_work_ns(), timeout_ns, self.turnless.due_ns)
 
     def take_outgoing(self) -> Outgoing:

@@ -2,9 +2,12 @@
 
 from collections.abc import Callable, Mapping
 
+from crdtmesh.runtime.abilities import Ability
+from crdtmesh.runtime.announcements import last_lacked
 from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.handoffs import Handoffs
+from crdtmesh.runtime.durable.instance_expiry import InstanceExpiry
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.pacing import Pacing
 from crdtmesh.runtime.durable.jobs.store import JobStore
@@ -152,6 +155,10 @@ class Parts:
             messages=self.messages,
             activations=self.lifecycle.by_key,
         )
+        was_rolled_back = last_lacked(kernel.replica, kernel.placement.node, Ability.RELEASE_0_6)
+        self.expiry = InstanceExpiry(
+            kernel, self.instances, self.channels, self.scheduler, self.routes, was_rolled_back=was_rolled_back
+        )
         self.views = ViewCalls(kernel, self.replies)
         self.scheduler.projections.sources.observers.append(self.views.changed)
         store = JobStore(kernel, self.scheduler.add_dead_letter)
@@ -273,6 +280,7 @@ class Parts:
                 TimedTask.HANDOFF: (self.handoffs.tick, self.handoffs.next_ns),
                 TimedTask.REPEAT: (self.reproposals.tick, self.reproposals.next_ns),
                 TimedTask.RELAY: (self.stranded.tick, self.stranded.next_ns),
+                TimedTask.EXPIRE: (self.expiry.tick, self.expiry.next_ns),
                 TimedTask.LINKS: (self.liveness.check_links, self.liveness.next_links_check_ns),
                 TimedTask.DETECT: (self.liveness.check_silences, self.liveness.next_silences_check_ns),
                 TimedTask.REQUESTS: (self.requests.tick, self.requests.next_ns),

@@ -81,7 +81,8 @@ class BackupEntries:
             key=key,
             value=entry.value(),
             store=entry.store,
-            expires_ms=self._replica.expires_ms(key),
+            # Restored as an explicit time, the lifetime of an instance would outlast its template's ttl.
+            expires_ms=None if self._replica.lifetimes.of(key) else self._replica.expires_ms(key),
             has_ballot=STAMPS_TAG in tags,
             is_projection=PLACES_TAG in tags,
             is_spawned=template is not None and template.value() == parent,

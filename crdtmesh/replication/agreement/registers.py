@@ -18,6 +18,7 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.crdts.registers.register_lww import Cell, RegisterStore
 from crdtmesh.replication.agreement.ballots import BALLOT_BYTES
+from crdtmesh.replication.agreement.lifetime import Lifetime, lifetime_of
 
 REGISTER_TYPE: Final = "LWWRegister"
 
@@ -41,9 +42,16 @@ OWN_TAGS: Final = frozenset(
     {STAMPS_TAG, UNTIL_TAG, OPERATIONS_TAG, CALLS_TAG, EVENTS_TAG, PLACES_TAG, ROWS_TAG, PINS_TAG, RECEIPTS_TAG}
 )
 
+LIFETIME_TAG: Final = ROWS_TAG
+"""Holds an instance's `Lifetime`. Only a projection has rows, and it has no ttl.
+
+Version 0.5.0 would show a new tag to the actor and write it back without renewing it. It hides this tag, and drops it.
+"""
+
 STAMP_BYTES: Final = BALLOT_BYTES + 8
 
 _LARGE_BYTES_MIN: Final = 1_024
+_CALLS: Final = CALLS_TAG.encode()
 
 GONE_MS: Final = -1
 """Special expiry time that marks a value as deleted, regardless of the clocks."""
@@ -147,7 +155,29 @@ def until_of(stored: Any) -> int | None:
     match stored:
         case [str(), bytes(), Mapping() as tags] if isinstance(until_ms := tags.get(UNTIL_TAG), int):
             return until_ms
+    lifetime = embedded_lifetime(stored)
+    return lifetime.until_ms if lifetime is not None and lifetime.until_ms else None
+
+
+def embedded_lifetime(stored: Any) -> Lifetime | None:
+    """Returns the lifetime in a register's decoded value, or None."""
+    match stored:
+        case [str(), bytes(), Mapping() as tags]:
+            return lifetime_of(tags.get(LIFETIME_TAG))
     return None
+
+
+def may_embed_calls(store: RegisterStore) -> bool:
+    """Searches a register's bytes for the tag of outbox calls, which is much faster than decoding them."""
+    return any(_CALLS in data for _, _, data in store.values())
+
+
+def embeds_calls(store: RegisterStore) -> bool:
+    """Whether a register's winning value holds outbox calls that have not been relayed."""
+    match current_state(store) if may_embed_calls(store) else None:
+        case [str(), bytes(), Mapping() as tags]:
+            return STAMPS_TAG in tags and bool(tags.get(CALLS_TAG))
+    return False
 
 
 def decoded(cell: Cell) -> Any:

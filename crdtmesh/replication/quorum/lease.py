@@ -200,6 +200,10 @@ class Lease:
         """Whether this node has all events that each of these peers had when the round began."""
         return all(self._reached.get(peer, 0) >= round_number for peer in peers if peer != self._kernel.node)
 
+    def has_answered(self, voter: str) -> bool:
+        """Whether a voter has answered a renewal that was sent within `FRESH_NS`."""
+        return voter in self._answered and self._kernel.now_ns < self._answered[voter] + FRESH_NS
+
     def linked_peers(self) -> list[str]:
         """Returns the peers to which this node has a link."""
         return list(self._kernel.outbox.peers)

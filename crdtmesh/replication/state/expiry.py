@@ -33,6 +33,7 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import WHOLE
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.removals import removal_of
+from crdtmesh.replication.agreement.lifetime import Lifetime, lifetime_of
 from crdtmesh.replication.agreement.registers import GONE_MS, REGISTER_TYPE, until_in, until_of
 from crdtmesh.replication.errors import LimitExceeded, TtlInvalid
 from crdtmesh.replication.options import TTL_MS_MAX, ReplicationOptions
@@ -92,16 +93,18 @@ def checked_ttl(key: EntryKey, ttl_ms: int) -> int:
     return ttl_ms
 
 
-def writing(companion: Entry | None, ttl_ms: int, *, wall_ms: int) -> Operation:
+def writing(companion: Entry | None, ttl_ms: int | Lifetime, *, wall_ms: int) -> Operation:
     """Returns the operation that moves an expiry time to `ttl_ms` from now, but never earlier.
 
-    NO_EXPIRY_MS clears the expiry time, and INSIDE_MS is stored as it is.
+    NO_EXPIRY_MS clears the expiry time, and INSIDE_MS or a lifetime is stored as it is.
     """
+    if isinstance(ttl_ms, Lifetime):
+        return Operation("set", ([ttl_ms.until_ms, ttl_ms.ttl_ms, ttl_ms.is_exempt],))
     if ttl_ms == NO_EXPIRY_MS:
         return Operation("clear")
     if ttl_ms == INSIDE_MS:
         return Operation("set", (INSIDE_MS,))
-    return Operation("set", (max(wall_ms + ttl_ms, expires_ms(companion) or 0),))
+    return Operation("set", (max(wall_ms + ttl_ms, explicit_ms(companion)),))
 
 
 class Expiry:
@@ -116,6 +119,7 @@ class Expiry:
         wall_ms, now_ns: wall clock and monotonic time, as of the last tick. `Replica.at` also sets `now_ns`.
         due_ms: neither a queued entry nor a sweep is due before this wall-clock time, which may be NEVER_DUE_MS.
         on_deleted: is called with the system and key of a register that is marked as deleted. `EventWriter` sets it.
+        delay_ms: returns how much longer an entry must stay although its time has passed. `Lifetimes` sets it.
         is_behind: the last tick left work that is due, as after a long stop or a jump of the clock. An entry may then
             have expired without being hidden, so call `catch_up` before using it.
     """
@@ -146,6 +150,7 @@ class Expiry:
         self.wall_ms, self.now_ns = wall_ms, now_ns
         self.due_ms = NEVER_DUE_MS
         self.is_behind = False
+        self.delay_ms: Callable[[EntryKey], int] = lambda _: 0
         self.on_deleted: Callable[[str, str], None] = lambda _system, _key: None
 
     def __len__(self) -> int:
@@ -374,7 +379,7 @@ class Expiry:
         queued_ms = self._queue.rank_of(key)
         if key in self._due and (queued_ms is None or queued_ms > self.wall_ms):
             return False  # a tick has handled it, and it may be visible because only this node's clock is ahead
-        if self.expiring_ms(key) is None:
+        if self.expiring_ms(key) is None or self.delay_ms(key):
             return False
         self.hide(key)
         return True
@@ -461,11 +466,21 @@ def expires_ms(companion: EntryView | None) -> int | None:
     return None if companion is None else latest_ms(companion.store)
 
 
+def explicit_ms(companion: EntryView | None) -> int:
+    """Like `expires_ms`, but ignores the times that a template's ttl has set, and returns 0 if there is no other."""
+    times = [] if companion is None else [values.decode(canonical) for canonical in companion.store.values()]
+    return max([0, *[time for time in times if isinstance(time, int)]])
+
+
 def latest_ms(store: Any) -> int | None:
     """Like `expires_ms`, for the CRDT state of such an entry."""
     latest: int | None = None
     for canonical in store.values():
         time = values.decode(canonical)
+        if not isinstance(time, int) and (lifetime := lifetime_of(time)) is not None:
+            if not lifetime.until_ms:
+                return None
+            time = lifetime.until_ms
         if isinstance(time, int) and time != INSIDE_MS and (latest is None or time > latest):
             latest = time
     return latest

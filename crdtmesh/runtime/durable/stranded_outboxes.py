@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from crdtmesh.common.keyed_heap import KeyedHeap
-from crdtmesh.replication.agreement.registers import CALLS_TAG
+from crdtmesh.replication.agreement.registers import CALLS_TAG, may_embed_calls
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.operation_ids import SEPARATOR
@@ -109,4 +109,4 @@ def _may_embed_calls(entry: EntryView) -> bool:
     """Searches a state's bytes for the tag of embedded calls, which is much faster than decoding them."""
     if isinstance(entry, PackedEntry):
         return _TAG in entry.row
-    return any(_TAG in data for _, _, data in entry.store.values())
+    return may_embed_calls(entry.store)

@@ -195,6 +195,7 @@ class Hosts:
                 event_only=definition.event_only,
                 concurrent_actions=definition.concurrent_actions,
                 formats=self.formats(address),
+                ttl_ms=longest_ttl_ms([each.ttl_ms for _, each in self.declared(address)]),
             )
             for address, definition in sorted(self._definitions.items(), key=lambda item: item[0])
             if address in self._hosts_of
@@ -205,6 +206,11 @@ def _utilisation(host: Host, address: ActorAddress) -> float:
     activation = host.activations.get(address)
     count = 0 if activation is None else len(activation.mailbox) + len(activation.overlapping)
     return (count + 1) / host.definitions[address].calls_max
+
+
+def longest_ttl_ms(declared: Sequence[int]) -> int:
+    """Returns the ttl that applies while the hosts of a template differ, as in a deployment. 0 is the longest."""
+    return max(declared) if all(declared) else 0
 
 
 def check_types(definitions: Sequence[ActorDefinition]) -> None:

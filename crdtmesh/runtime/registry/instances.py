@@ -12,7 +12,7 @@ A call creates an instance only if it succeeds. Until then the activation is *pr
 instance has no timers and no stored subscriptions.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -48,6 +48,7 @@ class Instances:
     Attributes:
         provisional: this node's provisional activations, by system and name. `Lifecycle` adds and removes them.
         subscribing: the provisional activations that receive this node's messages, each until a turn has ended.
+        on_recorded: is called with each instance that this node records. `InstanceExpiry` sets it.
     """
 
     def __init__(
@@ -59,6 +60,7 @@ class Instances:
         self.aliases = Aliases(replica)
         self.provisional: dict[tuple[str, str], Activation] = {}
         self.subscribing: dict[Activation, Turn] = {}
+        self.on_recorded: Callable[[ActorAddress], None] = lambda _: None
         self.hosts = hosts
         self.remote_offers = remote_offers
 
@@ -262,6 +264,7 @@ class Instances:
         if is_first or not self.is_recorded(instance):
             key = _key(instance.system, instance.name) if is_first else _namesake_key(instance)
             self._replica.update(key, [Operation("set", (instance.parent,))], ticket=None, wall_ms=wall_ms)
+            self.on_recorded(instance)
 
     def is_recorded(self, instance: ActorAddress) -> bool:
         """Whether an instance was spawned or called successfully, and not deleted since."""

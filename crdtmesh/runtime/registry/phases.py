@@ -127,6 +127,8 @@ class TimedTask(enum.IntEnum):
     """Records that a majority has this node's delayed calls (`durable.shared_calls`)."""
     RIGHTS = enum.auto()
     """Fetches rights of bounded counters, and resumes the decrements that wait for them."""
+    EXPIRE = enum.auto()
+    """Ends the instances whose states have expired (`durable.instance_expiry`)."""
     SHED = enum.auto()
     """Orders the calls that wait for a host, and refuses those that cannot meet their deadline (`turns.backlogs`)."""
 

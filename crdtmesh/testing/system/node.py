@@ -130,7 +130,8 @@ class MemoryNode:
         """Returns how far the clock may jump without passing the due time of any work."""
         wait_ns = self.engine.runtime.next_work_ns() - self._clock.now_ns()
         wait_ms = (wait_ns + _MS_NS - 1) // _MS_NS
-        return max(1, min(wait_ms, _STEP_MS_MAX))
+        expiry_ms = self.engine.replica.next_expiry_ms - self._clock.wall_ms()
+        return max(1, min(wait_ms, expiry_ms, _STEP_MS_MAX))
 
     def _commit(self, seq: int, records: Sequence[Record]) -> None:
         """Reports records as stored. They are never read, because this node does not restart."""

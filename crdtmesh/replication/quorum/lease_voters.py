@@ -1,0 +1,36 @@
+"""Answers the questions of `state.lifetimes` about the other voters, from this node's lease."""
+
+from collections.abc import Callable
+from typing import Final
+
+from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.quorum.lease import Lease, LeaseState
+
+# A new link starts a round of anti-entropy at once, which takes a few round trips.
+_REPAIR_NS: Final = 2_000_000_000
+
+
+class LeaseVoters:
+    """Implements `state.lifetimes.Voters`. `lease` returns the lease, which is constructed later."""
+
+    def __init__(self, kernel: Kernel, lease: Callable[[], Lease]) -> None:
+        self._kernel = kernel
+        self._lease = lease
+
+    def agreed_ms(self, wall_ms: int) -> int:
+        """Converts a reading of the local wall clock to the median of the voters' clocks."""
+        return self._lease().clock.median_ms(self._kernel.now_ns, wall_ms)
+
+    def has_majority(self) -> bool | None:
+        """Whether the lease is current; None while that is undecided. Renews a lease that was unused."""
+        lease, now_ns = self._lease(), self._kernel.now_ns
+        lease.want(now_ns)
+        if lease.state is LeaseState.CURRENT:
+            return True if now_ns < lease.until_ns else None
+        return None if lease.state is LeaseState.WAITING else False
+
+    def has_heard_all(self) -> bool:
+        """Whether each other voter has been linked for `_REPAIR_NS`, and still answers."""
+        lease, kernel = self._lease(), self._kernel
+        others = lease.voters - {kernel.node}
+        return not others or (lease.whole_ns <= kernel.now_ns - _REPAIR_NS and all(map(lease.has_answered, others)))

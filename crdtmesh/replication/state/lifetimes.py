@@ -1,0 +1,131 @@
+"""Applies the ttl of a template to the states of its instances, as an expiry of their entries (`expiry`).
+
+Each change of such a state stores a `Lifetime` in the same event: in the value if that is written under a ballot, and
+otherwise in the companion entry for expiry times. Only a change does, so a new ttl ends no instance by itself.
+
+The user did not choose these entries one by one, so in doubt they stay:
+
+- The voters' median clock decides when a state has expired, and only a node that has a majority acts on it.
+- A write normally starts from an empty value if the entry is hidden. While a voter is unreachable, it continues the
+  state instead, because that voter may have changed it.
+
+`runtime.durable.instance_expiry` ends an instance once its state is gone.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Final, Protocol
+
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
+from crdtmesh.crdts.core import values
+from crdtmesh.replication.agreement.lifetime import EXEMPT, UNLIMITED, Lifetime, lifetime_of
+from crdtmesh.replication.agreement.registers import REGISTER_TYPE, current_state, embedded_lifetime
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.expiry import NO_EXPIRY_MS, TAKEOVER_MS, Expiry, expiry_key, explicit_ms
+from crdtmesh.replication.state.systems import Systems
+
+# How soon an expired state is checked again while this node is catching up, which takes a few round trips.
+_CATCH_UP_MS: Final = 200
+
+
+class Voters(Protocol):
+    """What this node knows of the other voters; see `quorum.lease`."""
+
+    def agreed_ms(self, wall_ms: int) -> int:
+        """Converts a reading of the local wall clock to the median of the voters' clocks."""
+
+    def has_majority(self) -> bool | None:
+        """Whether this node has the writes and clocks of a majority; None while it is asking for them."""
+
+    def has_heard_all(self) -> bool:
+        """Whether all voters have been linked for long enough that their earlier writes have arrived."""
+
+
+class Lifetimes:
+    """Decides when the states of instances expire.
+
+    Attributes:
+        ttls: the ttl of each template that has a host on a live node, or 0 if it has none. The key is that of the
+            template's own state. The runtime replaces the mapping when hosts come or go.
+        is_supported: returns whether every member renews lifetimes. The runtime sets it; until then nothing expires.
+    """
+
+    def __init__(self, systems: Systems, expiry: Expiry, voters: Voters) -> None:
+        self._systems = systems
+        self._expiry = expiry
+        self._voters = voters
+        self.ttls: Mapping[EntryKey, int] = {}
+        self.is_supported: Callable[[], bool] = lambda: False
+        expiry.delay_ms = self.delay_ms
+
+    def ttl_of(self, state: EntryKey) -> int | None:
+        """Returns the ttl of a state's template: 0 if it has none, and None if the template is unknown."""
+        template, separator, _ = state.key.partition(INSTANCE_SEPARATOR)
+        return self.ttls.get(EntryKey(state.system, template, state.type_name)) if separator else None
+
+    def of(self, state: EntryKey) -> Lifetime | None:
+        """Returns the lifetime of an entry, or None if its template's ttl does not govern it."""
+        if INSTANCE_SEPARATOR not in state.key:
+            return None
+        entry = self._systems.peek(state) if state.type_name == REGISTER_TYPE else None
+        embedded = None if entry is None else embedded_lifetime(current_state(entry.store))
+        return embedded or self.in_companion(state)
+
+    def in_companion(self, state: EntryKey) -> Lifetime | None:
+        """Returns the longest of the concurrent lifetimes in the companion entry for a state's expiry time."""
+        companion = self._systems.peek(expiry_key(state))
+        if companion is None:
+            return None
+        found = [lifetime_of(values.decode(canonical)) for canonical in companion.store.values()]
+        return max([each for each in found if each is not None], key=_length, default=None)
+
+    def after_change(
+        self, state: EntryKey, before: Lifetime | None, *, ttl_ms: int | None, until_ms: int = 0, wall_ms: int
+    ) -> Lifetime | None:
+        """Returns the lifetime to store with a change of a state, or None if the template's ttl does not apply.
+
+        Args:
+            before: the state's present lifetime.
+            ttl_ms: the explicit ttl of the update, if any.
+            until_ms: the explicit expiry time that is embedded in the state, if any.
+        """
+        template_ms = self.ttl_of(state)
+        if template_ms is None:
+            template_ms = 0 if before is None else before.ttl_ms
+        if before is None and not template_ms:
+            return None
+        if ttl_ms is not None:
+            return EXEMPT if ttl_ms == NO_EXPIRY_MS else None
+        if self._expiry.rule_ms(state) is not None:
+            return None
+        if before is not None and before.is_exempt:
+            return EXEMPT
+        if not template_ms:
+            return UNLIMITED
+        end_ms = max(wall_ms, self._voters.agreed_ms(wall_ms)) + template_ms
+        if before is not None and before.ttl_ms == template_ms:  # this node's clock may be behind
+            end_ms = max(end_ms, before.until_ms)
+        if end_ms <= max(until_ms, explicit_ms(self._systems.peek(expiry_key(state)))):
+            return None
+        return Lifetime(end_ms, template_ms, False)
+
+    def delay_ms(self, state: EntryKey) -> int:
+        """Returns how much longer an entry must stay although its time has passed by the local clock; usually 0."""
+        lifetime = self.of(state)
+        if lifetime is None:
+            return 0
+        has_majority = self._voters.has_majority()
+        if has_majority is None:
+            return _CATCH_UP_MS
+        if not (has_majority and self.is_supported()):
+            return TAKEOVER_MS
+        wall_ms = self._expiry.wall_ms
+        return max(0, lifetime.until_ms - min(wall_ms, self._voters.agreed_ms(wall_ms)))
+
+    @property
+    def may_lack_writes(self) -> bool:
+        """Whether a hidden state may have been changed at a voter whose writes have not arrived."""
+        return not self._voters.has_heard_all()
+
+
+def _length(lifetime: Lifetime) -> tuple[bool, bool, int]:
+    return lifetime.is_exempt, lifetime.until_ms == 0, lifetime.until_ms

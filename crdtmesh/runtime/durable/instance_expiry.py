@@ -1,0 +1,307 @@
+"""Ends an instance whose state has expired: removes its record, timers and subscriptions.
+
+The state expires as an entry (`replication.state.lifetimes`). This module only follows it, and never removes a state.
+An instance that its template's ttl governs has a *deadline* in `_mesh`, which outlives the state and a crash:
+
+    key          DEADLINE_PREFIX system name template
+    MVRegister   [the earliest end in Unix milliseconds, the type of the state]
+
+The earliest end is one ttl after the creation, and matters while the instance has no state. Each change of these
+entries queues a check, which compares them and repairs the difference:
+
+| State | Record | Deadline | Step |
+|---|---|---|---|
+| expires | yes | none | store the deadline |
+| does not expire | yes | yes | remove the deadline |
+| none | any | has passed | end the instance |
+| governed by the ttl | none | any | record the instance again, with its timers and subscriptions |
+
+The last two steps first read the state from a majority, which fetches a state that this node lacks and confirms a
+removal that it has. A write that is concurrent with the end therefore leads to the last row. One voter checks soon, and
+the others later in case it has failed.
+"""
+
+import enum
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
+from typing import Final, NamedTuple
+
+from crdtmesh.common.entry_keys import DEADLINE_PREFIX, INSTANCE_SEPARATOR
+from crdtmesh.common.keyed_heap import KeyedHeap
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.agreement.lifetime import UNLIMITED
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.levels import MAJORITY
+from crdtmesh.replication.outputs import EntryKey, ReadAt, TicketEvent
+from crdtmesh.replication.state.expiry import EXPIRY_TYPE, expiring_key, expiry_key
+from crdtmesh.runtime.address import ActorAddress, address_of, declared_as, state_key
+from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
+from crdtmesh.runtime.durable.scheduler import Scheduler
+from crdtmesh.runtime.errors import RuntimeRefusal
+from crdtmesh.runtime.messaging.channels import Channels
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TimedTask
+from crdtmesh.runtime.registry.template_ttls import template_ttls
+from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.state.opaque_state import SIBLINGS_TYPE
+
+CHECK_NS: Final = 1_000_000_000
+"""The delay of a check at the voter that hashing picks. Changes within it share one check."""
+
+FALLBACK_NS: Final = 10_000_000_000
+"""The delay of a check at the other nodes, and of another attempt."""
+
+# The monotonic clock stops while a machine sleeps, so a distant deadline is compared with the wall clock this often.
+_WAIT_MS_MAX: Final = 3_600_000
+
+# The instances that are checked at a time, which takes a few milliseconds, and the pause between such batches. The same
+# number limits the reads in flight.
+_SLICE: Final = 128
+_PAUSE_NS: Final = 10_000_000
+
+_READ_TIMEOUT_NS: Final = 5_000_000_000
+_MS_NS: Final = 1_000_000
+_DEADLINE_TYPE: Final = "MVRegister"
+
+
+class _Step(enum.Enum):
+    """The steps that need a majority's word on the state."""
+
+    END = enum.auto()
+    RESTORE = enum.auto()
+
+
+class _Deadline(NamedTuple):
+    end_ms: int
+    type_name: str
+
+
+class _Read(NamedTuple):
+    """The ticket of a read of an instance's state from a majority."""
+
+    state: EntryKey
+
+
+class InstanceExpiry:
+    """Keeps the records, timers and subscriptions of expiring instances in step with their states.
+
+    Args:
+        was_rolled_back: this node last ran a version that does not renew lifetimes.
+    """
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        instances: Instances,
+        channels: Channels,
+        scheduler: Scheduler,
+        routes: PeerCalls,
+        *,
+        was_rolled_back: bool,
+    ) -> None:
+        self._kernel = kernel
+        self._replica = replica = kernel.replica
+        self._instances = instances
+        self._channels = channels
+        self._scheduler = scheduler
+        self._routes = routes
+        # An instance stays here only until its check, or while it has no state. Its state's key identifies it.
+        self._checks: KeyedHeap[EntryKey] = KeyedHeap()
+        self._reading: set[EntryKey] = set()
+        self._unsearched: Iterator[EntryKey] | None = None
+        self._was_rolled_back = was_rolled_back
+        if replica.systems():
+            self._unsearched = replica.marked(EXPIRY_TYPE, INSTANCE_SEPARATOR)  # expiry times and deadlines
+            kernel.timers.arm_by(TimedTask.EXPIRE, 0)
+        replica.lifetimes.is_supported = lambda: not (kernel.gate_0_6.older or self._was_rolled_back)
+        instances.on_recorded = self._created
+
+    def hosts_changed(self) -> None:
+        """Updates the templates' ttls, because hosts have come or gone on some node."""
+        self._replica.lifetimes.ttls = template_ttls(self._instances.hosts, self._instances.remote_offers)
+
+    def _created(self, instance: ActorAddress) -> None:
+        state = self._state_of(instance)
+        if state is not None and (ttl_ms := self._replica.lifetimes.ttl_of(state)):
+            self._store(
+                instance, _Deadline(max(self._kernel.wall_ms, self._kernel.agreed_ms) + ttl_ms, state.type_name)
+            )
+
+    def forget(self, instance: ActorAddress) -> None:
+        """Removes an instance's deadline, if it has one. Raises `ReplicationError` if the node is read-only."""
+        if self._deadline(instance) is not None:
+            self._replica.update(_key(instance), [Operation("clear")], ticket=None, wall_ms=self._kernel.wall_ms)
+
+    # --- finding the instances to check
+
+    def changed(self, key: EntryKey) -> None:
+        """Queues a check if a changed entry holds an instance's expiry time or deadline."""
+        if key.type_name != EXPIRY_TYPE or INSTANCE_SEPARATOR not in key.key:
+            return
+        if key.system != MESH_SYSTEM:
+            state = expiring_key(key)
+        elif key.key.startswith(DEADLINE_PREFIX) and key.key.count(INSTANCE_SEPARATOR) == 3:
+            _, system, name, template = key.key.split(INSTANCE_SEPARATOR)
+            state = self._state_of(ActorAddress(system, name, template))
+        else:
+            return
+        if state is not None and "\0" not in state.key:
+            self._queue(state)
+
+    def _state_of(self, instance: ActorAddress) -> EntryKey | None:
+        """Returns the key of an instance's state, if its deadline or its template says which type that has."""
+        if (deadline := self._deadline(instance)) is not None:
+            return EntryKey(instance.system, state_key(instance), deadline.type_name)
+        for template, ttl_ms in self._replica.lifetimes.ttls.items():
+            if ttl_ms and template.key == instance.parent and template.system == instance.system:
+                return template._replace(key=state_key(instance))
+        return None
+
+    def _queue(self, state: EntryKey, after_ns: int = 0) -> None:
+        kernel = self._kernel
+        queued_ns = self._checks.rank_of(state)
+        if queued_ns is not None and queued_ns <= kernel.now_ns + after_ns + FALLBACK_NS:
+            return
+        voters = sorted(kernel.lease.voters.intersection([kernel.placement.node, *self._routes.reachable]))
+        is_picked = not voters or kernel.placement.winner(address_of(*state[:2]), voters) == kernel.placement.node
+        due_ns = kernel.now_ns + after_ns + (CHECK_NS if is_picked else FALLBACK_NS)
+        self._checks.put(state, due_ns)
+        kernel.timers.arm_by(TimedTask.EXPIRE, due_ns)
+
+    def tick(self, *, now_ns: int) -> None:
+        """Searches some of the entries that were stored at the start, and checks the instances that are due."""
+        if self._was_rolled_back:
+            self._end_lifetimes()
+        if self._unsearched is not None:
+            keys = list(islice(self._unsearched, _SLICE))
+            if len(keys) < _SLICE:
+                self._unsearched = None
+            for key in keys:
+                self.changed(key)
+        for state in self._checks.pop_due(now_ns, _SLICE - len(self._reading)):
+            self._check(state, is_confirmed=False)
+
+    def next_ns(self) -> int | None:
+        """Returns when to call `tick` next, or None."""
+        soon_ns, due_ns = self._kernel.now_ns + _PAUSE_NS, self._checks.next_due()
+        if self._unsearched is not None:
+            return soon_ns
+        return None if due_ns is None else max(due_ns, soon_ns)
+
+    def answered(self, event: TicketEvent) -> None:
+        """Handles the outcome of a read from a majority. Ignores other tickets."""
+        if not isinstance(ticket := event.ticket, _Read):
+            return
+        self._reading.discard(ticket.state)
+        if isinstance(event, ReadAt):
+            self._check(ticket.state, is_confirmed=True)
+        else:
+            self._queue(ticket.state, FALLBACK_NS)
+
+    # --- checking an instance
+
+    def _check(self, state: EntryKey, *, is_confirmed: bool) -> None:
+        kernel, instance = self._kernel, address_of(state.system, state.key)
+        if self._replica.is_read_only or state in self._reading:
+            return
+        step = self._compare(instance, state)
+        if step is None:
+            return
+        if kernel.gate_0_6.older or (step is _Step.RESTORE and self._instances.kind(declared_as(instance)) is None):
+            self._queue(state, FALLBACK_NS)
+        elif is_confirmed:
+            self._take(step, instance, state)
+        elif kernel.lease.is_current:
+            self._reading.add(state)
+            timeout_ns, now_ns = _READ_TIMEOUT_NS, kernel.now_ns
+            self._replica.read_at(state, level=MAJORITY, ticket=_Read(state), timeout_ns=timeout_ns, now_ns=now_ns)
+        else:
+            self._replica.lease.want(kernel.now_ns)
+            self._queue(state)
+
+    def _compare(self, instance: ActorAddress, state: EntryKey) -> _Step | None:
+        """Updates an instance's deadline, and returns the step that needs a majority, if any."""
+        replica, now_ms = self._replica, self._kernel.agreed_ms
+        deadline, expires_ms = self._deadline(instance), replica.expires_ms(state)
+        if deadline is not None and deadline.type_name != state.type_name:
+            return None  # another entry has the state's key
+        is_recorded = self._instances.is_recorded(instance)
+        if is_recorded and deadline is not None and expires_ms is not None:
+            if now_ms < expires_ms < deadline.end_ms:  # an explicit ttl is shorter than that of the template
+                self._store(instance, deadline._replace(end_ms=expires_ms))
+            return None
+        has_lifetime = replica.lifetimes.of(state) is not None
+        is_governed = has_lifetime or (expires_ms is not None and bool(replica.lifetimes.ttl_of(state)))
+        if not is_recorded and is_governed and replica.peek(state) is not None:
+            return _Step.RESTORE
+        if deadline is None:
+            if is_recorded and is_governed and expires_ms is not None:
+                self._store(instance, _Deadline(expires_ms, state.type_name))
+            return None
+        if expires_ms is not None:
+            return None
+        if has_lifetime or replica.written(state) is not None:
+            with suppress(ReplicationError):
+                self.forget(instance)
+            return None
+        if now_ms < deadline.end_ms:
+            self._queue(state, min(deadline.end_ms - now_ms, _WAIT_MS_MAX) * _MS_NS)
+            return None
+        return _Step.END
+
+    def _take(self, step: _Step, instance: ActorAddress, state: EntryKey) -> None:
+        wall_ms = self._kernel.wall_ms
+        # The name of a directly written state may be invalid for an actor, and a topic may be full.
+        with suppress(ReplicationError, RuntimeRefusal):
+            if step is _Step.RESTORE:
+                self._instances.spawnable([instance])
+                self._instances.remember(instance, wall_ms=wall_ms)
+                self._channels.spawned(instance)
+                return
+            revisions = state._replace(type_name=SIBLINGS_TYPE)
+            if state.type_name == OPAQUE_TYPE and self._replica.peek(revisions) is not None:
+                self._replica.update(revisions, [Operation("clear")], ticket=None, wall_ms=wall_ms)
+            self._instances.forget(instance, wall_ms=wall_ms)
+            self._scheduler.stop(instance)
+            self._channels.end(instance)  # unlike a deletion, it leaves the waiting messages
+            self.forget(instance)
+
+    def _end_lifetimes(self) -> None:
+        """Lifts all lifetimes in companion entries, because version 0.5.0 has changed states without renewing them.
+
+        A lifetime that is embedded in a state needs no such care, because that version drops it when it writes.
+        """
+        replica, lift = self._replica, [Operation("set", ([*UNLIMITED],))]
+        with suppress(ReplicationError):
+            for key in replica.marked(EXPIRY_TYPE, INSTANCE_SEPARATOR):
+                state = expiring_key(key)
+                lifetime = None if state is None else replica.lifetimes.in_companion(state)
+                if state is not None and lifetime is not None and lifetime.until_ms:
+                    replica.update(expiry_key(state), lift, ticket=None, wall_ms=self._kernel.wall_ms)
+        self._was_rolled_back = False
+
+    # --- deadlines
+
+    def _deadline(self, instance: ActorAddress) -> _Deadline | None:
+        """Returns the latest of an instance's concurrent deadlines, or None."""
+        entry = self._replica.peek(_key(instance))
+        if entry is None:
+            return None
+        found: list[_Deadline] = []
+        for canonical in entry.store.values():
+            match values.decode(canonical):
+                case [int(end_ms), str(type_name)]:
+                    found.append(_Deadline(end_ms, type_name))
+        return max(found, default=None)
+
+    def _store(self, instance: ActorAddress, deadline: _Deadline) -> None:
+        write = Operation("set", ([deadline.end_ms, deadline.type_name],))
+        with suppress(ReplicationError):  # a read-only node reports the error in its reply to the call
+            self._replica.update(_key(instance), [write], ticket=None, wall_ms=self._kernel.wall_ms)
+
+
+def _key(instance: ActorAddress) -> EntryKey:
+    return EntryKey(MESH_SYSTEM, DEADLINE_PREFIX + INSTANCE_SEPARATOR.join(instance), _DEADLINE_TYPE)

@@ -1,0 +1,23 @@
+"""Finds the ttl of each template, from the declarations of its hosts on all live nodes."""
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.definition import OPAQUE_TYPE, STATE_TYPE_PREFIX, StateKind
+from crdtmesh.runtime.registry.hosts import Hosts, longest_ttl_ms
+from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+
+
+def template_ttls(hosts: Hosts, remote_offers: RemoteOffers) -> dict[EntryKey, int]:
+    """Returns the value of `Lifetimes.ttls`. Complexity: O(templates and their hosts)."""
+    declared: dict[EntryKey, list[int]] = {}
+    for template in sorted(hosts.templates | remote_offers.templates):
+        key = EntryKey(template.system, template.name, OPAQUE_TYPE)
+        for _, definition in hosts.declared(template):
+            if (type_name := definition.entry_type) is not None:
+                declared.setdefault(key._replace(type_name=type_name), []).append(definition.ttl_ms)
+        for offer in (*remote_offers.by_node(template).values(), *remote_offers.displaced(template).values()):
+            if offer.state is StateKind.OPAQUE:
+                declared.setdefault(key, []).append(offer.ttl_ms)
+            elif offer.state is StateKind.MERGED:
+                type_name = offer.state_type.removeprefix(STATE_TYPE_PREFIX)
+                declared.setdefault(key._replace(type_name=type_name), []).append(offer.ttl_ms)
+    return {key: longest_ttl_ms(ttls) for key, ttls in declared.items()}
