@@ -6,7 +6,7 @@ resolved, because a target may have no host for a while. If the calls cannot be 
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final, Protocol
 
 from crdtmesh.common.call_metadata import (
@@ -17,8 +17,8 @@ from crdtmesh.common.call_metadata import (
     JOB_DUE_METADATA,
     JOB_METADATA,
     SCOPE_METADATA,
-    TRACEPARENT,
     inherited,
+    trace_in_headers,
 )
 from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX
 from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX, encode
@@ -65,7 +65,7 @@ class Publisher(Protocol):
         """Returns why a message cannot be accepted now, or None if it can."""
 
     def calls(
-        self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey, traceparent: str
+        self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey, trace: Mapping[str, str]
     ) -> Iterable[DurableCall]:
         """Returns a durable message as one outbox call per consumer group, to be stored in the shard of `state`."""
 
@@ -111,8 +111,8 @@ class OutboxCalls:
                 for call in calls:  # the next turn in the same batch of results may replace or cancel the call
                     self._index.changed(call.part(state)[0], is_stored=True)
             if workflow.broadcast is not None and has_message:
-                traceparent = turn.metadata.get(TRACEPARENT, "")
-                calls += self._messages.calls(workflow.broadcast, turn.actor, self.turn_name(turn), state, traceparent)
+                trace = trace_in_headers(turn.metadata.items())
+                calls += self._messages.calls(workflow.broadcast, turn.actor, self.turn_name(turn), state, trace)
             turn.outbox_calls = tuple(calls)
         rest = workflow._replace(effects=[effect for effect in workflow.effects if not effect.scheduled_ms])
         return rest if rest.effects or rest.broadcast or rest.route else None

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final
 
+from crdtmesh.common.call_metadata import TRACEPARENT, TRACESTATE
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.stores import dots_of
@@ -124,7 +125,7 @@ class DurableMessages:
         return size_refusal(size_bytes, len(groups)) or self.limits.refusal(backlogs, size_bytes)
 
     def calls(
-        self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey, traceparent: str
+        self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey, trace: Mapping[str, str]
     ) -> Iterator[DurableCall]:
         """Yields a durable message as outbox calls, one for each consumer group of its topic.
 
@@ -132,17 +133,21 @@ class DurableMessages:
             source: the publisher. Its name is empty if the publisher is a client.
             turn: the prefix of the names of all outbox calls of the turn.
             state: the entry in whose shard the calls are stored.
-            traceparent: the publisher's trace context; empty for none.
+            trace: the publisher's trace context; empty for none.
         """
         shard, now_ms = self._replica.shard_of(state), self._kernel.agreed_ms
         publisher = source if source.name else None
         _, _, type_url, payload, _, answers = broadcast
-        # Version 0.4.0 would take the trace for a part of the operation id, and so miss duplicates.
-        trace = packed_trace(traceparent) if traceparent and self._kernel.gate_0_5.is_open else b""
+        # Version 0.4.0 would take the trace for a part of the operation id, and so miss duplicates. Version 0.5.0
+        # would take `tracestate` for a part of `traceparent`.
+        tracestate = trace.get(TRACESTATE, "") if self._kernel.gate_0_6.is_open else ""
+        packed = packed_trace(trace[TRACEPARENT], tracestate) if trace and self._kernel.gate_0_5.is_open else b""
         for group in self._channels.groups(source.system, broadcast.channel, broadcast.action):
             name = call_name(turn, -1, group.actor, group.action, payload)
             place = self._blocks.next_place(wall_ms=now_ms)
-            message = Message(place, bytes.fromhex(name.replace("-", "")), type_url, payload, publisher, answers, trace)
+            message = Message(
+                place, bytes.fromhex(name.replace("-", "")), type_url, payload, publisher, answers, packed
+            )
             yield DurableCall(0, name, [self._blocks.block(group, message, shard).key, message.to_plain()])
 
     # --- changes
