@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 import enum
 import inspect
+import re
 from collections.abc import Mapping, Sequence
 from datetime import date, time
 from types import UnionType
@@ -21,6 +22,8 @@ from crdtmesh.wire.model_notes import is_model
 
 _STORABLE: Final = (type(None), int, float, str, bytes, bytearray, memoryview, list, tuple, Mapping)
 
+_MODULE_PATH: Final = re.compile(r"(?:(?:\w+|<locals>)\.)+")
+
 
 def warn_of_value_type(actor: str, state: Any) -> None:
     """Logs a warning if an actor's `state=` names a value type that a CRDT rejects, or returns as another type."""
@@ -32,7 +35,8 @@ def warn_of_value_type(actor: str, state: Any) -> None:
         return
     if can_hold_objects(container):
         problem += ", or wrap the whole value in a dataclass, whose fields are converted"
-    warn_once(f"actor {actor}: state={container.__name__}[...] cannot store {problem}")
+    declared = _MODULE_PATH.sub("", repr(state))
+    warn_once(f"actor {actor}: state={declared} cannot store {problem}")
 
 
 def _first_problem(annotations: Sequence[Any], *, seen: tuple[Any, ...]) -> str | None:

@@ -51,7 +51,7 @@ def declare(state, **options):
         (LWWMap[datetime], "`value.isoformat()`"),
         (LWWRegister[Phase], "`member.value`"),
         (LWWRegister[Literal[Phase.OPEN]], "type Phase"),
-        (LWWMap[list[Visit]], "type Visit"),
+        (LWWMap[list[Visit]], "state=LWWMap[list[Visit]] cannot store a value of the type Visit"),
         (LWWMap[Visit | None], "type Visit"),
         (LWWMap[dict[str, tuple[Annotated[Decimal, "price"], ...]]], "type Decimal"),
         (LWWMap[dict[int, str]], "keys of the type int"),
