@@ -52,7 +52,7 @@ from crdtmesh.replication.outputs import (
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.watch.watches import Watches, WatchOptions, WatchTicket
 from crdtmesh.runtime.definition import ActorDefinition
-from crdtmesh.runtime.events import CallsQueued, DefinitionsConflict, TurnAbandoned
+from crdtmesh.runtime.events import CallsQueued, DefinitionsConflict, RateIgnored, TurnAbandoned
 from crdtmesh.runtime.messages import CallerId, HostId, Operations, Outgoing, ToPeer
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.runtime import Runtime
@@ -582,7 +582,7 @@ class Engine:
     def _runtime_events(self) -> None:
         for event in self.runtime.take_events():
             self._reports.runtime_event(event)
-            if isinstance(event, DefinitionsConflict | TurnAbandoned | CallsQueued):
+            if isinstance(event, DefinitionsConflict | TurnAbandoned | CallsQueued | RateIgnored):
                 self._sinks.notice(event.hosts, event.message)
 
     def _arm(self, now_ns: int) -> None:

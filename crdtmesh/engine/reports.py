@@ -25,6 +25,7 @@ from crdtmesh.runtime.events import (
     OffersChanged,
     OneWayCallFailed,
     PeerLost,
+    RateIgnored,
     RemoteCallsQueued,
     StateConflict,
     TurnAbandoned,
@@ -107,8 +108,8 @@ class Reports:
             fields = call_fields(event.actor, event.action, event.metadata)
             if self._may_log_call(fields, "abandoned"):
                 logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message, **fields)
-        elif isinstance(event, CallsQueued):
-            logs.event(_LOG, logging.WARNING, "actor.calls_queued", actor=str(event.actor), detail=event.message)
+        elif isinstance(event, CallsQueued | RateIgnored):
+            _log_advice(event)
         elif isinstance(event, PeerLost):
             if self._limit():
                 reason = "refused" if event.is_refused else "silent"
@@ -123,6 +124,13 @@ class Reports:
             self._counters.rejected[event.reason] = self._counters.rejected.get(event.reason, 0) + 1
             if self._limit():
                 logs.event(_LOG, logging.WARNING, "invocation.rejected", peer=event.peer, reason=event.reason)
+
+
+def _log_advice(event: CallsQueued | RateIgnored) -> None:
+    if isinstance(event, CallsQueued):
+        logs.event(_LOG, logging.WARNING, "actor.calls_queued", actor=str(event.actor), detail=event.message)
+    else:
+        logs.event(_LOG, logging.WARNING, "actor.rate_ignored", actor=str(event.actor), detail=event.message)
 
 
 def _log_shard(event: ShardTaken) -> None:

@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability.work import LagRow, PauseRow, Work, WorkRow
-from crdtmesh.runtime.address import declared_as
+from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.work_counts import Lag, WorkCount
 
@@ -55,7 +55,9 @@ def work_of(runtime: Runtime, *, wall_ms: int) -> Work:
     work = summarize(counts, runtime.consumer_lags(), runtime.projection_lags(), gaps, wall_ms=wall_ms)
     pauses = sorted(runtime.queues.pauses.since_ms.items())
     rows = [PauseRow(each.system, each.actor, each.action, since_ms, each.parent) for each, since_ms in pauses]
-    return work._replace(pauses=rows)
+    jobs = [row for row in work.rows if row.kind == "job"]
+    limited = [row for row in jobs if runtime.instances.has_rate(ActorAddress(row.system, row.actor), row.action)]
+    return work._replace(pauses=rows, rate_limited=limited)
 
 
 def summarize(
@@ -148,7 +150,8 @@ def work_warnings(work: Work, has_host: Callable[[str, str], bool], remote: Coll
         total = sum(row.dead for row in failed)
         share = "" if most.dead == total else f", {most.dead:,} of them"
         yield Condition.DEAD_LETTERS.says(count=_counted(total, "dead letter"), share=share, target=_target(most))
-    for row in _oldest([row for row in work.rows if _is_stuck(row) and not _is_paused(row, work)]):
+    unrestrained = [row for row in work.rows if not _is_paused(row, work) and row not in work.rate_limited]
+    for row in _oldest([row for row in unrestrained if _is_stuck(row)]):
         is_hosted = row.system in remote or has_host(row.system, row.actor)
         if is_hosted and row.kind != "job" and row.oldest_s < MAYBE_RUNNING_S:
             continue

@@ -284,6 +284,10 @@ actor.calls_queued
     Calls of a stateless actor timed out or were refused while they waited for its other calls.
   > Declare the actor with the option `concurrent`. If it has that option, raise the limit or add hosts.
 
+actor.rate_ignored
+    An action with a rate limit runs as a durable call, a durable message or a schedule. A rate limits only jobs.
+  > Submit the action as a job, or remove its rate.
+
 actor.given_up
     A handler hung: it did not end long after its deadline. Its turn was abandoned and the actor starts again. This is
     not about dead letters.

@@ -82,6 +82,7 @@ class Work(NamedTuple):
         consumers, projections: the lag of each consumer group and projection.
         gaps: events that projections have missed permanently, as `pending`, and the latest gap as `problem`.
         pauses: what an operator has paused.
+        rate_limited: those of `rows` whose jobs have a live host with a rate limit. Waiting is normal for them.
     """
 
     rows: Sequence[WorkRow] = ()
@@ -89,6 +90,7 @@ class Work(NamedTuple):
     projections: Sequence[LagRow] = ()
     gaps: Sequence[LagRow] = ()
     pauses: Sequence[PauseRow] = ()
+    rate_limited: Sequence[WorkRow] = ()
 
 
 _KINDS: Final = ("call", "job", "message")
@@ -99,6 +101,9 @@ _WORK: Final = (
     ("running", "crdtmesh_work_running", "Jobs, durable calls and messages that are running."),
     ("dead", "crdtmesh_work_dead_letters", "Dead letters that have not been retried or dropped."),
     ("oldest_s", "crdtmesh_work_oldest_waiting_seconds", "Time for which the oldest waiting item has been due."),
+)
+_RATE_LIMITED: Final = (
+    ("waiting", "crdtmesh_work_rate_limited", "Waiting jobs of an action that has a host with a rate limit."),
 )
 _CONSUMERS: Final = (
     ("pending", "crdtmesh_consumer_lag_messages", "Durable messages that a consumer group has not acknowledged."),
@@ -122,6 +127,7 @@ def work_families(work: Work) -> Iterator[Metric]:
     """Yields the gauges. The series without an actor always exist, so that an idle mesh reports 0."""
     rows = [*map(WorkRow, _KINDS), *work.rows]
     yield from _families(_WORK, ("kind", "system", "actor", "action"), rows)
+    yield from _families(_RATE_LIMITED, ("kind", "system", "actor", "action"), [WorkRow("job"), *work.rate_limited])
     # An instance's series must differ from those of its namesakes, because alerts match pauses to work by these labels.
     pauses = [row._replace(actor=f"{row.parent}/{row.actor}") if row.parent else row for row in work.pauses]
     yield from _families(_PAUSES, ("system", "actor", "action"), [PauseRow(), *pauses])

@@ -107,6 +107,13 @@ def announcement(
     ]
     if concurrent:
         entry["concurrent"] = concurrent
+    rated: list[PlainValue] = [
+        [offer.address.system, offer.address.name, sorted(offer.rated_actions)]
+        for offer in offers
+        if offer.rated_actions
+    ]
+    if rated:
+        entry["rated"] = rated
     slots: list[PlainValue] = [
         [offer.address.system, offer.address.name, offer.job_hosts, [list(limit) for limit in offer.limits]]
         for offer in offers
@@ -297,6 +304,7 @@ def _read(value: Any) -> _Entry | None:
         events = {(system, name): tuple(map(str, names)) for system, name, names in value.get("events", ())}
         event_only = {(system, name): names for system, name, names in value.get("event_only", ())}
         concurrent = {(system, name): names for system, name, names in value.get("concurrent", ())}
+        rated = {(system, name): names for system, name, names in value.get("rated", ())}
         retries = {(system, name): parse_policies(text) for system, name, text in value.get("retries", ())}
         formats = {(system, name): tuple(map(str, texts)) for system, name, texts in value.get("formats", ())}
         ttls = {(system, name): max(0, int(ttl_ms)) for system, name, ttl_ms in value.get("ttls", ())}
@@ -314,6 +322,7 @@ def _read(value: Any) -> _Entry | None:
                 events=events.get((system, name), ()),
                 event_only=frozenset(map(str, event_only.get((system, name), ()))),
                 concurrent_actions=frozenset(map(str, concurrent.get((system, name), ()))),
+                rated_actions=frozenset(map(str, rated.get((system, name), ()))),
                 formats=formats.get((system, name), ("",)),
                 ttl_ms=ttls.get((system, name), 0),
                 limits=limits.get((system, name), ()),

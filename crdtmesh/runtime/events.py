@@ -79,6 +79,18 @@ class CallsQueued(NamedTuple):
     message: str
 
 
+class RateIgnored(NamedTuple):
+    """An action with a rate limit runs as a durable call or message, to which the limit does not apply.
+
+    Attributes:
+        hosts: the host to notify.
+    """
+
+    actor: ActorAddress
+    hosts: tuple[HostId, ...]
+    message: str
+
+
 class OneWayCallFailed(NamedTuple):
     """A call that has no waiting caller has failed: a side effect, a topic's message, a timer or a delayed call."""
 
@@ -101,6 +113,7 @@ Event = (
     | DefinitionsConflict
     | TurnAbandoned
     | CallsQueued
+    | RateIgnored
     | PeerRejected
     | PeerLost
     | StateConflict

@@ -356,6 +356,7 @@ class ActorOffer:
         event_only: the actions that are declared only to receive events; empty if they are unknown.
         limits: (action, how many jobs one host runs at once), where that is not the default.
         concurrent_actions: the actions whose calls may run at any node that hosts it.
+        rated_actions: the actions whose jobs have a rate limit; empty if they are unknown.
         ttl_ms: the ttl of a template's instances among the node's hosts (`longest_ttl_ms`); 0 for none.
         formats: the distinct formats of its state among the node's hosts; an empty text for hosts that declare none.
     """
@@ -374,6 +375,7 @@ class ActorOffer:
     event_only: frozenset[str] = frozenset()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
     concurrent_actions: frozenset[str] = frozenset()
+    rated_actions: frozenset[str] = frozenset()
     formats: tuple[str, ...] = ("",)
     ttl_ms: int = 0
 

@@ -71,12 +71,14 @@ groups:
         annotations:
           summary: "{{ $labels.system }}/{{ $labels.actor }} {{ $labels.action }} has {{ $value }} dead letters. crdtmesh calls lists the reasons. They are deleted after a week."
       # Paused work is not stuck. CrdtmeshWorkBacklog and CrdtmeshConsumerLag reveal a forgotten pause.
+      # Neither are jobs with a rate limit and a host, which may all start and end between two scrapes.
       - alert: CrdtmeshWorkStuck
         expr: >-
           max without (instance, pod) (crdtmesh_work_oldest_waiting_seconds) > 300
           and max without (instance, pod) (max_over_time(crdtmesh_work_running[5m])) == 0
           unless ignoring (instance, pod, kind) crdtmesh_work_paused_since_seconds > 0
           unless ignoring (instance, pod, kind, action) crdtmesh_work_paused_since_seconds{action=""} > 0
+          unless ignoring (instance, pod) crdtmesh_work_rate_limited > 0
         for: 1m
         annotations:
           summary: "Work for {{ $labels.system }}/{{ $labels.actor }} {{ $labels.action }} has waited for {{ $value | humanizeDuration }}, and none of it is running. Check its hosts."

@@ -194,6 +194,7 @@ class Hosts:
                 events=definition.events,
                 event_only=definition.event_only,
                 concurrent_actions=definition.concurrent_actions,
+                rated_actions=frozenset(dict(definition.rates)),
                 formats=self.formats(address),
                 ttl_ms=longest_ttl_ms([each.ttl_ms for _, each in self.declared(address)]),
             )

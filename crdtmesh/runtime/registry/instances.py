@@ -221,6 +221,11 @@ class Instances:
         offer = None if self.hosts.has_host(address) else self.remote_offers.offer(address)
         return self.hosts.definition(address) if offer is None else offer
 
+    def has_rate(self, address: ActorAddress, action: str) -> bool:
+        """Whether a live host, here or at another node, limits the rate of an action's jobs."""
+        is_local = any(action in dict(definition.rates) for _, definition in self.hosts.declared(address))
+        return is_local or any(action in offer.rated_actions for offer in self.remote_offers.by_node(address).values())
+
     def event_names(self, address: ActorAddress) -> set[str] | None:
         """Returns the event classes that any host of an actor knows. None if it has no host, or one does not say."""
         lists = [definition.events for _, definition in self.hosts.declared(address)]

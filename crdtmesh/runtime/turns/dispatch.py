@@ -63,6 +63,7 @@ from crdtmesh.runtime.turns.first_calls import FirstCalls
 from crdtmesh.runtime.turns.host_copies import bring_up_to_date
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.queue_advice import QueueAdvice
+from crdtmesh.runtime.turns.rate_advice import RateAdvice
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, refusal
 from crdtmesh.runtime.turns.state_access import StateAccess, StateEncoder
@@ -115,6 +116,7 @@ class Turns:
         self._live = live
         self.results = Results(kernel, replies, outbox)
         self.advice = QueueAdvice(kernel, instances)
+        self._rate_advice = RateAdvice(kernel)
         self.backlogs = Backlogs(kernel, replies, self.advice)
         self.failed_inits = FailedInits()
         self.first_calls = FirstCalls(kernel, instances, self.results)
@@ -235,6 +237,8 @@ class Turns:
         if is_task and not (self._kernel.takes_tasks and activation.host.takes_tasks):
             self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, "the host is shutting down")
             return True
+        if is_task and activation.definition.rates:
+            self._rate_advice.task_arrived(activation, turn.action)
         if overlapping_calls.overlaps(activation, turn):
             return self._overlap(activation, turn, now_ns)
         is_full = is_task and 0 < activation.definition.prefetch <= len(activation.in_flight)
