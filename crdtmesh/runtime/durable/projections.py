@@ -10,6 +10,8 @@ else needs to be stored:
 
 An event takes effect when a majority has confirmed the value that contains it. Recent events are still embedded in
 their source's state (the *tail*) and may be unconfirmed, so the owner asks a majority before it delivers them.
+
+`projection_lanes` decides how many events are in flight, and `turns.event_pipeline` which are at the host together.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -33,7 +35,6 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE
-from crdtmesh.runtime.durable.dispatcher import IN_FLIGHT_PER_ACTOR_MAX
 from crdtmesh.runtime.durable.projection_adoption import UNKNOWN
 from crdtmesh.runtime.durable.projection_gaps import (
     GAPS_MARK,
@@ -46,9 +47,10 @@ from crdtmesh.runtime.durable.projection_gaps import (
     unknown_classes,
 )
 from crdtmesh.runtime.durable.projection_lag import start_of
+from crdtmesh.runtime.durable.projection_lanes import Batch, Lane, Task
 from crdtmesh.runtime.durable.projection_meter import LagMeter
 from crdtmesh.runtime.durable.projection_sources import ASK_TIMEOUT_NS, ProjectionSources
-from crdtmesh.runtime.durable.projection_tracks import ProjectionSource, owner_of
+from crdtmesh.runtime.durable.projection_tracks import owner_of, state_of
 from crdtmesh.runtime.durable.retry import MS_NS, Defaults, decide, is_transient
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -56,9 +58,11 @@ from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.refusals import refusal_reason
+from crdtmesh.runtime.registry.event_window import SIZE_MAX
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Activation
+from crdtmesh.runtime.state.history.blocks import BLOCK
 from crdtmesh.runtime.state.history.events import Event
 from crdtmesh.runtime.state.history.offsets import EventDelivery, offset_in, offset_key
 from crdtmesh.runtime.state.history.reading import Page, events_after, tail_in
@@ -73,19 +77,15 @@ EVENT_DEFAULTS: Final = Defaults(RetryPolicy(ATTEMPTS_MAX, 1_000, 5_000, 0.0), r
 # mailbox was full.
 _RETRIED_AT_ONCE: Final = frozenset({ErrorCode.UNDONE, ErrorCode.MAILBOX_FULL})
 
+# Failures that leave the host and its copy of the state intact, so that the other turns in flight are not affected.
+_CONTAINED: Final = frozenset({ErrorCode.HANDLER_ERROR, ErrorCode.UNKNOWN_ACTION})
+
 _NO_QUORUM: Final = CallFailure(0, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, "no majority has reported the offset")
 _UNCONFIRMED: Final = CallFailure(0, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "no majority has confirmed the events yet")
 _UNKNOWN_OFFSET: Final = (
     "its offset is stored under a method name that is no longer declared; state that name with "
     "@follows(..., was=...), or start again with crdtmesh actors rebuild"
 )
-
-
-class Task(NamedTuple):
-    """The unit of event delivery: one handler of a projection, and the state key of one actor that it follows."""
-
-    following: ProjectionSource
-    source: EntryKey
 
 
 def id_of(task: Task) -> str:
@@ -115,11 +115,12 @@ class _Problem(NamedTuple):
     """Why a projection's handler makes no progress with the events of one followed actor.
 
     Attributes:
-        reason: for operators.
+        reason: for operators; empty while the events are only retried at once.
         event: the history generation and sequence number of the event that fails; None if the event is not the cause.
         attempts: how often it has failed.
         retry_ns: the monotonic time of the next attempt.
         skip_cause: why the event is to be skipped; empty if it is not.
+        is_harmful: the failure may have failed other turns in flight too, as a crash of the host does.
     """
 
     reason: str
@@ -127,47 +128,7 @@ class _Problem(NamedTuple):
     attempts: int = 0
     retry_ns: int = 0
     skip_cause: str = ""
-
-
-class _Batch:
-    """Events of one followed actor that are in flight to one handler of a projection.
-
-    Attributes:
-        unanswered: how many of the sent events have no outcome yet. It is 0 while the batch still waits for a majority
-            to confirm the events or to report the handler's offset.
-        has_progressed: at least one event was applied.
-        failure: the failure that stopped the remaining events.
-        failed: the history generation and sequence number of the failed event; None if the failure was transient.
-        needs_value: the failed event has no value, and the handler cannot do without one.
-        applied: the sequence numbers of the applied events, by event class.
-    """
-
-    __slots__ = ("applied", "failed", "failure", "has_progressed", "needs_value", "unanswered")
-
-    def __init__(self) -> None:
-        self.unanswered = 0
-        self.applied: dict[str, list[int]] = {}
-        self.has_progressed = False
-        self.needs_value = False
-        self.failure: CallFailure | None = None
-        self.failed: tuple[int, int] | None = None
-
-
-class _Lane:
-    """The events that are in flight to one projection.
-
-    Attributes:
-        batches: the events in flight for each pair of handler and followed actor.
-        count: the number of their events.
-        waiting: the pairs that wait because too many events are in flight, in order.
-    """
-
-    __slots__ = ("batches", "count", "waiting")
-
-    def __init__(self) -> None:
-        self.batches: dict[Task, _Batch] = {}
-        self.count = 0
-        self.waiting: dict[Task, None] = {}
+    is_harmful: bool = False
 
 
 class Projections:
@@ -204,8 +165,8 @@ class Projections:
         self._activations = activations
         self._instances = instances
         self._arm = arm
-        self._lanes: dict[ActorAddress, _Lane] = {}
-        self._in_flight_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
+        self._lanes: dict[ActorAddress, Lane] = {}
+        self._in_flight_max = min(SIZE_MAX, kernel.options.mailbox_max)
         # A handler may want only the events of some actions. This records how far its unwanted events reach, as
         # (history generation, sequence number), so that they are not read again.
         self._passed: dict[Task, tuple[int, int]] = {}
@@ -248,13 +209,13 @@ class Projections:
         due yet, or if the projection has reached its in-flight limit.
         """
         actor = task.following.actor
-        lane = self._lanes.get(actor) or _Lane()
+        lane = self._lanes.get(actor) or Lane(self._in_flight_max)
         if not self.sources.owns(task.following) or task in lane.batches:
             return
-        if not self._has_room(lane):
+        if not lane.has_room:
             lane.waiting[task] = None
             return
-        page = self._page(task)
+        page = self._page(task, lane)
         problem = self._problems.get(task)
         if not page.events:
             if problem is not None and problem.reason != _UNKNOWN_OFFSET:  # e.g. the followed actor was deleted
@@ -265,21 +226,24 @@ class Projections:
             self._schedules.schedule_after(task.source, now_ns=now_ns, after_ns=problem.retry_ns - now_ns)
             return
         self._lanes[actor] = lane
-        lane.batches[task] = _Batch()
-        if page.is_sure:
-            self._confirm(task, page, 0)
+        lane.batches[task] = Batch(task, runs_alone=problem is not None and problem.is_harmful, began_at=lane.decided)
+        if page.is_sure:  # the offset may leave the state before the events are dispatched, so name the ballot too
+            self._confirm(task, page, self._ballot(task))
         else:
             self._read_offset(task, page.life)
 
-    def _has_room(self, lane: _Lane) -> bool:
-        return lane.count + len(lane.batches) < self._in_flight_max
+    def _ballot(self, task: Task) -> int:
+        """Returns the counter of the ballot that the projection holds on this node; 0 if it has none."""
+        activation = self._activations.get(task.following.state)
+        return 0 if activation is None else activation.claim.ballot.counter
 
-    def _page(self, task: Task) -> _Page:
+    def _page(self, task: Task, lane: Lane) -> _Page:
         following, source = task
         life = tail_in(self._replica, source).life
-        places = live_lineage(self._replica.written(following.state)).places
+        lineage = live_lineage(self._replica.written(following.state))
+        lane.limit_rows(lineage.rows)
         name = following.name_of(address_of(*source[:2]))
-        before, is_sure = offset_in(self._replica, following.state, places, name, life)
+        before, is_sure = offset_in(self._replica, following.state, lineage.places, name, life)
         owned = self.sources.owned.get(following.actor)
         adopted = 0 if before or owned is None else owned.adopted.get((name, life), 0)
         if adopted == UNKNOWN:
@@ -289,17 +253,20 @@ class Projections:
         if before is None or adopted == UNKNOWN:  # None: the actor was recreated, and this node lacks its new history
             return _Page(life, 0, True, [], True)
         after = before or adopted or start_of(self._replica, following, source)
+        is_failing = task in self._problems and self._problems[task].event is not None
+        most = 1 if is_failing else lane.page_size(self._activations.get(following.state))
         if following.follow.routes:
             found = self._routed(task, life, after)
         else:
-            found = events_after(self._replica, source, after, most=self._in_flight_max)
-        return _Page(life, before, is_sure, found.events, not found.events or found.events[-1][0] <= found.settled)
+            found = events_after(self._replica, source, after, most=most)
+        events = found.events[:most]
+        return _Page(life, before, is_sure, events, not events or events[-1][0] <= found.settled)
 
     def _routed(self, task: Task, life: int, after: int) -> Page:
         """Returns the next events for a projection's handler that wants only the events of some actions."""
         passed = self._passed.get(task, (life, 0))
         after = max(after, passed[1]) if passed[0] == life else after
-        found = events_after(self._replica, task.source, after, most=IN_FLIGHT_PER_ACTOR_MAX)
+        found = events_after(self._replica, task.source, after, most=BLOCK)
         wanted = [each for each in found.events if task.following.follow.action_for(each[1].action)]
         if found.events and not wanted:
             # Remember that these events are unwanted, but only as far as a majority has confirmed them. A later event
@@ -323,7 +290,7 @@ class Projections:
             for following, reason in owned.ambiguous.items():
                 yield Task(following, EntryKey(actor.system, following.follow.source, OPAQUE_TYPE)), reason
         for task, problem in list(self._problems.items()):
-            if self.sources.owns(task.following):
+            if problem.reason and self.sources.owns(task.following):
                 yield task, problem.reason
 
     def retry(self, name: str, *, skips: bool = False) -> bool:
@@ -360,13 +327,12 @@ class Projections:
         stale.
         """
         following, source = task
-        activation = self._activations.get(following.state)
-        ballot = 0 if activation is None else activation.claim.ballot.counter
+        ballot = self._ballot(task)
         places = live_lineage(self._replica.written(following.state)).places
         key = offset_key(following.state, places, following.name_of(address_of(*source[:2])), life)
 
         def go_on(is_confirmed: bool) -> None:
-            page = self._page(task)
+            page = self._page(task, self._lanes[following.actor])
             if is_confirmed and page.events:
                 self._confirm(task, page, ballot)
             else:
@@ -413,43 +379,54 @@ class Projections:
     # --- calls
 
     def _deliver(self, task: Task, page: _Page, asked_under: int) -> None:
-        (actor, follow), source = task
-        lane, problem = self._lanes[actor], self._problems.get(task, _Problem(""))
-        events = page.events[: max(1, self._in_flight_max - lane.count)]
-        batch = lane.batches[task]
-        batch.unanswered = len(events)
-        lane.count += len(events)
-        address, before = address_of(*source[:2]), page.before
-        name = task.following.name_of(address)
-        for place, event in events:
-            delivery = EventDelivery(name, page.life, before, place, asked_under)
+        actor = task.following.actor
+        lane = self._lanes[actor]
+        batch, before = lane.batches[task], page.before
+        name = task.following.name_of(address_of(*task.source[:2]))
+        for place, event in page.events:
+            batch.unsent.append((EventDelivery(name, page.life, before, place, asked_under), event))
             before = place
-            metadata = {**about(place, event), OPERATION_METADATA: delivery.operation_id}
-            cause = problem.skip_cause if problem.event == (page.life, place) else ""
-            cause = cause or (TOO_LARGE if OMITTED_METADATA in metadata else "")
-            if cause or event.action == REBUILD_ACTION:  # the record of a rebuild is no event of the application
-                metadata[SKIP_METADATA] = "1"
-            if NO_ARGUMENT_METADATA in metadata:  # a gap even if the handler runs without the argument
-                cause = NO_ARGUMENT
-            self._workflows.call(
-                actor,
-                follow.action_for(event.action),
-                event.type_url or NOOP_URL,
-                event.payload,
-                CallExtra(metadata, address),
-                now_ns=self._kernel.now_ns,
-                done=partial(self._answered, task, delivery, event, cause),
-                timeout_ms=ONE_WAY_TIMEOUT_MS,
-            )
+        lane.add_ready(batch)
+        self._send_ready(actor, lane)
+
+    def _send_ready(self, actor: ActorAddress, lane: Lane) -> None:
+        """Sends a projection as many of its confirmed events as its window allows."""
+        state = state_of(actor)
+        while (taken := lane.take(self._activations.get(state))) is not None:
+            batch, delivery, event = taken
+            lane.sent(self._workflows.turn_of(self._send(batch, delivery, event)))
+
+    def _send(self, batch: Batch, delivery: EventDelivery, event: Event) -> int:
+        """Calls a projection's handler with an event. Returns the call's number."""
+        (actor, follow), source = batch.task
+        problem = self._problems.get(batch.task)
+        metadata = {**about(delivery.place, event), OPERATION_METADATA: delivery.operation_id}
+        cause = problem.skip_cause if problem is not None and problem.event == (delivery.life, delivery.place) else ""
+        cause = cause or (TOO_LARGE if OMITTED_METADATA in metadata else "")
+        if cause or event.action == REBUILD_ACTION:  # the record of a rebuild is no event of the application
+            metadata[SKIP_METADATA] = "1"
+        if NO_ARGUMENT_METADATA in metadata:  # a gap even if the handler runs without the argument
+            cause = NO_ARGUMENT
+        return self._workflows.call(
+            actor,
+            follow.action_for(event.action),
+            event.type_url or NOOP_URL,
+            event.payload,
+            CallExtra(metadata, address_of(*source[:2])),
+            now_ns=self._kernel.now_ns,
+            done=partial(self._answered, batch, delivery, event, cause),
+            timeout_ms=ONE_WAY_TIMEOUT_MS,
+        )
 
     def _answered(
-        self, task: Task, delivery: EventDelivery, event: Event, gap_cause: str, answer: CallFailure | str
+        self, batch: Batch, delivery: EventDelivery, event: Event, gap_cause: str, answer: CallFailure | str
     ) -> None:
         """Handles the outcome of delivering one event to a projection."""
-        lane, life, place = self._lanes[task.following.actor], delivery.life, delivery.place
-        batch = lane.batches[task]
-        lane.count -= 1
-        batch.unanswered -= 1
+        task, life, place = batch.task, delivery.life, delivery.place
+        lane = self._lanes[task.following.actor]
+        lane.answered(batch)
+        if not (isinstance(answer, CallFailure) and is_transient(answer)):
+            lane.decided += 1
         if not isinstance(answer, CallFailure):
             batch.has_progressed = True
             self.gaps.applied(task.following, task.source, life, place, place)
@@ -457,12 +434,15 @@ class Projections:
                 self.gaps.add(task.following, task.source, life, (place, place, 1), gap_cause)
             else:
                 batch.applied.setdefault(event.name, []).append(place)
-        # When an event fails, the events after it are refused with `UNDONE`. Record the original failure instead.
-        elif batch.failure is None or answer.code is not ErrorCode.UNDONE:
-            batch.failure = answer
+        elif batch.failure is None or place < batch.failure_place:
+            batch.failure, batch.failure_place = answer, place
             batch.failed = None if is_transient(answer) else (life, place)
             batch.needs_value = _needs_value(task, event, answer)
-        if not batch.unanswered:
+        if batch.unsent and (batch.failure is not None or not self.sources.owns(task.following)):
+            lane.drop_unsent(batch)
+        if batch.unanswered or batch.unsent:
+            self._advance(task.following.actor, lane)
+        else:
             self._record_unknown(task, life, batch.applied)
             self._ended(task, batch.failure or "")
 
@@ -488,13 +468,19 @@ class Projections:
             self._problems[task] = _Problem(NOT_ACCEPTED, batch.failed, skip_cause=NOT_ACCEPTED)
             lane.waiting[task] = None
         elif answer.code in _RETRIED_AT_ONCE and (batch.has_progressed or task not in self._problems):
-            self._problems[task] = _Problem(answer.message)
+            self._problems[task] = _Problem("")
             lane.waiting[task] = None
+        elif answer is batch.failure and answer.code is ErrorCode.UNDONE and lane.decided > batch.began_at:
+            lane.waiting[task] = None  # another source's event may be the cause, and that one backs off
         else:
             self._retry_later(task, answer, batch.failed)
-        while lane.waiting and self._has_room(lane):
-            waiting = next(iter(lane.waiting))
-            del lane.waiting[waiting]
+        self._advance(actor, lane)
+
+    def _advance(self, actor: ActorAddress, lane: Lane) -> None:
+        """Sends a projection further events, and begins the batches that have waited for room."""
+        self._send_ready(actor, lane)
+        while lane.waiting and lane.has_room:
+            waiting, _ = lane.waiting.popitem(last=False)
             self._check(waiting)
         if not (lane.batches or lane.waiting):
             self._lanes.pop(actor, None)
@@ -518,7 +504,8 @@ class Projections:
             delay_ns = 0
         event = before.event if skip_cause else failed
         retry_ns = self._kernel.now_ns + delay_ns
-        self._problems[task] = _Problem(failure.message, event, attempts + 1, retry_ns, skip_cause)
+        is_harmful = before.is_harmful if failed is None else failure.code not in _CONTAINED
+        self._problems[task] = _Problem(failure.message, event, attempts + 1, retry_ns, skip_cause, is_harmful)
         self._schedules.schedule_after(source, now_ns=self._kernel.now_ns, after_ns=delay_ns)
         self._arm()
 

@@ -17,7 +17,8 @@
    state is refused, because opaque states cannot be merged.
 8. A turn with an operation id waits until no turn with the same id is in flight. If the state is opaque, it waits until
    no turn at all is in flight. Any earlier attempt has then been applied, and an operation that is already recorded is
-   not dispatched again. The id is recorded in the same replication event as the turn's changes.
+   not dispatched again. The id is recorded in the same replication event as the turn's changes. The events
+   of a projection may overlap (`event_pipeline`).
 9. A host that reports its starts gets only a little more than it can start (`registry.start_window`). The rest waits in
    the mailboxes, which `backlogs` bounds by time.
 
@@ -53,7 +54,7 @@ from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
 from crdtmesh.runtime.registry.start_window import Handler
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
-from crdtmesh.runtime.turns import overlapping_calls
+from crdtmesh.runtime.turns import event_pipeline, overlapping_calls
 from crdtmesh.runtime.turns.backlogs import Backlogs
 from crdtmesh.runtime.turns.built_in_turns import has_stored_state, is_outdated
 from crdtmesh.runtime.turns.deadlines import Deadlines
@@ -260,13 +261,22 @@ class Turns:
         # A concurrent actor accepts that, so that messages for an ordered subscriber do not hold up its other calls.
         runs_alone = turn.is_one_way and not is_task and activation.slots is None
         if activation.in_flight and (runs_alone or (turn.operation_id and self._may_be_done(activation, turn))):
-            return False
+            return turn.origin is Origin.EVENT and self._pipeline_event(activation, turn, now_ns)
         if turn.operation_id:
             verdict = self.state_access.deduplicate(activation, turn, now_ns=now_ns)
             if verdict is not Verdict.RUN:
                 return verdict is not Verdict.WAIT
         if activation.key is None or self._prepare(activation, turn):
             self._dispatch(activation, turn, now_ns)
+        return True
+
+    def _pipeline_event(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
+        """Dispatches a projection's event while other turns are in flight. Returns False if it must wait."""
+        if not event_pipeline.may_overlap(self._replica, self.results.deduplication, activation, turn):
+            return False
+        self._dispatch(activation, turn, now_ns)
+        if turn.predecessor is not None:
+            self.columns(activation.host).predecessors[turn.number] = turn.predecessor.number
         return True
 
     def _overlap(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
@@ -508,12 +518,13 @@ class Turns:
         return own
 
     def recall(self, turn: Turn) -> None:
-        """Fails a task with `no_host` if it is still queued, and otherwise asks its local host to give it back."""
+        """Fails a task or an event if it is still queued, and otherwise asks its local host to give it back."""
         activation = turn.activation
         if turn.phase is TurnPhase.QUEUED:
             if activation is not None:
                 activation.mailbox.remove(turn)
-            self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, "taken back before it started")
+            code = ErrorCode.UNDONE if turn.origin is Origin.EVENT else ErrorCode.NO_HOST
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, "taken back before it started")
         elif turn.phase is TurnPhase.DISPATCHED and activation is not None and not turn.is_recalled:
             turn.is_recalled = True
             if activation.host.keeps_state:  # other hosts get one turn at a time

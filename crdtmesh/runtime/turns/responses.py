@@ -15,18 +15,19 @@ from crdtmesh.runtime.messages import (
     Operations,
     TurnEffects,
 )
-from crdtmesh.runtime.origins import ATTEMPTS
+from crdtmesh.runtime.origins import ATTEMPTS, Origin
 from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, split_invalid_argument, unreadable_cause
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.registry.unreadable_work import Unreadable
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
-from crdtmesh.runtime.turns import replays
+from crdtmesh.runtime.turns import event_pipeline, replays
 from crdtmesh.runtime.turns.built_in_turns import is_outdated
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
 from crdtmesh.runtime.turns.first_calls import is_init, only_read_init
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.workflow import Workflow
 
 # Hosts get timeouts in whole milliseconds, so a host's deadline may be this much earlier than the node's.
 _ROUNDED_NS: Final = 1_000_000
@@ -36,6 +37,7 @@ _HOST_PROBLEMS: Final[Mapping[int, Outcome]] = MappingProxyType(
     {
         ErrorCode.NO_HOST: Outcome.NOT_APPLIED,
         ErrorCode.INVALID_REQUEST: Outcome.NOT_APPLIED,
+        ErrorCode.UNDONE: Outcome.NOT_APPLIED,
         ErrorCode.HOST_LOST: Outcome.UNKNOWN,
         ErrorCode.TIMEOUT: Outcome.UNKNOWN,
     }
@@ -85,10 +87,8 @@ class Responses:
                 self._advance(activation, now_ns)
                 continue
             workflow = operations.workflow if isinstance(operations, TurnEffects) else None
-            has_effects = workflow is not None and turn.kind is not TurnKind.OWN and not is_preempted
-            if activation.is_provisional and workflow is not None and has_effects and workflow.broadcast is not None:
-                self._first_calls.subscribe_during(activation, turn)  # it may subscribe to its own message
-            if workflow is not None and has_effects and not self._results.take_workflow(activation, turn, workflow):
+            needs_check = (workflow is not None or turn.predecessor is not None) and not is_preempted
+            if needs_check and not self._accept(activation, turn, workflow):
                 self._advance(activation, now_ns)
                 continue
             if turn.operation_id:
@@ -107,6 +107,17 @@ class Responses:
                     activation, turn, mark + type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms
                 )
             self._advance(activation, now_ns)
+
+    def _accept(self, activation: Activation, turn: Turn, workflow: Workflow | None) -> bool:
+        """Checks the order of a chained event, and takes a turn's requested effects. Returns False if it has failed."""
+        if event_pipeline.has_failed_predecessor(turn):
+            self._results.refuse(activation, turn, ErrorCode.UNDONE, "the host ran an event after a failed one")
+            return False
+        if workflow is None or turn.kind is TurnKind.OWN:
+            return True
+        if activation.is_provisional and workflow.broadcast is not None:
+            self._first_calls.subscribe_during(activation, turn)  # it may subscribe to its own message
+        return self._results.take_workflow(activation, turn, workflow)
 
     def started(self, host: Host, count: int, busy_ns: int, *, now_ns: int) -> None:
         """Handles a host's report that it has started `count` turns in `busy_ns`, and sends it further turns."""
@@ -219,6 +230,8 @@ class Responses:
         A task that its host cannot read gets the code of an unknown action. The node that owns the task then waits for
         another release without counting an attempt, even if that node runs version 0.2.0.
         """
+        if code == ErrorCode.NO_HOST and turn.origin is Origin.EVENT and host.keeps_state:  # the host gave it back
+            return ErrorCode.UNDONE, message
         cause = unreadable_cause(message)
         if cause is None:
             return code, message
@@ -240,6 +253,9 @@ class Responses:
         if turn.sent_ns and has_run and (starts := activation.host.starts) is not None:
             starts.latencies.record(turn.handler, 1, self._kernel.now_ns - turn.sent_ns)
             starts.slowest_ns = max(starts.slowest_ns, self._kernel.now_ns - turn.queued_ns)
+        if activation.event_window is not None:
+            for event in event_pipeline.record_answer(activation, activation.event_window, turn, self._kernel.now_ns):
+                self._turns.recall(event)
         paces = activation.paces
         if paces is not None and paces.since_ns:
             now_ns = self._kernel.now_ns

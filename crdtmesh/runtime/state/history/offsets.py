@@ -100,6 +100,11 @@ def delivery_in(operation_id: str) -> EventDelivery | None:
         return None
 
 
+def source_prefix(operation_id: str) -> str:
+    """Returns the start of a delivery's operation id, which all deliveries of its source and handler share."""
+    return operation_id[: len(_ID_PREFIX) + 1 + 2 * SOURCE_BYTES]
+
+
 def offset_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, life: int) -> tuple[int | None, bool]:
     """Returns the number of the last event that a projection has applied from one actor, and whether it is certain.
 
