@@ -114,7 +114,7 @@ class Replica:
         self._expiry: Final = Expiry(options, self._systems, wall_ms=wall_ms, now_ns=now_ns, changed=kernel.changed)
         self._event_writer: Final = EventWriter(kernel, self._expiry)
         self.lifetimes: Final = Lifetimes(self._systems, self._expiry, LeaseVoters(kernel, self._lease))
-        self._updates: Final = Updates(kernel, self._event_writer, self._expiry)
+        self._updates: Final = Updates(kernel, self._event_writer, self._expiry, self.lifetimes)
         self.begin_offloaded: Final = self._updates.begin_offloaded
         offload_policy = OffloadPolicy(kernel)
         self.unmeasured: Final = offload_policy.unmeasured

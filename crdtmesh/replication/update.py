@@ -44,6 +44,7 @@ class Update:
         answer: the reply to store with the operation id.
         is_batch: True if the update changes several entries, or has a ttl or an operation id. A ttl or id does not
             count for an actor's turn or a linearizable write, because these check for duplicates themselves.
+        is_rewrite: the operations leave an actor's state as it is, and so do not renew its lifetime (`lifetimes`).
         precomputed: the `OffloadedUpdate` that precomputed this update in a thread, if any.
     """
 
@@ -54,6 +55,7 @@ class Update:
         "inside",
         "is_batch",
         "is_linearizable",
+        "is_rewrite",
         "key",
         "level",
         "operation_id",
@@ -83,6 +85,7 @@ class Update:
         companions: Sequence[Part] = (),
         answer: Answer = NO_ANSWER,
         id_source: IdSource = IdSource.CLIENT,
+        is_rewrite: bool = False,
     ) -> None:
         self.key: Final = key
         self.operations: Final = operations
@@ -97,6 +100,7 @@ class Update:
         self.inside: Final = inside
         self.companions: Final = companions
         self.id_source: Final = id_source
+        self.is_rewrite: Final = is_rewrite
         self.answer: Final = answer
         self.precomputed: OffloadedWork | None = None
         is_apart = view is None and not is_linearizable
@@ -129,6 +133,7 @@ class Update:
             companions=companions,
             answer=self.answer,
             id_source=self.id_source,
+            is_rewrite=self.is_rewrite,
         )
 
     def with_parts(self, parts: Sequence[Part], inside: Collection[EntryKey] = ()) -> "Update":

@@ -8,13 +8,14 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Final
 
-from crdtmesh.common.entry_keys import key_text
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, key_text
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.base import Touched
 from crdtmesh.crdts.core.dots import N_MAX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, UnknownType
-from crdtmesh.crdts.removals import removal_of, replaces, shrinks
+from crdtmesh.crdts.removals import empties, removal_of, replaces, shrinks
+from crdtmesh.replication.agreement.lifetime import Lifetime
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError, SnapshotInUse
 from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.kernel import Kernel
@@ -33,22 +34,25 @@ from crdtmesh.replication.state.events import EntryName, Event
 from crdtmesh.replication.state.expiry import INSIDE_MS, NO_EXPIRY_MS, Expiry, checked_ttl, expiry_key, writing
 from crdtmesh.replication.state.id_clock import IdClock
 from crdtmesh.replication.state.keyspace import require_batch, require_name
+from crdtmesh.replication.state.lifetimes import Lifetimes
 from crdtmesh.replication.state.operation_sizes import size_of
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.untouched_entries import UntouchedEntries
 from crdtmesh.replication.update import Part, Update, UpdateResult, require_size
 
 _Part = tuple[Entry, Sequence[Operation]]
+_Ttl = int | Lifetime
 
 
 class Updates:
     """Turns local updates into replication events."""
 
-    def __init__(self, kernel: Kernel, event_writer: EventWriter, expiry: Expiry) -> None:
+    def __init__(self, kernel: Kernel, event_writer: EventWriter, expiry: Expiry, lifetimes: Lifetimes) -> None:
         self._kernel: Final = kernel
         self._systems: Final = kernel.systems
         self._event_writer: Final = event_writer
         self._expiry: Final = expiry
+        self._lifetimes: Final = lifetimes
         # Whether the current update created its system (namespace), which is dropped again if nothing gets written.
         self._is_system_new = False
         # Entries that the current update has grown past the soft size limit. Each causes an alarm once it is applied.
@@ -101,7 +105,7 @@ class Updates:
         is_alone = not (update.others or update.operation_id or update.companions or update.inside)
         if not is_alone or (entry is not None and entry.is_hidden):
             return self._apply_all(update, ticket=ticket, wall_ms=wall_ms)
-        if (ttl_ms := self._ttl_of(key, update.ttl_ms)) is not None:
+        if (ttl_ms := self._ttl_of(update, key, operations, wall_ms)) is not None:
             if shard is None:
                 return self._apply_all(update, ticket=ticket, wall_ms=wall_ms)
             self._begin(wall_ms)
@@ -130,12 +134,14 @@ class Updates:
         event_writer.queue(shard, event)
         self._kernel.wait(ticket)
         self._kernel.events.append(Changed(entry.key, touched, True, entry.version))
+        if operation_ids.EXPIRY_MARK in key.key:
+            self._expiry.on_changed(entry)
         if self._outgrown:
             self._report_outgrown()
         return UpdateResult(self._run(shard, event), touched, entry)
 
     def _apply_expiring(
-        self, update: Update, shard: Shard, found: Entry | None, ttl_ms: int, ticket: Hashable | None
+        self, update: Update, shard: Shard, found: Entry | None, ttl_ms: _Ttl, ticket: Hashable | None
     ) -> UpdateResult:
         """Applies an update of a single entry with a ttl. A faster form of `_apply_all`, for caches and sessions."""
         if update.is_batch:
@@ -237,12 +243,12 @@ class Updates:
         """Opens a stable view of an entry for an actor's turn; see `Replica.snapshot`."""
         entry = self._systems.entry(key)
         if entry is not None and entry.is_hidden and not is_linearizable:
-            self.remove_expired(key)
+            self._end_expired(key)
         return Snapshot(entry if entry is not None else self.make_for_turn(key))
 
     def _prepare(
         self, update: Update, wall_ms: int
-    ) -> tuple[Shard, list[Part], list[Entry | None], list[tuple[EntryKey, int]]] | None:
+    ) -> tuple[Shard, list[Part], list[Entry | None], list[tuple[EntryKey, _Ttl]]] | None:
         """Validates an update, and removes its entries if they have expired.
 
         Returns:
@@ -278,15 +284,16 @@ class Updates:
             require_size(update)
         self._is_system_new = keys[0].system not in self._systems
         shard = self._systems.find_for(keys[0]) or self._systems.make(keys[0].system).shard_of(keys[0].key)
-        ttls = []
+        ttls: list[tuple[EntryKey, _Ttl]] = []
         found = [shard.entries.find(key[1:]) for key in keys]
         try:
             for index, (key, known) in enumerate(zip(keys, found, strict=True)):
                 has_expired = known is not None and known.is_hidden
                 if has_expired and not update.is_linearizable:
-                    self.remove_expired(key)
+                    self._end_expired(key, is_in_turn=update.view is not None)
                 if index < named:
-                    ttl_ms = INSIDE_MS if key in update.inside else self._ttl_of(key, update.ttl_ms)
+                    _, operations = updates[index]
+                    ttl_ms = INSIDE_MS if key in update.inside else self._ttl_of(update, key, operations, wall_ms)
                     if ttl_ms is None and has_expired and update.is_linearizable:
                         ttl_ms = NO_EXPIRY_MS
                     ttls += [] if ttl_ms is None else [(key, ttl_ms)]
@@ -300,7 +307,7 @@ class Updates:
         shard: Shard,
         updates: Sequence[Part],
         found: Sequence[Entry | None],
-        ttls: Sequence[tuple[EntryKey, int]],
+        ttls: Sequence[tuple[EntryKey, _Ttl]],
         made: list[Entry],
         view: Snapshot | None = None,
     ) -> list[_Part]:
@@ -315,6 +322,16 @@ class Updates:
         ]
         expiry_writes = [self._expiry_write(shard, key, ttl_ms, made) for key, ttl_ms in ttls]
         return [*parts, *((expiry_entry, [write]) for expiry_entry, write in expiry_writes)]
+
+    def _end_expired(self, key: EntryKey, *, is_in_turn: bool = False) -> None:
+        """Removes a hidden entry before it is used, unless it is the state of an instance that may still be in use.
+
+        A turn that writes a hidden state began before it expired, and its changes build on it.
+        """
+        if self._lifetimes.of(key) is not None and (is_in_turn or self._lifetimes.may_lack_writes):
+            self._expiry.unhide(key)
+        else:
+            self.remove_expired(key)
 
     def remove_expired(self, key: EntryKey) -> bool:
         """Removes an expired entry and its hidden companion entries with a replicated observed remove.
@@ -373,8 +390,18 @@ class Updates:
 
     # --- internals
 
-    def _ttl_of(self, key: EntryKey, ttl_ms: int | None) -> int | None:
-        """Returns the ttl to set: the caller's, or else the configured one. None leaves the expiry unchanged."""
+    def _ttl_of(self, update: Update, key: EntryKey, operations: Sequence[Operation], wall_ms: int) -> _Ttl | None:
+        """Returns the ttl to set: the caller's, else the setting's, else the template's. None changes nothing."""
+        ttl_ms = update.ttl_ms
+        is_change = ttl_ms is not None or (bool(operations) and not update.is_rewrite)
+        # A write under a ballot embeds its lifetime in the value.
+        if is_change and INSTANCE_SEPARATOR in key.key and not update.is_linearizable:
+            before = self._lifetimes.in_companion(key)
+            if ttl_ms == NO_EXPIRY_MS and operations and empties(operations[-1]):
+                if before is not None:
+                    return NO_EXPIRY_MS
+            elif (lifetime := self._lifetimes.after_change(key, before, ttl_ms=ttl_ms, wall_ms=wall_ms)) is not None:
+                return lifetime
         if ttl_ms is None:
             return self._expiry.rule_ms(key)
         checked = checked_ttl(key, ttl_ms)
@@ -390,10 +417,10 @@ class Updates:
             shard, found = self.make(key)
             self._drop_unused(shard, [found])
         elif found.is_hidden:
-            self.remove_expired(key)
+            self._end_expired(key)
         return found
 
-    def _expiry_write(self, shard: Shard, key: EntryKey, ttl_ms: int, made: list[Entry]) -> tuple[Entry, Operation]:
+    def _expiry_write(self, shard: Shard, key: EntryKey, ttl_ms: _Ttl, made: list[Entry]) -> tuple[Entry, Operation]:
         name = expiry_key(key)
         expiry_entry = shard.entries.find(name[1:])
         if expiry_entry is None:

@@ -21,6 +21,7 @@ from crdtmesh.replication.agreement.lifetime import EXEMPT, UNLIMITED, Lifetime,
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, current_state, embedded_lifetime
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.expiry import NO_EXPIRY_MS, TAKEOVER_MS, Expiry, expiry_key, explicit_ms
+from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.state.systems import Systems
 
 # How soon an expired state is checked again while this node is catching up, which takes a few round trips.
@@ -60,7 +61,9 @@ class Lifetimes:
     def ttl_of(self, state: EntryKey) -> int | None:
         """Returns the ttl of a state's template: 0 if it has none, and None if the template is unknown."""
         template, separator, _ = state.key.partition(INSTANCE_SEPARATOR)
-        return self.ttls.get(EntryKey(state.system, template, state.type_name)) if separator else None
+        if not separator or SEPARATOR in state.key:  # a companion entry may have the type of the state
+            return None
+        return self.ttls.get(EntryKey(state.system, template, state.type_name))
 
     def of(self, state: EntryKey) -> Lifetime | None:
         """Returns the lifetime of an entry, or None if its template's ttl does not govern it."""

@@ -19,9 +19,11 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.registers.register_lww import RegisterStore
 from crdtmesh.replication.agreement.ballots import NO_BALLOT
+from crdtmesh.replication.agreement.lifetime import lifetime_of
 from crdtmesh.replication.agreement.registers import (
     CALLS_TAG,
     EVENTS_TAG,
+    LIFETIME_TAG,
     OPERATIONS_TAG,
     OWN_TAGS,
     PINS_TAG,
@@ -104,6 +106,8 @@ def to_plain(state: OpaqueState, lineage: Lineage = NO_LINEAGE) -> PlainValue:
         tags[RECEIPTS_TAG] = lineage.receipts
     if lineage.rows is not None:
         tags[ROWS_TAG] = lineage.rows.to_plain()
+    if (lifetime := lineage.lifetime) is not None:
+        tags[LIFETIME_TAG] = [lifetime.until_ms, lifetime.ttl_ms, lifetime.is_exempt]
     return [state.type_url, state.data, tags]
 
 
@@ -143,7 +147,8 @@ def lineage_of(value: Any) -> Lineage:
                 events, pins = tail_of(tags.get(EVENTS_TAG)), tags.get(PINS_TAG)
                 pinned = pins if isinstance(pins, bytes) else b""
                 receipts = str(tags.get(RECEIPTS_TAG, ""))
-                return Lineage(stamps, operations, until_ms, calls, events, places, rows, pinned, receipts)
+                lifetime = lifetime_of(tags[LIFETIME_TAG]) if LIFETIME_TAG in tags else None
+                return Lineage(stamps, operations, until_ms, calls, events, places, rows, pinned, receipts, lifetime)
     return NO_LINEAGE
 
 

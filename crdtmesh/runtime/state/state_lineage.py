@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.levels import TASK_ROUTE_ID_PREFIX
 from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ballot, ballot_of
+from crdtmesh.replication.agreement.lifetime import Lifetime
 from crdtmesh.replication.state.operation_ids import (
     NO_JOBS_MS,
     OPERATION_IDS_PER_KEY_MAX,
@@ -95,6 +96,7 @@ class Lineage(NamedTuple):
         rows: the latest rows of a projection's views; None if the actor has no table.
         pins: hashes of the durable tasks that were applied to the state and may still be stored (`turns.task_pins`).
         receipts: the same for the durable calls of other meshes (`receipts`).
+        lifetime: the expiry that the ttl of an instance's template has set, in place of `until_ms`.
     """
 
     stamps: bytes = b""
@@ -106,6 +108,7 @@ class Lineage(NamedTuple):
     rows: RowLog | None = None
     pins: bytes = b""
     receipts: str = ""
+    lifetime: Lifetime | None = None
 
     @property
     def stamp(self) -> bytes:
@@ -142,6 +145,7 @@ class Lineage(NamedTuple):
             self.rows,
             self.pins,
             self.receipts,
+            self.lifetime,
         )
 
     def with_events(self, events: Tail) -> "Lineage":
@@ -156,15 +160,16 @@ class Lineage(NamedTuple):
             self.rows,
             self.pins,
             self.receipts,
+            self.lifetime,
         )
 
     def following(self) -> "Lineage":
         """Returns a copy that records a write of the state by a node that holds no ballot.
 
         The write reuses this value's ballot with the next write number, because a value without a ballot would lose to
-        this value.
+        this value. Such a write stores its lifetime in a companion entry.
         """
-        return self.written(stamp(self.stamps[:BALLOT_BYTES], self.number + 1))
+        return self.written(stamp(self.stamps[:BALLOT_BYTES], self.number + 1))._replace(lifetime=None)
 
     def includes(self, write: bytes) -> bool | None:
         """Whether this value builds on an earlier write. `write` is that write's encoded ballot and number.
@@ -198,7 +203,7 @@ class Lineage(NamedTuple):
 
     def restarted(self) -> "Lineage":
         """Returns a copy for a state that is recreated after a removal: no expiry, events, offsets or view rows."""
-        return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None)
+        return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None, lifetime=None)
 
     def with_operation(
         self,

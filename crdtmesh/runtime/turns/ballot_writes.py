@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
@@ -33,6 +34,7 @@ def write_state(  # noqa: PLR0913 - options by name
     until_ms: int | None = None,
     relayed: Sequence[DurableCall] = (),
     answer: Answer = NO_ANSWER,
+    is_change: bool = False,
     records: Sequence[Part] = (),
     wall_ms: int,
 ) -> EventRun | None:
@@ -48,6 +50,7 @@ def write_state(  # noqa: PLR0913 - options by name
         until_ms: the expiry time in Unix milliseconds. 0 means never, and None keeps the current expiry time.
         relayed: the outbox calls to remove from the value and store in entries of their own.
         answer: the result to store with the operation id.
+        is_change: whether the write renews the lifetime of an instance.
         records: further changes of hidden entries that belong to that id.
 
     Returns:
@@ -59,6 +62,7 @@ def write_state(  # noqa: PLR0913 - options by name
     assert activation.key is not None
     written, had_offsets = activation.claim.stamp, bool(lineage.places)
     companions: list[Part] = list(records)
+    lineage = _renewed(replica, activation, lineage, is_change=is_change, wall_ms=wall_ms)
     if activation.claim.has_ballot:
         lineage = activation.claim.next_lineage(lineage, wall_ms)
         written = lineage.stamp
@@ -119,7 +123,8 @@ def write_state(  # noqa: PLR0913 - options by name
         id_source=id_source,
         view=activation.view,
         is_linearizable=activation.claim.has_ballot,
-        inside=(activation.key,) if until_ms else (),
+        inside=(activation.key,) if until_ms or lineage.lifetime is not None else (),
+        is_rewrite=not is_change,
         companions=[*companions, *companion_parts(activation.key, relayed)],
         answer=answer,
     )
@@ -133,6 +138,26 @@ def write_state(  # noqa: PLR0913 - options by name
     activation.wrote(written, version)
     activation.latest = None if activation.view is None else (version, state, lineage)
     return result.event
+
+
+def _renewed(replica: Replica, activation: Activation, lineage: Lineage, *, is_change: bool, wall_ms: int) -> Lineage:
+    """Returns the lineage with the lifetime to embed. Without a ballot, the replica stores it in a companion entry."""
+    assert activation.key is not None
+    if not activation.claim.has_ballot:
+        return lineage if lineage.lifetime is None else lineage._replace(lifetime=None)
+    return with_lifetime(replica, activation.key, lineage, ttl_ms=None, wall_ms=wall_ms) if is_change else lineage
+
+
+def with_lifetime(replica: Replica, key: EntryKey, lineage: Lineage, *, ttl_ms: int | None, wall_ms: int) -> Lineage:
+    """Returns the lineage for a change of a state under a ballot. `ttl_ms` is its explicit ttl, if any."""
+    if INSTANCE_SEPARATOR not in key.key:
+        return lineage
+    lifetimes = replica.lifetimes
+    before = lineage.lifetime or lifetimes.in_companion(key)
+    lifetime = lifetimes.after_change(key, before, ttl_ms=ttl_ms, until_ms=lineage.until_ms, wall_ms=wall_ms)
+    if lifetime is not None:
+        return lineage._replace(lifetime=lifetime, until_ms=0)
+    return lineage if lineage.lifetime is None else lineage._replace(lifetime=None)
 
 
 def _step_offsets(activation: Activation, places: bytes, *, is_first: bool) -> tuple[bytes, Sequence[Part]]:

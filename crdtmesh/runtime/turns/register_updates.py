@@ -21,7 +21,7 @@ from crdtmesh.crdts.errors import CrdtError, InvalidOperation
 from crdtmesh.replication.agreement.registers import GONE_MS, VERSION_BYTES, decoded, write_without_ballot
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
-from crdtmesh.replication.state.expiry import expires_ms, expiry_key
+from crdtmesh.replication.state.expiry import NO_EXPIRY_MS, expires_ms, expiry_key
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import Outcome
@@ -32,7 +32,7 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.reading import EventsLost
 from crdtmesh.runtime.state.linearizable_registers import RegisterValue, found_in, state_of, version_of
 from crdtmesh.runtime.state.state_lineage import Lineage
-from crdtmesh.runtime.turns.ballot_writes import write_state
+from crdtmesh.runtime.turns.ballot_writes import with_lifetime, write_state
 from crdtmesh.runtime.turns.deduplication import Deduplication
 from crdtmesh.runtime.turns.history_writes import end_generation, needs_truncation, record_update
 from crdtmesh.runtime.turns.replies import Replies
@@ -86,6 +86,7 @@ class RegisterUpdates:
             kind, value = self._decide(update, current)
             if kind is STATE_CHANGED:
                 after = RegisterValue(value, version_of(activation.claim.ballot, activation.claim.write_count))
+                current = self._with_lifetime(activation.key, update, current, wall_ms)
                 until_ms = self._until_ms(update, current, wall_ms)
                 if turn.outbox_calls:
                     lineage = current.lineage
@@ -138,10 +139,10 @@ class RegisterUpdates:
 
     def multi_entry_write(
         self, activation: Activation, update: Update, operations: Sequence[Operation], *, wall_ms: int
-    ) -> tuple[Operation, int]:
+    ) -> tuple[Operation, bool]:
         """Prepares the write of an opaque state that is one of several entries in an update.
 
-        Returns the `set` operation, and the state's expiry time; 0 for never.
+        Returns the `set` operation, and whether the new value embeds its expiry.
 
         Raises:
             InvalidOperation: an operation is not `set` or `clear`, or the entry holds a value of `compare_and_set`.
@@ -158,11 +159,13 @@ class RegisterUpdates:
         for operation in operations:
             require_operation(OPAQUE_TYPE, operation, _PLAIN_OPERATIONS)
             value = operation.arguments[0] if operation.arguments else None
+        current = self._with_lifetime(activation.key, update, current, wall_ms)
         until_ms = GONE_MS if value is None else self._until_ms(update, current, wall_ms)
         version = version_of(activation.claim.ballot, activation.claim.write_count)
         lineage = activation.claim.next_lineage(current.lineage, wall_ms)
-        state = opaque.to_plain(state_of(value, version), lineage._replace(until_ms=until_ms))
-        return Operation("set", (state,)), until_ms
+        lifetime = None if value is None else lineage.lifetime
+        state = opaque.to_plain(state_of(value, version), lineage._replace(until_ms=until_ms, lifetime=lifetime))
+        return Operation("set", (state,)), until_ms != 0 or lifetime is not None
 
     def ensure_voters(self, key: EntryKey, *, wall_ms: int) -> None:
         """Creates an empty entry if its actor system has no voters yet, so that a ballot can be requested.
@@ -199,7 +202,10 @@ class RegisterUpdates:
                 return STATE_UNCHANGED, before
             value = operation.arguments[-1] if operation.arguments else None
         is_idle = before is None and value is None and not has_swap(update.operations)
-        return STATE_UNCHANGED if is_idle or not (update.operations or update.ttl_ms) else STATE_CHANGED, value
+        is_exempting = update.ttl_ms == NO_EXPIRY_MS and current.lineage.lifetime is not None
+        return STATE_UNCHANGED if is_idle or not (
+            update.operations or update.ttl_ms or is_exempting
+        ) else STATE_CHANGED, value
 
     def _write(
         self,
@@ -227,6 +233,10 @@ class RegisterUpdates:
             until_ms=GONE_MS if after.value is None else until_ms,
             wall_ms=wall_ms,
         )
+
+    def _with_lifetime(self, key: EntryKey, update: Update, current: _CurrentValue, wall_ms: int) -> _CurrentValue:
+        lineage = with_lifetime(self._replica, key, current.lineage, ttl_ms=update.ttl_ms, wall_ms=wall_ms)
+        return current if lineage is current.lineage else current._replace(lineage=lineage)
 
     def _until_ms(self, update: Update, current: _CurrentValue, wall_ms: int) -> int:
         """Returns a register's expiry time after an update; 0 for never.

@@ -236,6 +236,7 @@ class Results:
                 answer=turn.answer,
                 records=turn.retry_records,
                 id_source=turn.id_source,
+                is_change=(after != before and not is_rewrite) or view.is_hidden or not view.store,
                 wall_ms=wall_ms,
             )
         except (TailFull, CrdtError, ReplicationError) as error:

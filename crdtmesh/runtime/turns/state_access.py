@@ -296,7 +296,9 @@ class StateAccess:
         view.close()
         try:
             save_superseded(self._replica, superseded_key, put, wall_ms=wall_ms)
-            turn.run = write_state(self._replica, activation, state, self._lineage(key), wall_ms=wall_ms)
+            turn.run = write_state(
+                self._replica, activation, state, self._lineage(key), is_change=True, wall_ms=wall_ms
+            )
         except (CrdtError, ReplicationError) as error:
             code, message = refusal(error)
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
@@ -323,9 +325,9 @@ class StateAccess:
         inside: list[EntryKey] = []
         for key, operations in update.parts:
             if key in agreed:
-                write, until_ms = self._registers.multi_entry_write(agreed[key], update, operations, wall_ms=wall_ms)
+                write, has_time = self._registers.multi_entry_write(agreed[key], update, operations, wall_ms=wall_ms)
                 parts.append((key, [write]))
-                inside += [key] * bool(until_ms)
+                inside += [key] * has_time
             else:
                 parts.append((key, self._stamped(key, operations)))
         return update.with_parts(parts, inside)

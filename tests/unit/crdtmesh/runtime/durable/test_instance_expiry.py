@@ -1,0 +1,344 @@
+"""Instances of a template with a ttl, under releases, partitions, wrong clocks and crashes."""
+
+import pytest
+
+from crdtmesh.common.entry_keys import DEADLINE_PREFIX
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.key_rules import KeyRules
+from crdtmesh.runtime import announcements
+from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.definition import Follow, Kind
+from crdtmesh.runtime.errors import RegistrationRefused
+from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.durable_calls import DurableCall
+from crdtmesh.runtime.turns.ballot_writes import write_state
+from tests.unit.crdtmesh.runtime.cluster import Cluster, answer
+from tests.unit.crdtmesh.runtime.durable.helpers import restart
+from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node, definition
+
+CART = ActorAddress(SYSTEM, "cart")
+ANN = ActorAddress(SYSTEM, "ann", "cart")
+SET_KEY = EntryKey(SYSTEM, state_key(ANN), "ORSet")
+OPAQUE_KEY = SET_KEY._replace(type_name="LWWRegister")
+KEYS = pytest.mark.parametrize("key", [SET_KEY, OPAQUE_KEY], ids=["crdt", "single-writer"])
+
+
+def template(key, ttl_s, **changes):
+    state_type = "crdtmesh.v1.ORSet" if key == SET_KEY else "shop.Cart"
+    options = {"kind": Kind.UNNAMED, "is_stateful": True, "state_type": state_type, "ttl_ms": ttl_s * 1_000}
+    return definition(CART, **{**options, **changes})
+
+
+class Shop:
+    """One node with a host of the template."""
+
+    def __init__(self, key, ttl_s):
+        self.key = key
+        self.node = Node()
+        self.host = self.node.connect(template(key, ttl_s))
+
+    def release(self, ttl_s):
+        self.node.lose(self.host)
+        self.host = self.node.connect(template(self.key, ttl_s))
+
+    def change(self):
+        call = self.node.call(ANN, "add", str(self.node.calls).encode())
+        if self.key == SET_KEY:
+            self.host.run_all()
+        else:
+            answer(self.host, "x")
+        self.node.reply(call)
+
+    def update(self, ttl_ms=None):
+        operation = ("add", "x") if self.key == SET_KEY else ("set", ["t", b"direct", {}])
+        self.node.reply(self.node.update(self.key, *operation, ttl_ms=ttl_ms))
+
+    def run(self, seconds):
+        for _ in range(seconds):
+            self.node.advance(1_000)
+
+    def lives_for(self, seconds):
+        """Checks that the instance is whole until shortly before this time, and gone shortly after it."""
+        self.run(seconds - 1)
+        assert WHOLE == parts(self.node, self.key)
+        self.run(6)
+        assert set() == parts(self.node, self.key)
+
+
+WHOLE = {"state", "record", "deadline"}
+
+
+def parts(node, key):
+    found = {
+        "state": node.replica.read(key) is not None,
+        "record": node.runtime.instances.is_recorded(ANN),
+        "deadline": any(node.replica.keys("_mesh", DEADLINE_PREFIX)),
+    }
+    return {name for name in found if found[name]}
+
+
+def run(cluster, seconds):
+    for _ in range(2 * seconds):
+        cluster.advance(500)
+
+
+# --- releases
+
+
+@KEYS
+@pytest.mark.parametrize("before_s", [0, 60])
+def test_added_or_shortened_ttl_applies_from_the_next_change(key, before_s):
+    shop = Shop(key, before_s)
+    shop.change()
+    shop.release(5)
+    shop.run(20)
+    assert {"state", "record"} <= parts(shop.node, key)
+    shop.change()
+    shop.lives_for(5)
+
+
+@KEYS
+def test_added_ttl_does_not_end_an_existing_instance_without_a_state(key):
+    shop = Shop(key, 0)
+    shop.node.runtime.spawn([ANN])
+    shop.release(5)
+    shop.run(20)
+    assert {"record"} == parts(shop.node, key)
+
+
+@KEYS
+@pytest.mark.parametrize("write", [Shop.change, Shop.update])
+def test_change_after_a_release_without_the_ttl_lifts_the_old_time(key, write):
+    shop = Shop(key, 5)
+    shop.change()
+    shop.release(0)
+    write(shop)
+    shop.run(20)
+    assert {"state", "record"} == parts(shop.node, key)
+    assert shop.node.replica.expires_ms(key) is None
+
+
+@KEYS
+def test_change_after_a_release_with_a_longer_ttl_gets_that_ttl(key):
+    shop = Shop(key, 5)
+    shop.change()
+    shop.release(15)
+    shop.change()
+    shop.lives_for(15)
+
+
+@KEYS
+@pytest.mark.parametrize(("other_s", "expected_ms"), [(0, None), (60, 60_000)])
+def test_longest_ttl_applies_while_hosts_on_different_nodes_differ(key, other_s, expected_ms):
+    shop, other = Shop(key, 5), Shop(key, other_s)
+    known = announcements.Announcements("a")
+    known.set_entry("b", announcements.announcement(b"\1", other.node.runtime.offers()).arguments[0])
+    known.set_live({"b": "01"})
+    shop.node.runtime.remote_offers_changed(known.offers())
+    shop.update()
+    assert (expected_ms and shop.node.wall_ms + expected_ms) == shop.node.replica.expires_ms(key)
+
+
+@KEYS
+def test_direct_update_renews_the_stored_ttl_while_no_host_is_connected(key):
+    shop = Shop(key, 10)
+    shop.change()
+    shop.node.lose(shop.host)
+    shop.run(8)
+    shop.update()
+    shop.lives_for(10)
+
+
+@KEYS
+def test_update_of_several_entries_renews_the_lifetime(key):
+    shop = Shop(key, 10)
+    shop.change()
+    shop.run(8)
+    write = Operation("add", ("x",)) if key == SET_KEY else Operation("set", (["t", b"direct", {}],))
+    other = key._replace(type_name="GCounter")
+    shop.node.reply(shop.node.update_all([(key, [write]), (other, [Operation("increment", (1,))])]))
+    shop.lives_for(10)
+
+
+def test_companion_entry_with_the_type_of_the_state_gets_no_lifetime():
+    node, companion = Shop(SET_KEY, 5).node, SET_KEY._replace(key=f"{SET_KEY.key}\0other")
+    node.replica.update(companion, [Operation("add", ("x",))], ticket=None, wall_ms=node.wall_ms)
+    assert node.replica.expires_ms(companion) is None
+
+
+# --- precedence
+
+
+@KEYS
+@pytest.mark.parametrize("explicit_s", [5, 40])
+def test_explicit_ttl_replaces_that_of_the_template(key, explicit_s):
+    shop = Shop(key, 20)
+    shop.change()
+    shop.update(ttl_ms=explicit_s * 1_000)
+    shop.lives_for(explicit_s)
+
+
+@KEYS
+def test_later_change_does_not_shorten_an_explicit_ttl(key):
+    shop = Shop(key, 5)
+    shop.update(ttl_ms=20_000)
+    shop.change()
+    shop.lives_for(20)
+
+
+@KEYS
+def test_explicit_ttl_of_zero_exempts_an_instance_from_later_changes_too(key):
+    shop = Shop(key, 5)
+    shop.change()
+    shop.update(ttl_ms=0)
+    shop.change()
+    shop.run(20)
+    assert {"state", "record"} == parts(shop.node, key)
+
+
+@KEYS
+@pytest.mark.parametrize("setting_s", [5, 40])
+def test_setting_replaces_the_ttl_of_the_template(key, setting_s):
+    shop = Shop(key, 20)
+    shop.change()
+    shop.node.replica._expiry._rules = KeyRules([("cart*", setting_s * 1_000)])
+    shop.change()
+    shop.lives_for(setting_s)
+
+
+# --- older versions
+
+
+@KEYS
+def test_nothing_expires_while_a_member_runs_an_older_version(key):
+    shop = Shop(key, 5)
+    shop.node.runtime.gate_0_6.older = ["b"]
+    shop.change()
+    shop.run(30)
+    assert WHOLE == parts(shop.node, key)
+    shop.node.runtime.gate_0_6.older = []
+    shop.run(15)
+    assert set() == parts(shop.node, key)
+
+
+def test_node_that_returns_from_a_rollback_lifts_the_times_that_the_old_version_did_not_renew():
+    shop = Shop(SET_KEY, 5)
+    shop.change()
+    old = Operation("set", ({"start": "00", "actors": [], "0.5": True},))
+    shop.node.replica.update(announcements.entry_key("a"), [old], ticket=None, wall_ms=shop.node.wall_ms)
+    shop.node.flush()
+    restart(shop.node, now_ns=shop.node.now_ns)
+    shop.node.advance(60_000)
+    shop.run(20)
+    assert {"state", "record"} == parts(shop.node, SET_KEY)
+
+
+# --- the state and the rest of the instance
+
+
+@KEYS
+def test_record_goes_after_a_crash_that_followed_the_removal_of_the_state(key):
+    shop = Shop(key, 5)
+    shop.change()
+    shop.run(6)
+    shop.node.replica.tick(now_ns=shop.node.now_ns, wall_ms=shop.node.wall_ms + 1_000)
+    shop.node.replica.take_events()
+    assert {"record", "deadline"} == parts(shop.node, key)
+    restart(shop.node, now_ns=shop.node.now_ns)
+    shop.run(5)
+    assert set() == parts(shop.node, key)
+
+
+def test_turn_that_began_before_the_expiry_continues_the_state():
+    shop = Shop(SET_KEY, 5)
+    shop.change()
+    shop.run(4)
+    shop.node.call(ANN, "add", b"late")
+    shop.run(2)
+    shop.host.run_all()
+    assert 2 == len(shop.node.value(SET_KEY))
+
+
+def test_expired_state_stays_until_its_outbox_call_is_relayed():
+    shop = Shop(OPAQUE_KEY, 1)
+    shop.change()
+    node = shop.node
+    activation = node.runtime._lifecycle.by_key[OPAQUE_KEY]
+    lineage = node.history(OPAQUE_KEY)._replace(calls=(DurableCall(node.wall_ms + 60_000, "ship", b"call"),))
+    write_state(node.replica, activation, opaque.OpaqueState("t", b"paid"), lineage, wall_ms=node.wall_ms)
+    node.flush()
+    shop.run(20)
+    assert node.replica.written(OPAQUE_KEY) is None
+    assert 1 == len([key for key in node.replica.kept_calls() if node.replica.read(key)])
+
+
+@pytest.fixture
+def cluster():
+    made = Cluster(template(SET_KEY, 10))
+    run(made, 3)
+    made.nodes["a"].call(ANN, "add", b"milk")
+    made.hosts["a"].run_all()
+    run(made, 1)
+    return made
+
+
+@pytest.mark.slow
+def test_record_stays_until_all_voters_have_confirmed_the_expiry(cluster):
+    cluster.cut("ac", "bc")
+    run(cluster, 30)
+    assert {"record", "deadline"} == parts(cluster.nodes["a"], SET_KEY)
+    cluster.join("ac", "bc")
+    run(cluster, 35)
+    assert [set()] * 3 == [parts(node, SET_KEY) for node in cluster.nodes.values()]
+
+
+@pytest.mark.slow
+def test_call_does_not_empty_an_instance_that_is_in_use_behind_a_partition(cluster):
+    cluster.cut("ac", "bc")
+    for _ in range(3):
+        run(cluster, 5)
+        cluster.nodes["c"].update(SET_KEY, "add", "tea")
+    cluster.nodes["a"].call(ANN, "echo")
+    cluster.hosts["a"].run_all()
+    cluster.join("ac", "bc")
+    run(cluster, 3)
+    assert [2, 2, 2] == [len(node.value(SET_KEY)) for node in cluster.nodes.values()]
+
+
+@pytest.mark.slow
+def test_clock_that_is_ahead_does_not_hide_an_instance(cluster):
+    cluster.nodes["b"].wall_ms += 3_600_000
+    run(cluster, 5)
+    assert WHOLE == parts(cluster.nodes["b"], SET_KEY)
+
+
+@pytest.mark.slow
+def test_write_that_is_concurrent_with_the_end_of_an_instance_restores_its_record():
+    cluster = Cluster(template(SET_KEY, 30))
+    run(cluster, 3)
+    cluster.nodes["a"].runtime.spawn([ANN])
+    run(cluster, 25)
+    cluster.cut("ac", "bc")
+    cluster.nodes["c"].update(SET_KEY, "add", "tea")
+    run(cluster, 18)
+    assert set() == parts(cluster.nodes["a"], SET_KEY)
+    cluster.join("ac", "bc")
+    run(cluster, 5)
+    assert [WHOLE] * 3 == [parts(node, SET_KEY) for node in cluster.nodes.values()]
+
+
+@pytest.mark.parametrize(
+    ("changes", "cause"),
+    [
+        ({"kind": Kind.NAMED}, "needs a template"),
+        ({"is_stateful": False}, "no state"),
+        ({"history_ms": 1}, "history"),
+        ({"follows": (Follow("add", "other"),)}, "projection"),
+        ({"state_type": "crdtmesh.v1.BoundedCounter"}, "BoundedCounter"),
+        ({"ttl_ms": 10**15}, "at most"),
+    ],
+)
+def test_node_refuses_a_ttl_for_an_actor_that_cannot_expire(changes, cause):
+    with pytest.raises(RegistrationRefused, match=cause):
+        Node().connect(template(OPAQUE_KEY, 5, **changes))
