@@ -123,7 +123,7 @@ CRDTS = (
     _fault("greater dot is read", "yjs.text", "return min((piece.home", "return max((piece.home"),
     _fault("client id is used again", "yjs.text", "named = replica_id + home", "named = bytes(16) + home"),
     _fault("set leaves the old text", "yjs.text", "(mark, dot, *store.live)", "(mark, dot)"),
-    _fault("merged updates stay", "yjs.text", "(dot, *superseded)", "(dot,)"),
+    _fault("merged updates stay", "yjs.text", "(*pieces, *superseded)", "tuple(pieces)"),
     _fault("dropped change stays open", "yjs.text", "and self._ahead is None and", "and"),
     _fault("removed update stays open", "yjs.text", "            self._sequence = None\n", "            pass\n"),
     _fault(

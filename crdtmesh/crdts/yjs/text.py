@@ -16,7 +16,8 @@ Size: one update for each insert or deletion, until a writer has 32 updates that
 merged data. One of its next changes is then a merged update that contains its writes and supersedes the separate
 updates. This is safe for two reasons. A writer merges only its own updates, so no update is merged twice concurrently.
 The mark has its own dot, so a concurrent `clear` ends the text regardless of merging. A merged update omits deleted
-characters, and is not merged again once it reaches 16 KiB. A `clear` leaves only the dots.
+characters. Once it reaches 16 KiB, it is merged again only when most of it is deleted (`text_compaction`). A `clear`
+leaves only the dots.
 
 The extra `text` installs the library. A node without it stores, joins, repairs and replicates texts like any other
 state, but reads them as None and cannot change them. Updates from peers are validated before they become pieces, with
@@ -40,6 +41,7 @@ from crdtmesh.crdts.core.operations import Operation, require_operation
 from crdtmesh.crdts.core.stores import dots_in_context, join_dot_funs
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
+from crdtmesh.crdts.yjs.text_compaction import FULL_BYTES, MERGED_BYTES_MAX, Progress, compacted
 from crdtmesh.crdts.yjs.text_updates import INSERT_BYTES_MAX, UPDATE_BYTES_MAX, parse
 
 if TYPE_CHECKING:
@@ -47,12 +49,6 @@ if TYPE_CHECKING:
 
 MERGED_COUNT: Final = 32
 """Minimum number of a writer's updates before they are merged. Each merge resends the merged content."""
-
-FULL_BYTES: Final = 16 * 1024
-"""A merged update of this size is not merged again, which bounds the data that later merges resend."""
-
-MERGED_BYTES_MAX: Final = 128 * 1024
-"""Maximum size of a merged update. Such a large update consists mostly of the deletions of all writers."""
 
 _PIECE_BYTES: Final = 12
 """Approximate encoded size of a piece, excluding its update."""
@@ -92,10 +88,10 @@ class Pieces:
     def __init__(self, live: dict[Dot, Piece] | None = None) -> None:
         self.live: dict[Dot, Piece] = {} if live is None else live
         # Cached library document of the text `_home`. A mutator edits it before the delta is absorbed, so it contains
-        # one more piece than `live` (`_ahead`) until then, or permanently if the delta is dropped.
+        # more pieces than `live` (`_ahead`) until then, or permanently if the delta is dropped.
         self._sequence: Sequence | None = None
         self._home: Home | None = None
-        self._ahead: tuple[Dot, Piece] | None = None
+        self._ahead: list[tuple[Dot, Piece]] | None = None
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Pieces):
@@ -122,9 +118,9 @@ class Pieces:
         self._sequence, self._home, self._ahead = sequence, home, None
         return sequence
 
-    def expect(self, dot: Dot, piece: Piece) -> None:
-        """Records that the open document already contains the piece that will be absorbed next."""
-        self._ahead = dot, piece
+    def expect(self, pieces: Mapping[Dot, Piece]) -> None:
+        """Records that the open document already contains the pieces that will be absorbed next."""
+        self._ahead = list(pieces.items())
 
     def absorb(self, context: CausalContext, delta: Delta["Pieces"]) -> bool:
         """Joins a delta in place, and returns whether anything changed."""
@@ -137,7 +133,7 @@ class Pieces:
             if (dot not in context if (ours := live.get(dot)) is None else ours < piece)
         ]
         removed = [dot for dot in dots_in_context(live, delta.context) if dot not in theirs]
-        is_own = self._ahead is not None and added == [self._ahead]
+        is_own = self._ahead is not None and added == self._ahead
         if is_own:
             self._ahead = None
         elif any(live[dot].home == self._home for dot in removed) or any(dot in live for dot, _ in added):
@@ -188,6 +184,10 @@ class Text:
 
     Changing and reading texts needs the extra: `pip install 'crdtmesh[text]'`. A node without it stores and
     replicates texts, but reads them as null.
+
+    Deleted characters stop counting toward the entry's size limit when the node that wrote them edits the text again.
+    That needs the same run of the node: what it wrote before a restart counts until the next `set` or `clear`. Each
+    edit that does not continue the previous one also leaves about 20 bytes.
 
     An edit becomes visible once its writer's earlier edits and its neighbouring characters have arrived. Replicas with
     the same edits read the same text, in whatever order the edits arrived.
@@ -302,15 +302,25 @@ class Text:
         if not sequence.has_all(update for _, update in _own(store, home, mutation.replica)):
             sequence = store.open(home, client_id(mutation.table.id_of(mutation.replica), home, n_of(dot)))
         edit: Callable[[int, Any], bytes] = sequence.insert if operation.name == "insert" else sequence.delete
+        before = _progress(sequence, operation)
         update = edit(start, what)
         superseded: list[Dot] = []
         if len(store.live) >= MERGED_COUNT and len(store.live) % 8 == 0:
             superseded, update = _merged(store, home, sequence, update, mutation.replica)
-        piece = Piece(home, update)
-        store.expect(dot, piece)
+        pieces = {dot: Piece(home, update)}
+        store.expect(pieces)
         if len(update) > UPDATE_BYTES_MAX:
             raise InvalidOperation(f"Text.{operation.name} makes an update of {len(update)} bytes; do it in parts")
-        return Delta(Pieces({dot: piece}), CausalContext(mutation.table, (dot, *superseded)))
+        progress = Progress(before, _progress(sequence, operation), bool(superseded) and len(update) >= FULL_BYTES)
+        if progress.may_need_review:
+            own = _mergeable(store, home, sequence, mutation.replica)
+            own = {each: own[each] for each in sorted(own.keys() - set(superseded))}
+            compaction = compacted(own, sequence.client_id, sequence.own_blocks()) if progress.is_due(own) else None
+            if compaction is not None:
+                superseded += compaction.superseded
+                pieces.update({mutation.next_dot(): Piece(home, each) for each in compaction.updates})
+                store.expect(pieces)
+        return Delta(Pieces(pieces), CausalContext(mutation.table, (*pieces, *superseded)))
 
     def stamp(self, store: Pieces) -> Stamp | None:
         """Returns None, because this type has no stamps."""
@@ -387,14 +397,30 @@ def _merged(store: Pieces, home: Home, sequence: "Sequence", update: bytes, repl
     """
     marked = {piece.home for piece in store.live.values() if not piece.update}
     gone = [dot for dot, piece in store.live.items() if piece.home not in marked]
-    own = {dot: each for dot, each in _own(store, home, replica) if sequence.begins(each)[0] in {0, sequence.client_id}}
-    full = [dot for dot, each in own.items() if len(each) >= FULL_BYTES]
-    loose = {dot: len(each) for dot, each in own.items() if dot not in full}
+    own = _mergeable(store, home, sequence, replica)
+    starts = {dot: sequence.begins(each)[1] for dot, each in own.items() if sequence.begins(each)[0]}
+    last_full = max([start for dot, start in starts.items() if len(own[dot]) >= FULL_BYTES], default=-1)
+    # A merged update covers consecutive clocks, so it cannot include the insertions before a full update.
+    earlier = {dot for dot, start in starts.items() if start <= last_full}
+    loose = {dot: len(each) for dot, each in own.items() if len(each) < FULL_BYTES and dot not in earlier}
     greatest = max(loose.values(), default=0)
     if len(loose) < MERGED_COUNT or sum(loose.values()) + _PIECE_BYTES * len(loose) < 2 * greatest:
         return gone, update
-    history = sequence.own_history([own[dot] for dot in full])
+    client, start = sequence.begins(update)
+    first = min([starts[dot] for dot in loose if dot in starts], default=start if client else sequence.own_clock)
+    history = sequence.own_history(first)
     return ([*gone, *loose], history) if len(history) <= MERGED_BYTES_MAX else (gone, update)
+
+
+def _progress(sequence: "Sequence", operation: Operation) -> int:
+    return sequence.own_clock if operation.name == "insert" else sequence.deleted_count()
+
+
+def _mergeable(store: Pieces, home: Home, sequence: "Sequence", replica: int) -> dict[Dot, bytes]:
+    """Returns the updates that a replica wrote under its current client id, and those that only delete."""
+    return {
+        dot: each for dot, each in _own(store, home, replica) if sequence.begins(each)[0] in {0, sequence.client_id}
+    }
 
 
 def _own(store: Pieces, home: Home, replica: int) -> Iterator[tuple[Dot, bytes]]:

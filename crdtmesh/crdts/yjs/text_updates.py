@@ -67,7 +67,7 @@ class Update(NamedTuple):
     deleted: list[tuple[int, int, int]]
 
 
-def parse(data: bytes) -> Update:
+def parse(data: bytes, bytes_max: int = UPDATE_BYTES_MAX) -> Update:
     """Parses and validates an update.
 
     Raises:
@@ -75,8 +75,8 @@ def parse(data: bytes) -> Update:
 
     Complexity: O(bytes) in time and memory.
     """
-    if len(data) > UPDATE_BYTES_MAX:
-        raise CodecError(f"expected an update of a text of at most {UPDATE_BYTES_MAX} bytes, got {len(data)}")
+    if len(data) > bytes_max:
+        raise CodecError(f"expected an update of a text of at most {bytes_max} bytes, got {len(data)}")
     reader = _Reader(data)
     runs: dict[int, list[Block]] = {}
     for _ in range(reader.number(len(data))):
@@ -121,6 +121,36 @@ def pack(runs: dict[int, list[Block]], deleted: list[tuple[int, int, int]]) -> b
         for start, end in ranges:
             packed += pack_number(start) + pack_number(end - start)
     return bytes(packed)
+
+
+def part_of(block: Block, client: int, start: int, end: int) -> Block:
+    """Returns the part of a client's block within a range of clocks. The range must not split a character.
+
+    As when the library splits a block, a later part follows the clock before it, and keeps the right neighbour.
+    """
+    start, end = max(start, block.start), min(end, block.end)
+    if (start, end) == (block.start, block.end):
+        return block
+    info, needs = block.data[0], block.needs
+    kind = info & ~(_HAS_LEFT | _HAS_RIGHT)
+    content = pack_number(end - start)
+    if kind == _STRING:
+        _, at = read_varint(block.data, len(_block_head(info, needs)), 64, "an update of a text")
+        units = block.data[at:].decode().encode("utf-16-le")
+        text = units[2 * (start - block.start) : 2 * (end - block.start)].decode("utf-16-le").encode()
+        content = pack_number(len(text)) + text
+    if start > block.start and kind != _GONE:
+        right = needs[-1:] if info & _HAS_RIGHT else ()
+        info, needs = info | _HAS_LEFT, ((client, start - 1), *right)
+    return Block(start, end, needs, _block_head(info, needs) + content)
+
+
+def _block_head(info: int, needs: tuple[tuple[int, int], ...]) -> bytes:
+    """Encodes what precedes the content of a block."""
+    if info == _GONE:
+        return bytes((info,))
+    neighbours = b"".join([pack_number(client) + pack_number(clock) for client, clock in needs])
+    return bytes((info,)) + (neighbours or _ROOT)
 
 
 def pack_number(number: int) -> bytes:

@@ -12,9 +12,9 @@ from collections.abc import Iterable
 from heapq import heappop, heappush
 from typing import Any, Final
 
-from pycrdt import Doc, Text, get_state, merge_updates
+from pycrdt import Doc, Text
 
-from crdtmesh.crdts.yjs.text_updates import Block, pack, pack_number, parse
+from crdtmesh.crdts.yjs.text_updates import Block, Update, pack, pack_number, parse
 from crdtmesh.crdts.yjs.varint import read_varint
 
 _ROOT: Final = "text"
@@ -180,20 +180,25 @@ class Sequence:
         self._shown = text[:index] + text[index + count :]
         return self._take()
 
-    def own_history(self, after: list[bytes]) -> bytes:
-        """Returns one update with this writer's insertions and the deletions of all writers.
+    @property
+    def own_clock(self) -> int:
+        """The clock of this writer's next character."""
+        return self._clocks.get(self.client_id, 0)
 
-        Args:
-            after: earlier results of this method, whose insertions are omitted.
-        """
+    def deleted_count(self) -> int:
+        """Returns about how many characters have been deleted. The number never falls."""
+        return sum(self._clocks.values()) - len(str(self))
+
+    def own_history(self, start: int = 0) -> bytes:
+        """Returns one update with this writer's insertions from a clock on, and the deletions of all writers."""
         self._flush_all()
-        known = self._clocks | {self.client_id: 0}
-        if after:
-            # The library reports an update's end clock only if the update starts at clock 0, so merge them first.
-            ends = get_state(merge_updates(*(pack(*parse(update)) for update in after)))
-            numbers = _numbers(ends, len(ends))
-            known[self.client_id] = dict(zip(numbers[1::2], numbers[2::2], strict=True)).get(self.client_id, 0)
-        return self._doc.get_update(_vector(known))
+        return self._doc.get_update(_vector(self._clocks | {self.client_id: start}))
+
+    def own_blocks(self) -> Update:
+        """Like `own_history`, but parsed, and also with the deletions of characters that have not arrived."""
+        history = self.own_history()
+        runs, deleted = parse(history, len(history))
+        return Update(runs, deleted + self._deletions)
 
     def _take(self) -> bytes:
         [update] = self._made

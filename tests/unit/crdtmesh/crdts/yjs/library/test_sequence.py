@@ -84,7 +84,7 @@ def written(count: int, length: int, seed: int) -> list[bytes]:
         else:
             made.append(writer.insert(rng.randint(0, len(text)), rng.choice(["a", "é😀", "xyz" * 3])))
         if rng.random() < 0.1:
-            made.append(writer.own_history([]))
+            made.append(writer.own_history())
     return made
 
 
@@ -156,6 +156,6 @@ def test_update_that_was_tampered_with_is_refused_or_does_no_harm(data: st.DataO
     added = sequence.insert(len(text), "!")
     assert text + "!" == str(sequence)
     parse(added)
-    parse(sequence.own_history([]))
+    parse(sequence.own_history())
     sequence.delete(0, len(text) + 1)
     assert "" == str(sequence)
