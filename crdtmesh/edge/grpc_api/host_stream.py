@@ -86,12 +86,6 @@ class HostStream:
     async def run(self, requests: AsyncIterator[actors_pb2.HostBatch]) -> None:
         """Serves the host until its stream ends; turns in flight then end as `host_lost`."""
         try:
-            await self._serve(requests)
-        finally:
-            self._pump.close()  # the pump of a refused host has never run
-
-    async def _serve(self, requests: AsyncIterator[actors_pb2.HostBatch]) -> None:
-        try:
             first = await anext(aiter(requests), None)
             if first is None:
                 return
@@ -106,6 +100,9 @@ class HostStream:
             await self._context.write(actors_pb2.TurnBatch(registered=refused(str(error)), is_conflict=is_conflict))
             await self._context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
             return
+        finally:
+            if self._host is None:
+                self._pump.close()  # it will never run
         try:
             self._schemas.tell(first.register.actor_system.name, first.schemas)
             self._fields.register(first.register.actor_system.name, first.schemas)
