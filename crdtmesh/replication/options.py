@@ -126,9 +126,9 @@ RECENT_BYTES_MAX: Final = 4 * 1024 * 1024
 # Memory for the change history that `Replica.changes` returns: about 10,000 small changes over all entries.
 CHANGES_BYTES_MAX: Final = 8 * 1024 * 1024
 
-# Small entries that stay decoded, at about 1.2 kB each. The budget grows from the minimum (5 MB) to the maximum (40 MB)
+# Small entries that stay decoded, at about 1.2 kB each. The budget grows from the minimum (2 MB) to the maximum (40 MB)
 # only while that many entries are in constant use.
-DECODED_ENTRIES_MIN: Final = 4_096
+DECODED_ENTRIES_MIN: Final = 2_048
 DECODED_ENTRIES_MAX: Final = 32_768
 
 DIGEST_BYTES: Final = 16
