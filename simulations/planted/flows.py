@@ -52,7 +52,7 @@ def deny_what_ran_before_a_failed_route(patch: Patch) -> None:
     """Violates: a call whose first turn ran is not reported as not applied if its pipe or forward fails."""
 
     def failed(self: RouteRunner, failure: CallFailure) -> None:
-        if (route := self._end(failure.id, has_succeeded=False)) is not None:
+        if (route := self._end(failure.id, None)) is not None:
             self._replies.fail(route.turn, failure.code, failure.outcome, failure.message)
 
     patch.setattr(RouteRunner, "failed", failed)
