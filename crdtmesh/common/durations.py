@@ -1,7 +1,11 @@
 """Parses durations such as `90s`, `15 min` and `1h30m`, and durability settings (the longest wait for a disk sync)."""
 
 import re
-from typing import Final
+from datetime import timedelta
+from typing import Final, SupportsFloat, TypeAlias
+
+Duration: TypeAlias = float | str | timedelta
+"""A length of time in the Python API: seconds, a text such as "1m", or a `timedelta`. `seconds` converts it."""
 
 _UNITS_MS: Final = {
     "ms": 1,
@@ -13,6 +17,8 @@ _UNITS_MS: Final = {
 _NUMBER: Final = r"\d{1,9}(?:\.\d{1,3})?"
 _PART: Final = re.compile(rf"({_NUMBER}) ?({'|'.join(sorted(_UNITS_MS, key=len, reverse=True))}) ?")
 _FORM: Final = re.compile(rf"{_NUMBER}|(?:{_PART.pattern})+")
+
+_SECONDS: Final = re.compile(r"[0-9]+(?:\.[0-9]+)?")
 
 SYNC_MS: Final = 0
 NEVER_MS: Final = -1
@@ -32,13 +38,61 @@ def duration_ms(text: str) -> int:
     Raises:
         ValueError: the text is not a duration of at least 1 ms. The message shows the expected format.
     """
+    length_ms = _parse_ms(text)
+    if not length_ms:
+        raise ValueError(_malformed(text))
+    return length_ms
+
+
+def seconds(name: str, value: object) -> float:
+    """Converts a `Duration` to seconds. The caller checks the range, because a number may be negative or NaN.
+
+    Args:
+        name: the argument's name, for the error message.
+        value: what the user has passed.
+
+    Raises:
+        TypeError: the value is no `Duration`.
+        ValueError: it is a malformed text.
+    """
+    if isinstance(value, int | float):
+        return value
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, str):
+        if _SECONDS.fullmatch(value.strip()):
+            return float(value)
+        if (length_ms := _parse_ms(value)) is None:
+            raise ValueError(f"{name}: {_malformed(value)}")
+        return length_ms / 1_000
+    if isinstance(value, SupportsFloat):
+        return float(value)
+    raise TypeError(f"{name}: expected a number of seconds, a text such as '1m' or a timedelta, got {value!r:.64}")
+
+
+def milliseconds(name: str, value: int | str | timedelta) -> int:
+    """Like `seconds`, for an argument whose number means milliseconds, also if that number is given as text."""
+    if isinstance(value, str) and value.strip().isdecimal():
+        return int(value)
+    return round(1_000 * seconds(name, value)) if isinstance(value, str | timedelta) else value
+
+
+def duration_text(length_ms: int) -> str:
+    """Returns a text that `duration_ms` parses. It counts days apart, because a number has at most nine digits."""
+    days, rest_ms = divmod(length_ms, _UNITS_MS["d"])
+    return f"{days}d{rest_ms / 1_000:.3f}s" if rest_ms else f"{days}d"
+
+
+def _parse_ms(text: str) -> int | None:
     bare = text.strip()
+    if _FORM.fullmatch(bare) is None:
+        return None
     parts = _PART.findall(bare) or [(bare, "s")]
-    is_length = _FORM.fullmatch(bare) is not None
-    length = round(sum(float(number) * _UNITS_MS[unit] for number, unit in parts)) if is_length else 0
-    if length < 1:
-        raise ValueError(f"expected a length of time such as 90s, 15m, 12h or 7d, got {text!r:.64}")
-    return length
+    return round(sum(float(number) * _UNITS_MS[unit] for number, unit in parts))
+
+
+def _malformed(text: str) -> str:
+    return f"expected a length of time such as 90s, 15m, 12h or 7d, got {text!r:.64}"
 
 
 def durability_ms(text: str) -> int:

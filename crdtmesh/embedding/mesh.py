@@ -14,9 +14,11 @@ from __future__ import annotations
 
 import asyncio
 import os
+from datetime import timedelta
 from types import TracebackType
 from typing import Any, Final
 
+from crdtmesh.common.durations import Duration, milliseconds, seconds
 from crdtmesh.common.operating_system import require_unix
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.config.sources import load, settings_file, settings_of
@@ -36,7 +38,7 @@ _DEFAULTS: Final = {
 
 
 def embedded(
-    name: str | None = None, *, actors: System | str | None = None, timeout: float = 30.0, **settings: Any
+    name: str | None = None, *, actors: System | str | None = None, timeout: Duration = 30.0, **settings: Any
 ) -> Embedded:
     """Starts or attaches to a node for this process; use it in `with` or `async with`.
 
@@ -60,22 +62,37 @@ def embedded(
     require_unix("crdtmesh.embedded")
     if actors is not None and not isinstance(actors, System | str):
         raise TypeError(f"actors: expected a System, or the text 'module:system', got {actors!r:.64}")
-    named = {**settings, "name": name, "actors": actors if isinstance(actors, str) else None}
+    named = {
+        **{key: _setting(key, value) for key, value in settings.items()},
+        "name": name,
+        "actors": actors if isinstance(actors, str) else None,
+    }
     given = settings_of(named, "embedded")
     config = load(file=settings_file(), environment=os.environ, flags=given, defaults=_DEFAULTS)
     return Embedded(config, None if isinstance(actors, str) else actors, timeout)
 
 
+def _setting(name: str, value: Any) -> Any:
+    """Converts a duration to the unit at the end of its setting's name. Other values stay as they are."""
+    if not (name.endswith(("_s", "_ms")) and isinstance(value, str | timedelta)):
+        return value
+    try:
+        number = milliseconds(name, value) if name.endswith("_ms") else seconds(name, value)
+    except ValueError:  # `settings_of` says what it expects
+        return value
+    return int(number) if number == int(number) else number
+
+
 class Embedded:
     """A handle that keeps a node running during `with` or `async with`, or after `open`, and provides its client."""
 
-    def __init__(self, config: NodeConfig, system: System | None, timeout: float) -> None:
+    def __init__(self, config: NodeConfig, system: System | None, timeout: Duration) -> None:
         self._attachment = Attachment(config, brings_actors=system is not None)
         self._config = config
         self._opened_by = os.getpid()
         self._address = f"unix:{config.socket_path}"
         self._system = system
-        self._timeout = timeout
+        self._timeout = seconds("timeout", timeout)
         self._client: Client | None = None
         self._blocking: BlockingClient | None = None
         self._host: LocalHost | None = None

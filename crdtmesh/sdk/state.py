@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequen
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar, Unpack, cast
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.common.entry_keys import entry_key, split_entry_key
 from crdtmesh.common.levels import LevelInvalid
 from crdtmesh.crdts.core.operations import Operation
@@ -108,7 +109,7 @@ class StateMethods(OfBoth[Mode]):
         parent: str = "",
         read: str | None = None,
         session: Session | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> StateEntry | None:
         """Returns one entry, or None if it does not exist.
 
@@ -138,7 +139,7 @@ class StateMethods(OfBoth[Mode]):
         size: int = 100,
         token: str = "",
         read: str | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> tuple[list[StateEntry], str]:
         """Returns one page of `list` and the token of the next page, which is empty after the last page.
 
@@ -171,8 +172,8 @@ class StateMethods(OfBoth[Mode]):
         write: str | None = None,
         session: Session | None = None,
         operation_id: str = "",
-        ttl: float | None = None,
-        timeout: float | None = None,
+        ttl: Duration | None = None,
+        timeout: Duration | None = None,
         without_value: bool = False,
     ) -> tuple[bool, PlainValue]:
         """Changes one entry; all operations take effect, or none.
@@ -257,7 +258,7 @@ class StateMethods(OfBoth[Mode]):
         parent: str = "",
         write: str | None = None,
         session: Session | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> bool:
         """Removes one entry. Changes from other nodes that the connected node has not seen yet survive.
 
@@ -288,8 +289,8 @@ class StateMethods(OfBoth[Mode]):
         write: str | None = None,
         session: Session | None = None,
         operation_id: str = "",
-        ttl: float | None = None,
-        timeout: float | None = None,
+        ttl: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> tuple[bool, tuple[PlainValue, ...]]:
         """Changes several entries atomically: every node shows all of the changes or none.
 
@@ -365,7 +366,7 @@ class StateClient(StateMethods[Awaited]):
         parent: str = "",
         page_size: int = 100,
         read: str | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> AsyncIterator[StateEntry]:
         """All entries whose key starts with the prefix, in order of their keys.
 
@@ -409,7 +410,7 @@ class EntryRequests:
         names: tuple[str, str, str],
         parent: str = "",
         session: Session | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         self._unary = state._unary
         self._names = names
@@ -442,7 +443,7 @@ class EntryRequests:
         operations: Operation | Sequence[Operation],
         operation_id: str,
         level: str | None,
-        ttl: float | None,
+        ttl: Duration | None,
         *,
         without_value: bool,
     ) -> Parts:
@@ -508,7 +509,7 @@ def _head(  # noqa: PLR0913, PLR0917 - the fields that the methods have in commo
     type_name: str,
     level: str | None,
     without_token: bool,
-    ttl: float | None = None,
+    ttl: Duration | None = None,
     without_value: bool | None = None,
 ) -> bytes:
     """Serializes the request fields that name an entry and the options, so that later requests can reuse them."""

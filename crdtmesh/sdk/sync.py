@@ -18,6 +18,7 @@ from collections.abc import Callable, Coroutine
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar, overload
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.sdk import state as state_clients
 from crdtmesh.sdk.actors import proxy as proxies
 from crdtmesh.sdk.actors.typed_proxy import DeclaredProxy, declared_ref
@@ -57,7 +58,7 @@ class Client(ClientMethods[Blocking]):
     _stream_class = BlockingStream
     _stream: BlockingStream
 
-    def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
+    def __init__(self, *addresses: str, timeout: Duration = 10.0, in_flight_max: int = 1_024) -> None:
         super().__init__(*addresses, timeout=timeout, in_flight_max=in_flight_max)
         self._is_open = self._is_closed = False
         self._lock = threading.Lock()
@@ -133,7 +134,7 @@ class Client(ClientMethods[Blocking]):
         name: str,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         node: str = "",
         operation_id: str = "",
         existing: bool = False,
@@ -145,7 +146,7 @@ class Client(ClientMethods[Blocking]):
         name: str,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         node: str = "",
         operation_id: str = "",
         existing: bool = False,
@@ -156,7 +157,7 @@ class Client(ClientMethods[Blocking]):
         name: str,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         node: str = "",
         operation_id: str = "",
         existing: bool = False,
@@ -188,7 +189,7 @@ class StateClient(StateMethods[Blocking]):
         parent: str = "",
         page_size: int = 100,
         read: str | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> list[StateEntry]:
         """All entries whose key starts with the prefix."""
         entries = state_clients.StateClient(self._unary).list(

@@ -25,6 +25,7 @@ from datetime import datetime
 from typing import Any, NamedTuple, Self, TypeVar, overload
 
 from crdtmesh.common.call_metadata import EVENT_METADATA, WAITING_METADATA, inherited, init_action_in
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
@@ -154,7 +155,11 @@ class ActorTestKit:
 
     @staticmethod
     def running(
-        system: System, *others: System, now: datetime | None = None, deliver_twice: bool = False, timeout: float = 10.0
+        system: System,
+        *others: System,
+        now: datetime | None = None,
+        deliver_twice: bool = False,
+        timeout: Duration = 10.0,
     ) -> contextlib.AbstractAsyncContextManager[SystemKit]:
         """Runs actors on the production runtime, in memory, with a clock that only the test moves.
 
@@ -175,7 +180,8 @@ class ActorTestKit:
             RegistrationRefused: a node would not accept the actors.
             ValueError: `now` has no time zone.
         """
-        return system_kit.running((system, *others), now=now, deliver_twice=deliver_twice, timeout_s=timeout)
+        timeout_s = seconds("timeout", timeout)
+        return system_kit.running((system, *others), now=now, deliver_twice=deliver_twice, timeout_s=timeout_s)
 
     @functools.cached_property
     def _turns(self) -> Turns:
@@ -185,10 +191,10 @@ class ActorTestKit:
         return Turns(self._system, self._users, _Calls(self), answered=self._hand_out)
 
     @overload
-    def actor(self, system: str, name: str, *, parent: str = "", timeout: float | None = None) -> ActorProxy: ...
+    def actor(self, system: str, name: str, *, parent: str = "", timeout: Duration | None = None) -> ActorProxy: ...
     @overload
-    def actor(self, system: type[A], name: str, *, parent: str = "", timeout: float | None = None) -> A: ...
-    def actor(self, system: Any, name: str, *, parent: str = "", timeout: float | None = None) -> Any:
+    def actor(self, system: type[A], name: str, *, parent: str = "", timeout: Duration | None = None) -> A: ...
+    def actor(self, system: Any, name: str, *, parent: str = "", timeout: Duration | None = None) -> Any:
         """Returns a proxy whose methods call the actor's actions, like `Client.actor`."""
         return proxy_of(self, system, name, parent, timeout)
 
@@ -200,7 +206,7 @@ class ActorTestKit:
         argument: Any = None,
         *,
         parent: str = "",
-        timeout: float | None = None,  # noqa: ASYNC109 - as of `Client.invoke`
+        timeout: Duration | None = None,  # noqa: ASYNC109 - as of `Client.invoke`
         returns: type[AnswerT] = ANY_CLASS,
     ) -> AnswerT:
         """Calls an action and waits for its result, as `Client.invoke` does.
@@ -210,7 +216,8 @@ class ActorTestKit:
             ProjectionFailed: a projection's handler failed on an event.
         """
         type_url, payload = payloads.encode(argument)
-        deadline = asyncio.get_running_loop().time() + (TIMEOUT_DEFAULT_S if timeout is None else timeout)
+        timeout_s = TIMEOUT_DEFAULT_S if timeout is None else seconds("timeout", timeout)
+        deadline = asyncio.get_running_loop().time() + timeout_s
         type_url, payload = await self.call(
             ActorRef(system, actor, parent), action, type_url=type_url, payload=payload, deadline=deadline
         )

@@ -283,13 +283,15 @@ class MeshApi:
             operations = [_operation(request.tracked(each, "operations.")) for each in fields["operations"]]
         except (KeyError, TypeError, AttributeError):
             raise Unusable(400, 'operations: [{"name": "add", "arguments": ["milk"]}] expected') from None
+        if isinstance(ttl := fields.get("ttl"), str):  # unlike the Python API, the OpenAPI document has only numbers
+            raise Unusable(400, f"ttl: expected a number of seconds, got {ttl!r:.64}")
         try:
             changed, value = await StateClient(self._source(request).unary).update(
                 system,
                 request.key(key),
                 str(fields.get("type", "")),
                 operations,
-                ttl=fields.get("ttl"),
+                ttl=ttl,
                 write=fields.get("write"),
                 operation_id=request.operation_id(),
             )

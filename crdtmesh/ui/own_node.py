@@ -12,6 +12,7 @@ import functools
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.edge.grpc_api.server import Service
 from crdtmesh.edge.http_api.routes import Route
 from crdtmesh.runtime.address import ActorAddress, declared_as
@@ -54,7 +55,7 @@ class OwnPage:
         return declared is not None and declared.state is StateKind.NONE
 
     async def _unary(
-        self, method: str, request: Any, timeout: float | None = None, *, metadata: Sequence[tuple[str, str]] = ()
+        self, method: str, request: Any, timeout: Duration | None = None, *, metadata: Sequence[tuple[str, str]] = ()
     ) -> Any:
         """Calls a unary method of this process, like `sdk.transport.unary.UnaryCalls.call`."""
         import grpc.aio
@@ -62,7 +63,7 @@ class OwnPage:
         from crdtmesh.sdk.transport.multiplex import whole
         from crdtmesh.sdk.transport.unary import call_error, require_success
 
-        context = _Context(TIMEOUT_S if timeout is None else timeout, metadata)
+        context = _Context(TIMEOUT_S if timeout is None else seconds("timeout", timeout), metadata)
         try:
             response = await self._methods.found[method](whole(request), context)
         except grpc.aio.AioRpcError as error:

@@ -104,7 +104,7 @@ class SimulatedMesh:
     def state(self, node: str) -> StateClient:
         """The SDK's client of a node's state."""
 
-        async def unary(method: str, request: Any, timeout: float | None = None, *, metadata: Any = ()) -> Any:  # noqa: ASYNC109
+        async def unary(method: str, request: Any, timeout: Any = None, *, metadata: Any = ()) -> Any:  # noqa: ASYNC109
             del metadata
             name = method.partition(".")[2]
             return await self._call(

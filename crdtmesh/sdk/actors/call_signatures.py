@@ -11,6 +11,8 @@ from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, ParamSpec, Protocol, Self, TypedDict, TypeVar, TypeVarTuple, Unpack, overload
 
+from crdtmesh.common.durations import Duration
+
 if TYPE_CHECKING:
     from crdtmesh.sdk.actors.typed_actions import Callee
 
@@ -30,7 +32,7 @@ class TargetOptions(TypedDict, total=False):
 class _CallOptions(TypedDict, total=False):
     parent: str
     at: datetime | None
-    delay: float | None
+    delay: Duration | None
     metadata: Mapping[str, str] | None
 
 
@@ -47,8 +49,8 @@ class JobOptions(_CallOptions, total=False):
 
     job_id: str
     priority: int
-    result_ttl: str | float | None
-    timeout: str | float | None
+    result_ttl: Duration | None
+    timeout: Duration | None
 
 
 class EffectOptions(OneWayOptions, total=False):

@@ -17,6 +17,7 @@ from crdtmesh.common.call_metadata import (
     JOB_METADATA,
     MESSAGE_METADATA,
 )
+from crdtmesh.common.durations import Duration
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk.actors.own_name import Others, OwnName
 from crdtmesh.sdk.actors.passed_metadata import without_identity
@@ -247,7 +248,7 @@ class Context(Generic[StateT]):
         *,
         parent: str = "",
         at: datetime | None = None,
-        delay: float | None = None,
+        delay: Duration | None = None,
         keep: bool = False,
         call_id: str = "",
         existing: bool = False,
@@ -321,10 +322,10 @@ class Context(Generic[StateT]):
         answers: str | Callee[Any] = "",
         job_id: str = "",
         priority: int = 0,
-        result_ttl: str | float | None = None,
-        timeout: str | float | None = None,
+        result_ttl: Duration | None = None,
+        timeout: Duration | None = None,
         at: datetime | None = None,
-        delay: float | None = None,
+        delay: Duration | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> str:
         """Submits a job after this turn is committed; see `client.submit`.

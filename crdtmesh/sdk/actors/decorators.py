@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, overload
 
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.rates import parse_rate
 from crdtmesh.sdk.actors.evolution import earlier_names
 from crdtmesh.sdk.actors.retry import Retry
@@ -134,7 +135,7 @@ def action(
 
 
 @overload
-def timer(*, every: float) -> Callable[[F], F]: ...
+def timer(*, every: Duration) -> Callable[[F], F]: ...
 @overload
 def timer(*, cron: str, zone: str = "UTC") -> Callable[[F], F]: ...
 def timer(*, every: Any = None, cron: str | None = None, zone: str = "UTC") -> Callable[[F], F]:
@@ -150,7 +151,7 @@ def timer(*, every: Any = None, cron: str | None = None, zone: str = "UTC") -> C
     the latest runs. `crdtmesh calls` lists the schedule.
 
     Args:
-        every: the period in seconds, at least 0.001. A method has one period.
+        every: the period, at least 1 ms. A method has one period.
         cron: instead of `every`: minute, hour, day, month and weekday, or a name such as `@daily`. A method may have
             several decorators.
         zone: the time zone of `cron`.
@@ -161,14 +162,18 @@ def timer(*, every: Any = None, cron: str | None = None, zone: str = "UTC") -> C
     """
     if cron is not None:
         return _scheduled(every, cron, zone)
-    if not hasattr(every, "__float__") or not 0.001 <= every <= PERIOD_S_MAX:
+    try:
+        every_s = seconds("every", every)
+    except (TypeError, ValueError) as error:
+        raise DefinitionError(f"timer: {error}") from None
+    if not 0.001 <= every_s <= PERIOD_S_MAX:
         raise DefinitionError(f"timer: expected every=0.001 to {PERIOD_S_MAX:.0f} s, got {every!r:.64}")
 
     def mark(method: F) -> F:
         marks = _marks(method)
         if marks.timer_ms is not None:
             warnings.warn(f"timer: a method has only one period; every={every} replaces the other", stacklevel=2)
-        marks.timer_ms = round(every * 1_000)
+        marks.timer_ms = round(every_s * 1_000)
         return method
 
     return mark

@@ -21,9 +21,9 @@ from crdtmesh.common.call_metadata import (
     JOB_TIMEOUT_METADATA,
     JOB_TTL_METADATA,
 )
-from crdtmesh.common.durations import duration_ms
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.sdk.transport.refs import ActorRef
-from crdtmesh.sdk.transport.times import scheduled_ms, seconds
+from crdtmesh.sdk.transport.times import scheduled_ms
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.tags import EFFECTS_MAX
@@ -57,7 +57,7 @@ class RequestedEffects:
         payload: Any,
         *,
         at: datetime | None,
-        delay: float | None,
+        delay: Duration | None,
         call_id: str,
         metadata: Mapping[str, str] | None,
     ) -> None:
@@ -99,7 +99,7 @@ def invocation(
     payload: Any,
     *,
     at: datetime | None,
-    delay: float | None,
+    delay: Duration | None,
     metadata: Mapping[str, str] | None,
     call_id: str = "",
 ) -> protocol_pb2.InvocationRequest:
@@ -129,8 +129,8 @@ def invocation(
 
 def job_metadata(
     job: str,
-    result_ttl: str | float | None,
-    timeout: str | float | None,
+    result_ttl: Duration | None,
+    timeout: Duration | None,
     metadata: Mapping[str, str] | None,
     priority: int = 0,
 ) -> dict[str, str]:
@@ -171,15 +171,11 @@ def check_job_limits(named: Mapping[str, str]) -> None:
             raise ValueError(f"{name}: expected at most {JOB_DURATION_MS_MAX // 86_400_000} days")
 
 
-def _ms(name: str, length: str | float) -> int:
-    if isinstance(length, str):
-        try:
-            return duration_ms(length)
-        except ValueError as error:
-            raise ValueError(f"{name}: {error}") from None
-    if not 0 < seconds(name, length) < math.inf:
+def _ms(name: str, length: Duration) -> int:
+    length_s = seconds(name, length)
+    if not 0 < length_s < math.inf:
         raise ValueError(f"{name}: expected more than 0 s, got {length}")
-    return max(1, round(1_000 * length))
+    return max(1, round(1_000 * length_s))
 
 
 def _check_target(actor: str, action: str) -> None:

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from typing import TYPE_CHECKING, Any, Protocol, Self, TypeVar, overload
 
+from crdtmesh.common.durations import Duration
+
 if TYPE_CHECKING:
     from crdtmesh.sdk.actors.proxy import ActorProxy
 
@@ -23,7 +25,7 @@ class Others(Protocol):
         name: str,
         *,
         parent: str,
-        timeout: float | None,
+        timeout: Duration | None,
         operation_id: str = "",
         existing: bool = False,
     ) -> Any:
@@ -70,7 +72,7 @@ class OwnName(str):
         name: str,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         operation_id: str = "",
         existing: bool = False,
     ) -> ActorProxy: ...
@@ -81,7 +83,7 @@ class OwnName(str):
         name: str,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         operation_id: str = "",
         existing: bool = False,
     ) -> A: ...
@@ -91,7 +93,7 @@ class OwnName(str):
         name: str,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         operation_id: str = "",
         existing: bool = False,
     ) -> Any:

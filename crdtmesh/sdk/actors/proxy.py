@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import payloads
 
@@ -20,7 +21,7 @@ class Invoker(Protocol):
         argument: Any = None,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Awaitable[Any]:
         """Calls an action."""
         ...
@@ -48,7 +49,7 @@ class ActorProxy:
 
     __slots__ = ("_client", "_ref", "_timeout")
 
-    def __init__(self, client: Invoker, ref: ActorRef, timeout: float | None) -> None:
+    def __init__(self, client: Invoker, ref: ActorRef, timeout: Duration | None) -> None:
         self._client = client
         self._ref = ref
         self._timeout = timeout

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import math
 import time
-from datetime import timedelta
+from contextlib import suppress
+from datetime import UTC, datetime
 
-from crdtmesh.common.durations import duration_ms
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.retry_policy import RETRY_AFTER, checked_policy
 from crdtmesh.sdk.errors import DefinitionError, Refused
 
 _MAX_BACKOFF_MS = 300_000
+
+# A server may send any number of digits. Every delay above a day makes a dead letter, so a longer one changes nothing.
+_DELAY_S_MAX = 10**12
 
 
 class Retry:
@@ -43,8 +47,8 @@ class Retry:
         self,
         attempts: int = 5,
         *,
-        backoff: str | float | timedelta = "1s",
-        max_backoff: str | float | timedelta | None = None,
+        backoff: Duration = "1s",
+        max_backoff: Duration | None = None,
         on: type[BaseException] | tuple[type[BaseException], ...] = Exception,
         repeat_calls: bool | None = None,
     ) -> None:
@@ -53,10 +57,8 @@ class Retry:
         if not self.on or not all(isinstance(each, type) and issubclass(each, BaseException) for each in self.on):
             raise DefinitionError(f"Retry: on must name exception classes, such as (ConnectionError,), got {on!r:.64}")
         try:
-            first_ms = _milliseconds("backoff", backoff)
-            last_ms = (
-                max(first_ms, _MAX_BACKOFF_MS) if max_backoff is None else _milliseconds("max_backoff", max_backoff)
-            )
+            first_ms = declared_ms("backoff", backoff)
+            last_ms = max(first_ms, _MAX_BACKOFF_MS) if max_backoff is None else declared_ms("max_backoff", max_backoff)
             self.policy = checked_policy(attempts, first_ms, last_ms)
         except ValueError as error:
             raise DefinitionError(f"Retry: {error}") from None
@@ -77,35 +79,48 @@ class RetryAfter(Refused):
     reason "crdtmesh.retry_after" and the value `delay_ms`.
     """
 
-    def __init__(self, delay: str | float | timedelta, /) -> None:
+    def __init__(self, delay: Duration | bytes, /) -> None:
         """Creates the request.
 
         Args:
-            delay: seconds, a text such as "5m", or the value of a `Retry-After` header, which may be a date. The
+            delay: a duration, or the value of a `Retry-After` header, which may be a date, also in the past. The
                 retry waits for at least 0.1 s.
 
         Raises:
             ValueError: the delay is none of these.
         """
-        from email.utils import mktime_tz, parsedate_tz  # slow to import, and rarely needed
-
-        if isinstance(delay, str) and (date := parsedate_tz(delay)) is not None:
-            delay = mktime_tz(date) - time.time()
-        if isinstance(delay, timedelta):
-            delay = delay.total_seconds()
-        is_past = isinstance(delay, int | float) and delay < 0
-        delay_ms = 0 if is_past else _milliseconds("RetryAfter: delay", delay)
+        asked = _from_header(delay) if isinstance(delay, str | bytes) else delay
+        delay_s = _checked_seconds("RetryAfter: delay", asked)
+        delay_ms = round(1_000 * min(max(delay_s, 0), _DELAY_S_MAX))
         super().__init__(RETRY_AFTER, f"the handler asked for a retry after {delay_ms / 1_000:g} s", delay_ms=delay_ms)
 
 
-def _milliseconds(name: str, length: object) -> int:
-    if isinstance(length, timedelta):
-        length = length.total_seconds()
-    if isinstance(length, str):
-        try:
-            return 0 if length.strip() in {"0", "0s", "0ms"} else duration_ms(length)
-        except ValueError as error:
-            raise ValueError(f"{name}: {error}") from None
-    if isinstance(length, bool) or not isinstance(length, int | float) or not 0 <= length < math.inf:
-        raise ValueError(f"{name} must be 0 or more seconds, or a text such as '1s', got {length!r:.64}")
-    return round(length * 1_000)
+def _from_header(value: str | bytes) -> float | str:
+    """Returns the seconds that a `Retry-After` header asks for, or the text itself if it has no number or date."""
+    from email.utils import mktime_tz, parsedate_tz  # slow to import, and rarely needed
+
+    text = value.decode(errors="replace") if isinstance(value, bytes) else value
+    with suppress(ValueError):  # clients join the values of a repeated header with commas
+        return max(map(float, text.split(",")))
+    with suppress(ValueError, OverflowError):
+        if (date := parsedate_tz(text)) is not None:
+            return mktime_tz(date) - time.time()
+        at = datetime.fromisoformat(text.strip())
+        return at.replace(tzinfo=at.tzinfo or UTC).timestamp() - time.time()
+    return text
+
+
+def _checked_seconds(name: str, length: object) -> float:
+    """Like `seconds`, but raises `ValueError` for anything that is no length of time."""
+    with suppress(TypeError):
+        if not isinstance(length, bool) and not math.isnan(length_s := seconds(name, length)):
+            return length_s
+    raise ValueError(f"{name} must be seconds, a text such as '1s' or a timedelta, got {length!r:.64}")
+
+
+def declared_ms(name: str, length: object) -> int:
+    """Converts a duration of a declaration to milliseconds. Raises `ValueError` unless it is finite and 0 or more."""
+    length_s = _checked_seconds(name, length)
+    if not 0 <= length_s < math.inf:
+        raise ValueError(f"{name} must be 0 or more seconds, got {length!r:.64}")
+    return round(length_s * 1_000)

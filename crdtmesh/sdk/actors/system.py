@@ -18,15 +18,15 @@ from __future__ import annotations
 
 import functools
 import inspect
+import math
 import re
 import warnings
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
-from datetime import timedelta
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple, TypeAlias, TypeVar, get_origin
 
-from crdtmesh.common.durations import duration_ms
+from crdtmesh.common.durations import Duration, duration_text, seconds
 from crdtmesh.common.levels import LevelInvalid, parse_level
 from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.applies import appliers_of
@@ -106,13 +106,13 @@ class System:
         write: str | None = None,
         placement: Placement = "owner",
         channels: Iterable[str] = (),
-        idle_timeout: float | None = None,
+        idle_timeout: Duration | None = None,
         unnamed: bool = False,
         revisions: int = 0,
-        history: str | None = None,
+        history: Duration | None = None,
         was: str | Iterable[str] = (),
         concurrent: bool | int = False,
-        ttl: str | float | timedelta | None = None,
+        ttl: Duration | None = None,
     ) -> Callable[[C], C]:
         """Declares a class as one actor for each name.
 
@@ -128,7 +128,7 @@ class System:
             placement: "available" lets another node serve a single-writer state while its owner is unreachable. Both
                 nodes may then write: the later write wins, and the other is saved as a losing sibling.
             channels: topics whose messages run the action `receive`; see `listens`.
-            idle_timeout: seconds without calls after which the actor is passivated; None for the node's default.
+            idle_timeout: the time without calls after which the actor is passivated; None for the node's default.
             unnamed: declares a template (Spawn's UNNAMED actor). Each instance has its own name and state, and is
                 created by `Client.spawn` or by a call that names the template as parent.
             revisions: how many earlier single-writer states to keep, up to 32, at most one for every two seconds.
@@ -266,7 +266,7 @@ class _Options(NamedTuple):
         tags: Mapping[str, str] | None,
         settings: Mapping[str, str],
         channels: Iterable[str],
-        idle_timeout: float | None,
+        idle_timeout: Duration | None,
     ) -> _Options:
         kind = _state_class(state)
         is_opaque = isinstance(kind, OpaqueType)
@@ -278,8 +278,6 @@ class _Options(NamedTuple):
         if not is_opaque and (initial is not None or tags or settings.keys() & {PLACEMENT_TAG, REVISIONS_TAG}):
             words = "initial, tags, placement and revisions are for opaque states: a dataclass, a message or dict"
             raise DefinitionError(words)
-        if idle_timeout is not None and idle_timeout <= 0:
-            raise DefinitionError(f"idle_timeout: expected more than 0 s, got {idle_timeout}")
         topics = (channels,) if isinstance(channels, str) else tuple(channels)
         return cls(
             kind,
@@ -287,12 +285,12 @@ class _Options(NamedTuple):
             MappingProxyType(dict(tags or {})),
             MappingProxyType(settings),
             topics,
-            0 if idle_timeout is None else max(1, round(idle_timeout * 1_000)),
+            0 if idle_timeout is None else _positive_ms("idle_timeout", idle_timeout),
             kind if isinstance(state, str) else state,
         )
 
 
-def _settings(write: str | None, placement: str, revisions: int, history: str | None) -> dict[str, str]:
+def _settings(write: str | None, placement: str, revisions: int, history: Duration | None) -> dict[str, str]:
     if placement not in ("owner", "available"):
         raise DefinitionError(f"placement: expected 'owner' or 'available', got {placement!r:.64}")
     settings = {PLACEMENT_TAG: placement} if placement == "available" else {}
@@ -307,14 +305,21 @@ def _settings(write: str | None, placement: str, revisions: int, history: str | 
             raise DefinitionError(f"write: {error}") from None
         settings[WRITE_TAG] = write
     if history is not None:
-        try:
-            duration_ms(history)
-        except (AttributeError, ValueError) as error:
-            raise DefinitionError(f"history: {error}") from None
+        history_ms = _positive_ms("history", history)
         if placement == "available" or write not in (None, "majority", "all"):
             raise DefinitionError('history: events have one order, so placement="owner" and write="majority" or "all"')
-        settings[HISTORY_TAG] = history
+        settings[HISTORY_TAG] = history if isinstance(history, str) and history.isalnum() else duration_text(history_ms)
     return settings
+
+
+def _positive_ms(name: str, length: Duration) -> int:
+    try:
+        length_s = seconds(name, length)
+    except (TypeError, ValueError) as error:
+        raise DefinitionError(str(error)) from None
+    if not 0 < length_s < math.inf:
+        raise DefinitionError(f"{name}: expected more than 0 s, got {length}")
+    return max(1, round(length_s * 1_000))
 
 
 def _state_class(state: Any) -> type[LiveState] | OpaqueType | None:

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
-
-from crdtmesh.sdk.actors.retry import _milliseconds
+from crdtmesh.common.durations import Duration, duration_text
+from crdtmesh.sdk.actors.retry import declared_ms
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.live.counters import BoundedCounter
 
 
-def ttl_text(ttl: str | float | timedelta, *, state: object, is_template: bool, has_history: bool) -> str:
+def ttl_text(ttl: Duration, *, state: object, is_template: bool, has_history: bool) -> str:
     """Returns the value of `TTL_TAG`. `state` is the class or opaque type of the actor's state, or None.
 
     Raises:
         DefinitionError: the duration is malformed, or the actor cannot expire.
     """
     try:
-        ttl_ms = _milliseconds("ttl", ttl)
+        ttl_ms = declared_ms("ttl", ttl)
     except ValueError as error:
         raise DefinitionError(str(error)) from None
     if ttl_ms == 0:
@@ -29,4 +28,4 @@ def ttl_text(ttl: str | float | timedelta, *, state: object, is_template: bool, 
         raise DefinitionError("ttl: an actor with a history cannot expire, because its events would be lost")
     if isinstance(state, type) and issubclass(state, BoundedCounter):
         raise DefinitionError("ttl: a BoundedCounter can't be removed, so it can't expire")
-    return f"{ttl_ms / 1_000:.3f}s"
+    return duration_text(ttl_ms)

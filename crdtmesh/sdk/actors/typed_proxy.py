@@ -7,6 +7,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any, Protocol
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.actors.called_action import action_of
 from crdtmesh.sdk.actors.checks import check_for
 from crdtmesh.sdk.actors.decorators import declarations_of, marks_of
@@ -18,7 +19,7 @@ from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.transport.refs import ActorRef
 
 
-def proxy_of(client: Invoker, system: Any, name: str, parent: str, timeout: float | None) -> Any:
+def proxy_of(client: Invoker, system: Any, name: str, parent: str, timeout: Duration | None) -> Any:
     """Returns a proxy for an actor. `system` is a system's name or the actor's class; see `Client.actor`.
 
     Raises:
@@ -62,7 +63,7 @@ class DeclaredProxy:
 
     __slots__ = ("_actor_class", "_client", "_ref", "_timeout")
 
-    def __init__(self, client: Caller, actor_class: type, ref: ActorRef, timeout: float | None) -> None:
+    def __init__(self, client: Caller, actor_class: type, ref: ActorRef, timeout: Duration | None) -> None:
         self._client = client
         self._actor_class = actor_class
         self._ref = ref

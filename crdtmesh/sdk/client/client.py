@@ -11,6 +11,7 @@ from __future__ import annotations
 from types import TracebackType
 from typing import Any, Self, TypeVar, overload
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.actors.proxy import ActorProxy
 from crdtmesh.sdk.actors.typed_proxy import proxy_of
 from crdtmesh.sdk.client.finalization import assignable_property
@@ -40,7 +41,7 @@ class Client(ClientMethods[Awaited]):
         ConfigError: no address is given, and the local node's settings are invalid.
     """
 
-    def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
+    def __init__(self, *addresses: str, timeout: Duration = 10.0, in_flight_max: int = 1_024) -> None:
         super().__init__(*addresses, timeout=timeout, in_flight_max=in_flight_max)
         self._run = None
 
@@ -56,7 +57,7 @@ class Client(ClientMethods[Awaited]):
         name: str,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         node: str = "",
         operation_id: str = "",
         existing: bool = False,
@@ -68,7 +69,7 @@ class Client(ClientMethods[Awaited]):
         name: str,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         node: str = "",
         operation_id: str = "",
         existing: bool = False,
@@ -79,7 +80,7 @@ class Client(ClientMethods[Awaited]):
         name: str,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         node: str = "",
         operation_id: str = "",
         existing: bool = False,

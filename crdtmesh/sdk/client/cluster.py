@@ -7,6 +7,7 @@ import dataclasses
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.transport.messages import message_of, read
 from crdtmesh.sdk.transport.unary import Unary
@@ -436,7 +437,7 @@ class Explanation:
     peer: Explanation | None = None
 
 
-async def explanation_of(unary: Unary, key: tuple[str, str, str], peer: str, timeout: float | None) -> Explanation:
+async def explanation_of(unary: Unary, key: tuple[str, str, str], peer: str, timeout: Duration | None) -> Explanation:
     """Returns an entry's CRDT metadata on the node, and also on `peer` if a peer is named.
 
     `key` is (system, entry key, type name).
@@ -479,25 +480,25 @@ def _intervals(intervals: Iterable[cluster_pb2.DotInterval]) -> tuple[tuple[int,
     return tuple((interval.first, interval.last) for interval in intervals)
 
 
-async def actors_of(unary: Unary, system: str, timeout: float | None) -> list[ActorInfo]:
+async def actors_of(unary: Unary, system: str, timeout: Duration | None) -> list[ActorInfo]:
     """Lists the actors that have a host."""
     response = await unary("Actors.List", message_of(actors_pb2.ListActorsRequest, system=system), timeout)
     return [read(ActorInfo, actor, system=actor.id.system, name=actor.id.name) for actor in response.actors]
 
 
-async def calls_of(unary: Unary, limit: int, timeout: float | None) -> list[OpenCall]:
+async def calls_of(unary: Unary, limit: int, timeout: Duration | None) -> list[OpenCall]:
     """Asks for the calls that have no reply yet, the oldest first."""
     response = await unary("Actors.Calls", actors_pb2.ListCallsRequest(limit=limit), timeout)
     return [read(OpenCall, call, system=call.actor.system, actor=call.actor.name) for call in response.calls]
 
 
-async def members_of(unary: Unary, timeout: float | None) -> list[Member]:
+async def members_of(unary: Unary, timeout: Duration | None) -> list[Member]:
     """Asks for the membership table."""
     response = await unary("Cluster.Members", cluster_pb2.MembersRequest(), timeout)
     return [read(Member, member) for member in response.members]
 
 
-async def status_of(unary: Unary, digests: bool, timeout: float | None) -> NodeStatus:
+async def status_of(unary: Unary, digests: bool, timeout: Duration | None) -> NodeStatus:
     """Asks the node for its status."""
     response = await unary("Cluster.Status", cluster_pb2.StatusRequest(digests=digests), timeout)
     majority = read(MajorityStatus, response.majority, is_lost=response.majority.is_lost)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.common.entry_keys import ALIASES_KEY, INSTANCE_SEPARATOR, MESH_SYSTEM, NAMESAKE_PREFIX, SPAWNED_PREFIX
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
 
 
-async def instances_of(unary: Unary, system: str, parent: str, timeout: float | None) -> list[ActorRef]:  # noqa: ASYNC109 - travels to the node
+async def instances_of(unary: Unary, system: str, parent: str, timeout: Duration | None) -> list[ActorRef]:  # noqa: ASYNC109 - travels to the node
     """Returns the instances that match `system` and `parent`. An empty string matches all."""
     state, scope = StateClient(unary), f"{system}{INSTANCE_SEPARATOR}" if system else ""
     aliases: dict[str, object] = {}

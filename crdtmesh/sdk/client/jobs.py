@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple
 
 from crdtmesh.common.call_metadata import JOB_NEW_METADATA
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.errors import (
@@ -25,7 +26,6 @@ from crdtmesh.sdk.modes import AnyMode, OfBoth, Runner, method, stream
 from crdtmesh.sdk.transport.calls import error_code, outcome_of
 from crdtmesh.sdk.transport.connect_failures import is_final
 from crdtmesh.sdk.transport.connection import Backoff
-from crdtmesh.sdk.transport.times import seconds
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, kept_calls_pb2
 
@@ -108,7 +108,7 @@ class Job(OfBoth[AnyMode], Generic[AnyMode, AnswerT]):
         self._returns: type[AnswerT] = returns
 
     @method
-    async def result(self, timeout: float | None = None) -> AnswerT:
+    async def result(self, timeout: Duration | None = None) -> AnswerT:
         """Waits for the job to end, and returns its result. Every call reports the same outcome.
 
         Args:

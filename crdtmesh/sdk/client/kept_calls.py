@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, NamedTuple, TypeVar
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.actors.effects import invocation
 from crdtmesh.sdk.entries.json_values import payload_json
 from crdtmesh.sdk.errors import InvalidRequest
@@ -92,7 +93,7 @@ class KeptCallMethods(OfBoth[Mode]):
     """The methods for durable calls that both clients have."""
 
     @method
-    async def kept_calls(self: Any, *, limit: int = 0, timeout: float | None = None) -> list[KeptCall]:
+    async def kept_calls(self: Any, *, limit: int = 0, timeout: Duration | None = None) -> list[KeptCall]:
         """Lists the cluster's durable calls, jobs, schedules and timers, and the dead letters of the last week.
 
         Args:
@@ -102,7 +103,7 @@ class KeptCallMethods(OfBoth[Mode]):
         return (await kept_calls_of(self.unary, limit, timeout)).calls
 
     @method
-    async def retry_calls(self: Any, *ids: str, timeout: float | None = None) -> list[bool]:
+    async def retry_calls(self: Any, *ids: str, timeout: Duration | None = None) -> list[bool]:
         """Retries dead letters with their original operation ids. Needs the role `operator`.
 
         Returns:
@@ -114,7 +115,7 @@ class KeptCallMethods(OfBoth[Mode]):
         return list((await self.unary("Actors.RetryCalls", pb.KeptCallIds(ids=ids), timeout)).found)
 
     @method
-    async def drop_calls(self: Any, *ids: str, timeout: float | None = None) -> list[bool]:
+    async def drop_calls(self: Any, *ids: str, timeout: Duration | None = None) -> list[bool]:
         """Removes waiting calls, dead letters and schedules. Needs the role `operator`.
 
         Returns:
@@ -127,7 +128,7 @@ class KeptCallMethods(OfBoth[Mode]):
 
     @method
     async def pause_calls(
-        self: Any, system: str, actor: str, action: str = "", *, parent: str = "", timeout: float | None = None
+        self: Any, system: str, actor: str, action: str = "", *, parent: str = "", timeout: Duration | None = None
     ) -> PauseResult:
         """Keeps the jobs, durable calls and durable messages of an actor from starting. Needs the role `operator`.
 
@@ -152,14 +153,14 @@ class KeptCallMethods(OfBoth[Mode]):
 
     @method
     async def resume_calls(
-        self: Any, system: str, actor: str, action: str = "", *, parent: str = "", timeout: float | None = None
+        self: Any, system: str, actor: str, action: str = "", *, parent: str = "", timeout: Duration | None = None
     ) -> PauseResult:
         """Ends a pause; see `pause_calls`. Without an action, it also ends the pauses of the actor's actions."""
         request = message_of(pb.WorkSelector, system=system, actor=actor, action=action, parent=parent)
         return await change_pause(self.unary, "Actors.ResumeCalls", request, timeout)
 
     @method
-    async def cancel_call(self: Any, system: str, call_id: str, *, timeout: float | None = None) -> bool:
+    async def cancel_call(self: Any, system: str, call_id: str, *, timeout: Duration | None = None) -> bool:
         """Cancels the waiting call that was sent with this `call_id`. The client must be allowed to call its action.
 
             await client.send("shop", "mail", "remind", user, delay=3600, call_id="remind-7")
@@ -192,7 +193,7 @@ class KeptCallMethods(OfBoth[Mode]):
         cron: str,
         zone: str = "UTC",
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> datetime:
         """Schedules an action by a cron expression, once in the mesh, until it is dropped. For operators.
@@ -229,25 +230,27 @@ class KeptCallMethods(OfBoth[Mode]):
         return datetime.fromtimestamp(response.next_ms / 1_000, UTC)
 
 
-async def kept_calls_of(unary: Unary, limit: int, timeout: float | None) -> KeptCalls:
+async def kept_calls_of(unary: Unary, limit: int, timeout: Duration | None) -> KeptCalls:
     """Lists the durable calls."""
     response = await unary("Actors.KeptCalls", pb.ListKeptCallsRequest(limit=limit), timeout)
     return KeptCalls([read_call(call) for call in response.calls], response.count, response.may_change)
 
 
-async def change_pause(unary: Unary, method: str, selector: pb.WorkSelector, timeout: float | None) -> PauseResult:
+async def change_pause(unary: Unary, method: str, selector: pb.WorkSelector, timeout: Duration | None) -> PauseResult:
     """Calls `PauseCalls` or `ResumeCalls`."""
     await check_parent(unary, selector.parent, timeout)
     return read(PauseResult, await unary(method, selector, timeout))
 
 
-async def check_parent(unary: Unary, parent: str, timeout: float | None) -> None:
+async def check_parent(unary: Unary, parent: str, timeout: Duration | None) -> None:
     """Raises `InvalidRequest` if there is a parent and some node would ignore it, which would select too much."""
     if parent:
         await list_page(unary, pb.ListKeptCallsRequest(limit=1, phase="given up", parent=parent), timeout)
 
 
-async def list_page(unary: Unary, request: pb.ListKeptCallsRequest, timeout: float | None) -> pb.ListKeptCallsResponse:
+async def list_page(
+    unary: Unary, request: pb.ListKeptCallsRequest, timeout: Duration | None
+) -> pb.ListKeptCallsResponse:
     """Calls `KeptCalls`. Raises `InvalidRequest` if the node has ignored the request's parent."""
     response: pb.ListKeptCallsResponse = await unary("Actors.KeptCalls", request, timeout)
     if request.parent and not response.knows_parent:

@@ -12,6 +12,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeVar, overload
 from uuid import UUID
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.common.entry_keys import key_text
 from crdtmesh.sdk.actors.checks import Mismatch
 from crdtmesh.sdk.actors.conversions import json_value
@@ -137,7 +138,7 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         return rows
 
     @method
-    async def sync(self, *, timeout: float | None = None) -> None:
+    async def sync(self, *, timeout: Duration | None = None) -> None:
         """Waits until the copy shows the writes that were acknowledged before this call (read-your-writes).
 
         That includes the writes of other clients and nodes, except those that are only on a node which is unreachable

@@ -12,12 +12,13 @@ import asyncio
 import contextlib
 import itertools
 from collections.abc import AsyncGenerator, Coroutine, Iterator, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from types import SimpleNamespace
 from typing import Any, TypeVar, Unpack
 
 from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA, TRACEPARENT, TRACESTATE
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.observability import tracing
 from crdtmesh.sdk.actors import passed_metadata
@@ -56,7 +57,7 @@ from crdtmesh.sdk.transport.messages import message_of
 from crdtmesh.sdk.transport.node_stream import NodeStream
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.resuming import Dialer
-from crdtmesh.sdk.transport.times import deadline_in, seconds
+from crdtmesh.sdk.transport.times import deadline_in
 from crdtmesh.sdk.transport.unary import Metadata, at, delete, send, spawn, stop
 from crdtmesh.sdk.transport.versions import is_older
 from crdtmesh.wire import payloads
@@ -71,7 +72,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     _stream_class = NodeStream
 
-    def __init__(self, *addresses: str, timeout: float = 10.0, in_flight_max: int = 1_024) -> None:
+    def __init__(self, *addresses: str, timeout: Duration = 10.0, in_flight_max: int = 1_024) -> None:
         hint = ""
         if not addresses:
             # Imported late, because a caller who names an address needs no settings.
@@ -83,12 +84,12 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             )
         for address in addresses:
             target_of(address)
-        if not seconds("timeout", timeout) > 0:  # also rejects NaN
+        self.timeout: float = seconds("timeout", timeout)
+        if not self.timeout > 0:  # also rejects NaN
             raise ValueError(f"expected a positive timeout, got {timeout}")
         if in_flight_max < 1:
             raise ValueError(f"expected a positive in_flight_max, got {in_flight_max}")
         self.addresses = addresses
-        self.timeout = timeout
         self._checked_channel: Any = None
         self._stream = self._stream_class(addresses, in_flight_max=in_flight_max, hint=hint)
         close_with(self, self._stream)
@@ -107,7 +108,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         argument: Any = None,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         metadata: Mapping[str, str] | None = None,
         write: str | None = None,
         operation_id: str = "",
@@ -159,7 +160,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             )
         return answer_as(type_url, payload, returns, action, may_repeat=bool(operation_id))
 
-    async def _require_existing_support(self, timeout: float | None) -> None:
+    async def _require_existing_support(self, timeout: Duration | None) -> None:
         """Asks for the version once per connection, because an older node would ignore `existing` and run the call."""
         channel = self._stream.channel  # not the address, which may be a name for nodes of both versions
         if channel is None or channel is not self._checked_channel:
@@ -185,7 +186,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         argument: Any = None,
         *,
         parent: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         metadata: Mapping[str, str] | None = None,
         returns: type[AnswerT] = ANY_CLASS,
     ) -> dict[str, AnswerT | CallError]:
@@ -227,7 +228,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
 
     @method
     async def spawn(
-        self, system: str, *names: str, parent: str, revision: int = 0, timeout: float | None = None
+        self, system: str, *names: str, parent: str, revision: int = 0, timeout: Duration | None = None
     ) -> None:
         """Spawns instances of a template. They are remembered, so later calls may leave out their parent.
 
@@ -244,7 +245,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         await spawn(self.unary, system, parent, names, timeout, revision=revision)
 
     @method
-    async def delete(self, system: str, *names: str, parent: str = "", timeout: float | None = None) -> list[bool]:
+    async def delete(self, system: str, *names: str, parent: str = "", timeout: Duration | None = None) -> list[bool]:
         """Deletes actors: their state, and the record that an instance was spawned. A later call starts afresh.
 
         Concurrent changes on other nodes may survive. Delayed calls to the actors remain.
@@ -264,7 +265,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return await delete(self.unary, system, parent, names, timeout)
 
     @method
-    async def stop(self, system: str, *names: str, parent: str = "", timeout: float | None = None) -> list[bool]:
+    async def stop(self, system: str, *names: str, parent: str = "", timeout: Duration | None = None) -> list[bool]:
         """Passivates actors after their queued calls have run. Their timers pause until their next call.
 
         Args:
@@ -290,7 +291,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         name: str = "",
         in_order: bool = False,
         prefetch: int = 0,
-        patience: float | None = None,
+        patience: Duration | None = None,
         returns: type[AnswerT] = ANY_CLASS,
     ) -> AsyncGenerator[ChannelMessage[AnswerT], None]:
         """Yields the messages that actors broadcast, and clients publish, on a topic.
@@ -348,7 +349,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         keep: bool = False,
         write: str | None = None,
         operation_id: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         """Publishes a message to the subscribers of a topic; see `Context.broadcast`.
 
@@ -383,7 +384,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         require_stored(write, response.write)
 
     @method
-    async def create_subscription(self, system: str, topic: str, name: str, *, timeout: float | None = None) -> bool:
+    async def create_subscription(self, system: str, topic: str, name: str, *, timeout: Duration | None = None) -> bool:
         """Creates a named subscription before its reader runs. Returns False if it existed.
 
         Durable messages that are published from now on wait for `subscribe(system, topic, name=name)`.
@@ -401,7 +402,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return bool((await self.unary("Actors.CreateSubscription", request, timeout)).created)
 
     @method
-    async def unsubscribe(self, system: str, topic: str, name: str, *, timeout: float | None = None) -> bool:
+    async def unsubscribe(self, system: str, topic: str, name: str, *, timeout: Duration | None = None) -> bool:
         """Deletes a named subscription and its waiting messages. Returns whether it existed.
 
         Args:
@@ -417,12 +418,12 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return bool((await self.unary("Actors.Unsubscribe", request, timeout)).found)
 
     @method
-    async def actors(self, system: str = "", *, timeout: float | None = None) -> list[ActorInfo]:
+    async def actors(self, system: str = "", *, timeout: Duration | None = None) -> list[ActorInfo]:
         """Returns the actors that some live node hosts, of one system or of all systems."""
         return await actors_of(self.unary, system, timeout)
 
     @method
-    async def instances(self, system: str = "", *, parent: str = "", timeout: float | None = None) -> list[ActorRef]:
+    async def instances(self, system: str = "", *, parent: str = "", timeout: Duration | None = None) -> list[ActorRef]:
         """Returns the instances that were spawned or called successfully, optionally of one system or template."""
         return await instances_of(self.unary, system, parent, timeout)
 
@@ -435,9 +436,9 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         parent: str = "",
         prefix: str = "",
         type_name: str = "",
-        interval_ms: int | None = None,
+        interval_ms: int | str | timedelta | None = None,
         token: str = "",
-        patience: float | None = None,
+        patience: Duration | None = None,
         latest: bool = False,
     ) -> AsyncGenerator[WatchEvent, None]:
         """Yields a snapshot of replicated state and then its changes, without gaps or duplicates.
@@ -555,7 +556,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         parent: str = "",
         on_open: str = "",
         on_cancel: str = "",
-        patience: float | None = None,
+        patience: Duration | None = None,
         returns: type[AnswerT] = ANY_CLASS,
     ) -> AsyncGenerator[AnswerT, None]:
         """Yields an action's result immediately, and again whenever a change of the actor's state changes the result.
@@ -602,7 +603,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         *,
         parent: str = "",
         peer: str = "",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Explanation:
         """Returns the CRDT metadata of one entry: its stored data, dots, causal contexts and last writers.
 
@@ -620,7 +621,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return await explanation_of(self.unary, (system, entry_key(key, parent), type_name), peer, timeout)
 
     @method
-    async def ticket(self, *keys: str, timeout: float | None = None, **terms: Unpack[TicketTerms]) -> str:
+    async def ticket(self, *keys: str, timeout: Duration | None = None, **terms: Unpack[TicketTerms]) -> str:
         """Issues a short-lived bearer token for a browser client, valid on every node: `ticket("shop/*", call=True)`.
 
         Args:
@@ -635,12 +636,12 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return await ticket_for(self.unary, keys, terms, timeout)
 
     @method
-    async def members(self, *, timeout: float | None = None) -> list[Member]:
+    async def members(self, *, timeout: Duration | None = None) -> list[Member]:
         """The mesh's members as the node sees them."""
         return await members_of(self.unary, timeout)
 
     @method
-    async def status(self, *, digests: bool = False, timeout: float | None = None) -> NodeStatus:
+    async def status(self, *, digests: bool = False, timeout: Duration | None = None) -> NodeStatus:
         """The node's own state.
 
         Args:
@@ -659,12 +660,12 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         *,
         parent: str = "",
         at: datetime | None = None,
-        delay: float | None = None,
+        delay: Duration | None = None,
         call_id: str = "",
         existing: bool = False,
         operation_id: str = "",
         write: str | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> None:
         """Makes a one-way call, and returns when the call is in the actor's mailbox.
@@ -726,10 +727,10 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         job_id: str = "",
         priority: int = 0,
         write: str | None = None,
-        result_ttl: str | float | None = None,
-        timeout: str | float | None = None,
+        result_ttl: Duration | None = None,
+        timeout: Duration | None = None,
         at: datetime | None = None,
-        delay: float | None = None,
+        delay: Duration | None = None,
         metadata: Mapping[str, str] | None = None,
         returns: type[AnswerT] = ANY_CLASS,
     ) -> Job[Mode, AnswerT]:
@@ -795,7 +796,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return Job(self.unary, self._run, job_id, timeout_s=self.timeout, returns=returns)
 
     @method
-    async def remove_member(self, name: str, *, force: bool = False, timeout: float | None = None) -> list[str]:
+    async def remove_member(self, name: str, *, force: bool = False, timeout: Duration | None = None) -> list[str]:
         """Removes a node that will not return from the voter lists, so that majorities no longer count it.
 
         Args:
@@ -815,12 +816,12 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         return list(response.systems)
 
     @method
-    async def leave(self, *, timeout: float | None = None) -> None:
+    async def leave(self, *, timeout: Duration | None = None) -> None:
         """Makes the node leave the mesh and stop; returns when the leave is announced."""
         await self.unary("Cluster.Leave", cluster_pb2.LeaveRequest(), timeout)
 
     def unary(
-        self, method: str, request: Any, timeout: float | None = None, *, metadata: Metadata = ()
+        self, method: str, request: Any, timeout: Duration | None = None, *, metadata: Metadata = ()
     ) -> Coroutine[Any, Any, Any]:
         """Makes one raw unary gRPC call. Intended for the SDK's own use.
 
@@ -844,5 +845,6 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
     def _watch_register(self, system: str, key: str) -> AsyncGenerator[WatchEvent, None]:
         return ClientMethods.watch(self, system, key, type_name="LWWRegister", interval_ms=0)
 
-    def _dialer(self, patience: float | None) -> Dialer:
-        return Dialer(self._stream, timeout_s=self.timeout, patience_s=patience, client=self)
+    def _dialer(self, patience: Duration | None) -> Dialer:
+        patience_s = None if patience is None else seconds("patience", patience)
+        return Dialer(self._stream, timeout_s=self.timeout, patience_s=patience_s, client=self)

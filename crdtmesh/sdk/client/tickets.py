@@ -7,7 +7,7 @@ import math
 from collections.abc import Sequence
 from typing import TypedDict
 
-from crdtmesh.sdk.transport.times import seconds
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire.gen.crdtmesh.v1 import tickets_pb2
 
@@ -25,10 +25,10 @@ class TicketTerms(TypedDict, total=False):
     call: bool
     read: bool
     write: bool
-    ttl: float
+    ttl: Duration
 
 
-async def ticket_for(unary: Unary, keys: Sequence[str], terms: TicketTerms, timeout: float | None) -> str:
+async def ticket_for(unary: Unary, keys: Sequence[str], terms: TicketTerms, timeout: Duration | None) -> str:
     """Issues an access ticket; see `Client.ticket`."""
     request = tickets_pb2.IssueTicketRequest(
         keys=keys,

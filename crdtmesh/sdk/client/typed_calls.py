@@ -6,6 +6,7 @@ import functools
 from collections.abc import Callable, Coroutine
 from typing import Any, Concatenate, Protocol, TypeVar, Unpack, cast, overload
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.actors.action_targets import take_call
 from crdtmesh.sdk.actors.call_signatures import Argument, Arguments, JobOptions, OneWayOptions, P, Result, TargetOptions
 from crdtmesh.sdk.actors.context import AnswerT
@@ -22,7 +23,7 @@ class SendOptions(OneWayOptions, total=False):
     """The options of `client.send` with an action."""
 
     write: str | None
-    timeout: float | None
+    timeout: Duration | None
 
 
 class ClientJobOptions(JobOptions, total=False):

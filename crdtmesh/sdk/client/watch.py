@@ -5,8 +5,10 @@ from __future__ import annotations
 import functools
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from typing import Any, Final, Literal
 
+from crdtmesh.common.durations import milliseconds
 from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.crdts.core.values import PlainValue, encode
 from crdtmesh.sdk.entries.read_values import WatchedSet, readable, with_changes
@@ -98,7 +100,7 @@ def watch_request(
     *,
     prefix: str,
     type_name: str,
-    interval_ms: int | None,
+    interval_ms: int | str | timedelta | None,
     token: str,
     latest: bool = False,
 ) -> state_pb2.WatchStateRequest:
@@ -109,7 +111,7 @@ def watch_request(
         key=key,
         prefix=prefix if key is None else None,
         type=type_name,
-        interval_ms=interval_ms,
+        interval_ms=None if interval_ms is None else milliseconds("interval_ms", interval_ms),
         resume_token=token,
         latest=latest,
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire import values
@@ -48,7 +49,7 @@ class EntryChanges:
     revisions: tuple[tuple[int, PlainValue], ...]
 
 
-async def changes_of(unary: Unary, key: tuple[str, str, str], limit: int, timeout: float | None) -> EntryChanges:
+async def changes_of(unary: Unary, key: tuple[str, str, str], limit: int, timeout: Duration | None) -> EntryChanges:
     """Returns the recent changes of an entry. `key` is (system, entry key, type name)."""
     system, name, type_name = key
     request = cluster_pb2.ChangesRequest(key=state_pb2.StateKey(system=system, key=name, type=type_name), limit=limit)

@@ -6,6 +6,7 @@ import threading
 from collections.abc import Collection, Coroutine
 from typing import Any, Final
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.unary import Unary
 
@@ -53,7 +54,7 @@ class Session:
 
 
 def in_session(
-    unary: Unary, method: str, request: Any, timeout: float | None, *, session: Session | None, system: str
+    unary: Unary, method: str, request: Any, timeout: Duration | None, *, session: Session | None, system: str
 ) -> Coroutine[Any, Any, Any]:
     """Calls a mutating method of `State`, and records the response's token in the session.
 

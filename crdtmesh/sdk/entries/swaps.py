@@ -7,13 +7,13 @@ import math
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypedDict, TypeVar
 
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.sdk.entries.read_values import readable
 from crdtmesh.sdk.entries.sessions import Session, in_session
 from crdtmesh.sdk.errors import as_sdk_error
 from crdtmesh.sdk.transport.multiplex import Parts
-from crdtmesh.sdk.transport.times import seconds
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
@@ -37,9 +37,9 @@ class SwapOptions(TypedDict, total=False):
     """
 
     operation_id: str
-    ttl: float | None
+    ttl: Duration | None
     session: Session | None
-    timeout: float | None
+    timeout: Duration | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,17 +59,18 @@ class Swapped(Generic[T]):
     version: int
 
 
-def ttl_ms(ttl: float | None) -> int | None:
-    """Converts a ttl in seconds to the milliseconds of a request.
+def ttl_ms(ttl: Duration | None) -> int | None:
+    """Converts a ttl to the milliseconds of a request.
 
     Raises:
-        TypeError, ValueError: the ttl is not a finite number of 0 or more.
+        TypeError, ValueError: the ttl is not a finite duration of 0 or more.
     """
     if ttl is None:
         return None
-    if not 0 <= seconds("ttl", ttl) < math.inf:  # also rejects NaN
+    ttl_s = seconds("ttl", ttl)
+    if not 0 <= ttl_s < math.inf:  # also rejects NaN
         raise ValueError(f"ttl: expected 0 or more seconds, got {ttl!r:.64}; 0 means no expiry")
-    return 0 if ttl == 0 else max(1, round(ttl * 1000))
+    return 0 if ttl_s == 0 else max(1, round(ttl_s * 1000))
 
 
 async def swap(
@@ -79,9 +80,9 @@ async def swap(
     *,
     expected: PlainValue = ANYTHING,
     operation_id: str = "",
-    ttl: float | None = None,
+    ttl: Duration | None = None,
     session: Session | None = None,
-    timeout: float | None = None,
+    timeout: Duration | None = None,
 ) -> Swapped[Any]:
     """Writes a value, if the current value is the expected one.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, Generic, TypedDict, TypeVar, cast
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.errors import invalid_operation
@@ -42,8 +43,8 @@ class HandleOptions(TypedDict, total=False):
     read: str | None
     write: str | None
     session: Session | None
-    timeout: float | None
-    ttl: float | None
+    timeout: Duration | None
+    ttl: Duration | None
     without_value: bool
 
 

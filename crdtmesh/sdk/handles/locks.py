@@ -23,10 +23,10 @@ from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Final
 
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.lock_tickets import KEY_PREFIX
 from crdtmesh.sdk.errors import CallError, InvalidRequest, LockLost, LockTaken
 from crdtmesh.sdk.handles.lock_queue import LockQueue, Watch, is_refusal
-from crdtmesh.sdk.transport.times import seconds
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.entries.swaps import Swapped
@@ -77,21 +77,22 @@ class Lock:
         run: Runner | None,
         names: tuple[str, str],
         *,
-        ttl: float = TTL_S,
-        wait: float | None = None,
+        ttl: Duration = TTL_S,
+        wait: Duration | None = None,
         rng: random.Random = _RANDOM,
         place: str = "",
         others: Callable[[], Iterator[StateClient]] | None = None,
         watch: Watch | None = None,
         node: Unary | None = None,
     ) -> None:
-        if seconds("ttl", ttl) < TTL_S_MIN:
-            raise ValueError(f"expected a ttl of {TTL_S_MIN:g} s or more, got {ttl:g}")
+        ttl_s = seconds("ttl", ttl)
+        if ttl_s < TTL_S_MIN:
+            raise ValueError(f"expected a ttl of {TTL_S_MIN:g} s or more, got {ttl_s:g}")
         self.token = 0
         self._state, self._run, self._rng = state, run, rng
         self._others = others or (lambda: itertools.repeat(state))
         self._system, self._name = names
-        self._ttl, self._wait = ttl, None if wait is None else seconds("wait", wait)
+        self._ttl, self._wait = ttl_s, None if wait is None else seconds("wait", wait)
         self._me = f"{place or f'{socket.gethostname()}/{os.getpid()}'}/{rng.getrandbits(64):016x}"
         self._watch = watch
         self._node = node

@@ -6,6 +6,7 @@ import abc
 from collections.abc import AsyncGenerator, Iterator
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeAlias, TypeVar, Unpack
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.handles import types
 from crdtmesh.sdk.handles.base import HandleOptions
 from crdtmesh.sdk.handles.locks import TTL_S, Lock
@@ -50,7 +51,7 @@ class Handles(abc.ABC, Generic[Mode]):
     def _watch_register(self, system: str, key: str) -> AsyncGenerator[Any, None]:
         """Yields the `WatchEvent`s of a register without delay, asynchronously even on the blocking client."""
 
-    def lock(self, system: str, name: str, *, ttl: float = TTL_S, wait: float | None = None) -> Lock:
+    def lock(self, system: str, name: str, *, ttl: Duration = TTL_S, wait: Duration | None = None) -> Lock:
         """Returns a lock for one use: `async with client.lock("shops", "stocktaking") as token:`, or `with`.
 
         The lock is renewed while it is held. If it is lost, the `with` raises `LockLost`. The asyncio client also

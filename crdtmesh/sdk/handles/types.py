@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
+from crdtmesh.common.durations import Duration
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue, encode, encode_all
 from crdtmesh.sdk.errors import invalid_operation
@@ -132,13 +133,13 @@ class RegisterHandle(Clearable[Mode, T | None]):
 
     @method
     async def compare_and_set(
-        self, expected: T | None, value: T | None, *, operation_id: str = "", ttl: float | None = None
+        self, expected: T | None, value: T | None, *, operation_id: str = "", ttl: Duration | None = None
     ) -> Swapped[T]:
         """Writes a linearizable register if it has the expected value; None means no value."""
         return await self._swap(value, expected=expected, operation_id=operation_id, ttl=ttl)
 
     @method
-    async def swap(self, value: T | None, *, operation_id: str = "", ttl: float | None = None) -> Swapped[T]:
+    async def swap(self, value: T | None, *, operation_id: str = "", ttl: Duration | None = None) -> Swapped[T]:
         """Like `compare_and_set`, but replaces any current value and returns it as `previous`."""
         return await self._swap(value, operation_id=operation_id, ttl=ttl)
 

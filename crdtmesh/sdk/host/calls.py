@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from crdtmesh.common import nested_calls
 from crdtmesh.common.call_metadata import EXISTING_METADATA, RAISED_METADATA, WAITING_METADATA, trace_context
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.call_options import answer_as, needs_newer_node
@@ -154,7 +155,7 @@ class TurnCalls:
         name: str,
         *,
         parent: str,
-        timeout: float | None,
+        timeout: Duration | None,
         operation_id: str = "",
         existing: bool = False,
     ) -> Any:
@@ -170,7 +171,7 @@ class TurnCalls:
         """Yields the running actor's own event history, page by page."""
         stream, deadline = self._host.stream, self._deadline
 
-        async def unary(method: str, request: Any, timeout: float | None = None, *, metadata: Metadata = ()) -> Any:  # noqa: ASYNC109
+        async def unary(method: str, request: Any, timeout: Duration | None = None, *, metadata: Metadata = ()) -> Any:  # noqa: ASYNC109
             return await stream.unary(method, request, deadline=deadline, metadata=metadata)
 
         return history_pages(unary, self._context.ref, 0, follow=False, timeout_s=0.0, is_own=True)
@@ -183,7 +184,7 @@ class TurnCalls:
         argument: Any = None,
         *,
         parent: str = "",
-        timeout: float | None = None,  # noqa: ASYNC109 - travels to the node
+        timeout: Duration | None = None,  # noqa: ASYNC109 - travels to the node
         returns: type[AnswerT] = ANY_CLASS,
         operation_id: str = "",
         existing: bool = False,
@@ -202,7 +203,7 @@ class TurnCalls:
         if timeout is None and deadline == math.inf:
             timeout = JOB_TIMEOUT_S
         if timeout is not None:
-            deadline = min(deadline, asyncio.get_running_loop().time() + timeout)
+            deadline = min(deadline, asyncio.get_running_loop().time() + seconds("timeout", timeout))
         type_url, payload = payloads.encode(argument)
         metadata = {WAITING_METADATA: self._waiting_turns(), **trace_context(self._context.metadata)}
         if existing:

@@ -27,6 +27,7 @@ from typing import Any, Final
 
 import grpc
 
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.operating_system import IS_WINDOWS
 from crdtmesh.errors import ConfigError
 from crdtmesh.observability import logs, tracing
@@ -82,13 +83,13 @@ class Host:
         system: System,
         endpoint: str,
         *,
-        drain_timeout_s: float = 5.0,
+        drain_timeout_s: Duration = 5.0,
         on_jobs: Callable[[int], None] = lambda _: None,
     ) -> None:
         target_of(endpoint)
         self.system = system
         self.endpoint = endpoint
-        self._drain_timeout_s = drain_timeout_s
+        self._drain_timeout_s = seconds("drain_timeout_s", drain_timeout_s)
         self._session: HostSession | None = None
         self.registered = asyncio.Event()
         self.contradicted = asyncio.Event()

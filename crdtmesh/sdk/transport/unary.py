@@ -12,6 +12,7 @@ import grpc
 import grpc.aio
 from google.protobuf import descriptor_pool, message_factory
 
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.sdk.errors import (
     CallError,
     CallTimeout,
@@ -47,7 +48,7 @@ class Unary(Protocol):
     """
 
     def __call__(
-        self, method: str, request: Any, timeout: float | None = None, *, metadata: Metadata = ()
+        self, method: str, request: Any, timeout: Duration | None = None, *, metadata: Metadata = ()
     ) -> Coroutine[Any, Any, Any]:
         """Returns the method's response."""
 
@@ -186,9 +187,9 @@ def at(address: str, timeout_s: float) -> Unary:
         timeout_s: the default timeout of a call, including the time to connect.
     """
 
-    async def unary(method: str, request: Any, timeout: float | None = None, *, metadata: Metadata = ()) -> Any:
+    async def unary(method: str, request: Any, timeout: Duration | None = None, *, metadata: Metadata = ()) -> Any:
         clock = asyncio.get_running_loop().time
-        due_at = clock() + (timeout_s if timeout is None else timeout)
+        due_at = clock() + (timeout_s if timeout is None else seconds("timeout", timeout))
         channel = await open_channel(address, timeout_s=min(_CONNECT_S, due_at - clock()))
         try:
             return await UnaryCalls(channel).call(
@@ -227,7 +228,7 @@ def _failure(trailers: Mapping[str, Any], message: str) -> CallError:
 
 
 async def send(
-    unary: Unary, request: protocol_pb2.InvocationRequest, timeout: float | None
+    unary: Unary, request: protocol_pb2.InvocationRequest, timeout: Duration | None
 ) -> protocol_pb2.InvocationResponse:
     """Sends a one-way or durable call through Spawn's `Invoke` method.
 
@@ -239,7 +240,7 @@ async def send(
 
 
 async def spawn(
-    unary: Unary, system: str, parent: str, names: Sequence[str], timeout: float | None, *, revision: int = 0
+    unary: Unary, system: str, parent: str, names: Sequence[str], timeout: Duration | None, *, revision: int = 0
 ) -> None:
     """Spawns instances of a template, from an earlier state if a revision is given.
 
@@ -253,7 +254,7 @@ async def spawn(
         raise error_for("invalid_request", response.status.message, "not_applied")
 
 
-async def delete(unary: Unary, system: str, parent: str, names: Sequence[str], timeout: float | None) -> list[bool]:
+async def delete(unary: Unary, system: str, parent: str, names: Sequence[str], timeout: Duration | None) -> list[bool]:
     """Deletes actors. Returns, for each actor, whether it existed.
 
     Raises:
@@ -264,7 +265,7 @@ async def delete(unary: Unary, system: str, parent: str, names: Sequence[str], t
     return list(response.found)
 
 
-async def stop(unary: Unary, system: str, parent: str, names: Sequence[str], timeout: float | None) -> list[bool]:
+async def stop(unary: Unary, system: str, parent: str, names: Sequence[str], timeout: Duration | None) -> list[bool]:
     """Passivates actors. Returns, for each actor, whether it was active.
 
     Raises:

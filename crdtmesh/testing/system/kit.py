@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 import math
 from collections.abc import AsyncIterator, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Final
 
-from crdtmesh.common.durations import duration_ms
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.edge.grpc_api.host_stream import HostStream
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.client.client import Client
@@ -18,7 +18,6 @@ from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.host_session import HostSession
 from crdtmesh.sdk.host.lifespan import lifespan_of
 from crdtmesh.sdk.transport import in_process
-from crdtmesh.sdk.transport.times import seconds
 from crdtmesh.testing.system.node import Clock, MemoryNode
 from crdtmesh.testing.system.redelivery import MarkingHostStream, repeating
 
@@ -38,7 +37,7 @@ class SystemKit(Client):
     Durable work starts in the background, as on a real node. Call `settle` or `advance` before you check its results.
     """
 
-    def __init__(self, address: str, node: MemoryNode, clock: Clock, timeout: float) -> None:
+    def __init__(self, address: str, node: MemoryNode, clock: Clock, timeout: Duration) -> None:
         super().__init__(address, timeout=timeout)
         self._node = node
         self._clock = clock
@@ -62,7 +61,7 @@ class SystemKit(Client):
             running = ", ".join(names[:5]) or "calls that keep causing further calls"
             raise NotSettled(f"still running after {self.timeout:g} s of real time: {running}") from None
 
-    async def advance(self, duration: str | float | timedelta, *, wait: bool = True) -> None:
+    async def advance(self, duration: Duration, *, wait: bool = True) -> None:
         """Moves the clock forward, and runs each delayed call, retry, timer and schedule at its due time.
 
         Idle periods are skipped, so the real time depends on the amount of work, and hardly on the duration.
@@ -146,10 +145,8 @@ def _time_of(clock: Clock) -> datetime:
     return datetime.fromtimestamp(clock.wall_ms() / 1_000, UTC)
 
 
-def _length_ms(duration: str | float | timedelta) -> int:
-    if isinstance(duration, str):
-        return duration_ms(duration)
-    length_s = duration.total_seconds() if isinstance(duration, timedelta) else seconds("duration", duration)
+def _length_ms(duration: Duration) -> int:
+    length_s = seconds("duration", duration)
     if not 0 <= length_s < math.inf:
         raise ValueError(f"duration: expected 0 s or more, got {duration}; the clock only moves forward")
     return round(length_s * 1_000)

@@ -26,7 +26,7 @@ Call = Callable[[Any], Any]
             "operation_id: expected text",
         ),
         (
-            lambda client: client.state.update("shops", "milk", "ORSet", ADD, ttl="30m"),
+            lambda client: client.state.update("shops", "milk", "ORSet", ADD, ttl=[30]),
             "ttl: expected a number of seconds",
         ),
         (
@@ -41,11 +41,11 @@ Call = Callable[[Any], Any]
             lambda client: client.spawn("shops", ["ann", "joe"], parent="cart"),
             "name: expected text, got .'ann', 'joe'.",
         ),
-        (lambda client: client.invoke("shops", "till", "open", timeout="5"), "timeout: expected a number of seconds"),
-        (lambda client: client.send("shops", "till", "open", delay="5m"), "delay: expected a number of seconds"),
+        (lambda client: client.invoke("shops", "till", "open", timeout=[5]), "timeout: expected a number of seconds"),
+        (lambda client: client.send("shops", "till", "open", delay=[5]), "delay: expected a number of seconds"),
         (lambda client: client.send("shops", "till", "open", at="18:00"), "at: expected a datetime"),
         (lambda client: client.actors(7), "system: expected text"),
-        (lambda client: client.ticket("notes/*", read=True, ttl="1h"), "ttl: expected a number of seconds"),
+        (lambda client: client.ticket("notes/*", read=True, ttl=[1]), "ttl: expected a number of seconds"),
     ],
 )
 async def test_error_names_the_argument(call: Call, said: str) -> None:

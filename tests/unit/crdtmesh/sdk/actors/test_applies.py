@@ -118,7 +118,7 @@ def test_emit_is_refused_without_a_history() -> None:
         ({"state": ORSet, "history": "90d"}, "crdtmesh watch or crdtmesh state explain"),
         ({"history": "90d"}, "has no state"),
         ({"state": Cart, "history": "soon"}, "length of time"),
-        ({"state": Cart, "history": 90}, "history"),
+        ({"state": Cart, "history": -90}, "history"),
         ({"state": Cart, "history": "90d", "write": "local"}, "one order"),
         ({"state": Cart, "history": "90d", "placement": "available"}, "one order"),
         ({"state": Cart, "history": "90d", "revisions": 2}, "no revisions"),

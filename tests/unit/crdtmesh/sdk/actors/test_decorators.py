@@ -42,7 +42,7 @@ def test_decorators_declare_actions_with_their_period_and_topics() -> None:
     assert (None, ("hours", "days")) == (actions["ring"].timer_ms, actions["ring"].topics)
 
 
-@pytest.mark.parametrize("every", [0, -1, 0.0001, 1e9, float("nan"), "5s"])
+@pytest.mark.parametrize("every", [0, -1, 0.0001, 1e9, float("nan"), "soon", None])
 def test_invalid_periods_are_refused(every: Any) -> None:
     with pytest.raises(DefinitionError, match="every"):
         timer(every=every)
