@@ -4,7 +4,7 @@
 |---|---|---|
 | `desk` | replicated | publishes a number, and adds it to its state |
 | `bills` | replicated | listens in order, and adds each number to its state |
-| `post` | none | listens; its hosts share the messages |
+| `post` | none | listens; its hosts share the messages; concurrent in some runs |
 
 Some numbers are rejected at their first attempt. The desk's final state says which messages were published, because
 each message was written in the same event.
@@ -91,7 +91,9 @@ class MessageWork(Workload):
         streams: SeedStreams,
         trace: Trace,
         history: History,
+        is_concurrent: bool = False,
     ) -> None:
+        self._is_concurrent = is_concurrent
         self.taken: list[Taken] = []
         self._plan = plan
         self._mesh = mesh
@@ -131,13 +133,13 @@ class MessageWork(Workload):
 
         class Post:
             @listens(TOPIC)
-            def send(self, ctx: Context[Any], number: int) -> None:
+            async def send(self, ctx: Context[Any], number: int) -> None:
                 del ctx
                 work.take(POST, number, node)
 
         system.actor(DESK.name, state=SET)(Desk)
         system.actor(BILLS, state=SET)(Bills)
-        system.actor(POST)(Post)
+        system.actor(POST, concurrent=self._is_concurrent)(Post)
 
     def publish(self, node: str) -> None:
         """Publishes a message at a node, for a directed run."""

@@ -16,6 +16,8 @@ from simulations.world.workloads import Workload
 def message_workloads(run: RunPlan, plan: MessagePlan, mesh: Nodes, **shared: Any) -> list[Workload]:
     """Returns the workloads. `shared` has the run's scheduler, streams, trace and history."""
     conditions = Conditions(run, plan, mesh, **shared)
-    found: list[Workload] = [MessageWork(plan, mesh, **shared)] if "listeners" in plan.parts else []
+    found: list[Workload] = []
+    if "listeners" in plan.parts:
+        found.append(MessageWork(plan, mesh, is_concurrent=run.has_concurrent, **shared))
     kinds = {"outbox": OutboxWork, "subscriptions": SubscriptionWork, "schedules": ScheduleWork, "stock": StockWork}
     return found + [kind(conditions) for name, kind in kinds.items() if name in plan.parts]

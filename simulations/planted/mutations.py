@@ -24,6 +24,7 @@ from simulations.planted.jobs import PLANTED as PLANTED_JOBS
 from simulations.planted.messages import PLANTED as PLANTED_MESSAGES
 from simulations.planted.outages import PLANTED as PLANTED_OUTAGES
 from simulations.planted.outbox_calls import PLANTED as PLANTED_OUTBOX_CALLS
+from simulations.planted.overlap import PLANTED as PLANTED_OVERLAP
 from simulations.planted.overload import PLANTED as PLANTED_OVERLOAD
 from simulations.planted.patching import Patch
 from simulations.planted.projections import PLANTED as PLANTED_PROJECTIONS
@@ -65,6 +66,7 @@ BUGS: Final = (
     *PLANTED_OUTAGES,
     *PLANTED_STOPS,
     *PLANTED_OVERLOAD,
+    *PLANTED_OVERLAP,
     *PLANTED_BLACKBOX,
     *PLANTED_AGREEMENT,
     *PLANTED_BOOTSTRAP,

@@ -428,6 +428,7 @@ class RunPlan:
         stays_down: one node stays down after the heal, until all others have noticed.
         has_queue_control: an operator pauses, resumes and drops queued work (`tasks.queues`).
         has_burst: one host gets ten times the calls that it can serve, for a few seconds.
+        has_concurrent: a concurrent actor gets calls, and the stateless targets of durable work are concurrent too.
         state: clients of the service `State`, and readers of watches; None for none.
         actors: actors with one activation and their clients; None for none.
         tasks: durable calls whose handlers are not idempotent; None for none.
@@ -460,6 +461,7 @@ class RunPlan:
     stays_down: bool = False
     has_queue_control: bool = False
     has_burst: bool = False
+    has_concurrent: bool = False
     disk: DiskShape = DiskShape()
     faults: FaultPlan = FaultPlan()
     workload: WorkloadPlan = WorkloadPlan()

@@ -31,6 +31,7 @@ from simulations.checks.stops import stops_answered
 from simulations.clients.burst import BurstWork
 from simulations.clients.history import History, Outcome
 from simulations.clients.operator import Stopper, actors_to_stop
+from simulations.clients.overlap import OverlapWork
 from simulations.clients.state_clients import StateClient
 from simulations.clients.watchers import Reader
 from simulations.clients.workload import Client
@@ -65,6 +66,8 @@ STEADY_NS: Final = 3 * SECOND_NS
 ADDITIONS: Final = 0.25
 # Share of the runs with faults that also have a burst of calls.
 BURSTS: Final = 0.1
+# Share of the runs in which stateless actors are concurrent.
+CONCURRENT: Final = 0.2
 GC_THRESHOLD: Final = 20_000
 
 
@@ -190,6 +193,8 @@ class Run:
             found.append(Sleep(plan, self.cluster, self._streams.stream("sleep")))
         if plan.has_queue_control:
             found.append(QueueWork(plan, self.cluster, self.history, self._streams.stream("queues")))
+        if plan.has_concurrent:
+            found.append(OverlapWork(plan, self.cluster, self.scheduler, self._streams.stream("overlap")))
         if plan.has_burst:
             found.append(BurstWork(plan, self.cluster, scheduler=self.scheduler, streams=self._streams))
         return found
@@ -496,6 +501,8 @@ def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
     """Returns the plan that a seed and the options determine."""
     options = options or RunOptions()
     plan = _small_plan(seed, options) if small_plans.is_small(seed, options.size) else _full_plan(seed, options)
+    if SeedStreams(seed).stream("plan", "concurrent").random() < CONCURRENT:
+        plan = replace(plan, has_concurrent=True)
     plan = with_ageing(plan, SeedStreams(seed).stream("plan", "ageing"))
     plan = sometimes_limited(plan, SeedStreams(seed).stream("plan", "voters_max"), may_grow=options.nodes is None)
     plan = sometimes_controlled(plan, SeedStreams(seed).stream("plan", "queues"))

@@ -54,6 +54,7 @@ def declare(
     scheduler: Scheduler,
     *,
     has_hermit: bool,
+    is_concurrent: bool,
     kill: Callable[[], object],
 ) -> None:
     """Adds the actors to a node's host; `kill` ends that host."""
@@ -92,6 +93,6 @@ def declare(
 
     system.actor(TALLY, *[HERMIT] * has_hermit, state="PNCounter")(Target)
     system.actor(SHARE, state="PNCounter", unnamed=True)(Target)
-    system.actor(PORTER)(Target)
+    system.actor(PORTER, concurrent=4 if is_concurrent else False)(Target)
     system.actor(VAULT, state=dict)(Vault)
     system.actor(RELAY)(Relay)

@@ -75,6 +75,7 @@ class TaskWork(Workload):
         self._trace = trace
         self._history = history
         self._rng = streams.stream("tasks")
+        self._is_concurrent = plan.has_concurrent
         self._first = mesh.names[0]
         self._callers: dict[str, _Caller] = {}
         self._requests = 0
@@ -93,7 +94,15 @@ class TaskWork(Workload):
         if self._hosts[node] > 1:
             self.task_history.failed.add(node, self._scheduler.now_ns, self._scheduler.now_ns)
         kill = partial(self._mesh.crash_host, node)
-        actors.declare(system, node, self.task_history, self._scheduler, has_hermit=node == self._first, kill=kill)
+        actors.declare(
+            system,
+            node,
+            self.task_history,
+            self._scheduler,
+            has_hermit=node == self._first,
+            is_concurrent=self._is_concurrent,
+            kill=kill,
+        )
 
     def opened(self, node: SimulatedNode) -> None:
         """Connects to a node, and records each loss of its lease."""
