@@ -1,12 +1,14 @@
 """The application under test: a shop in every release that `Release` describes, and its head office."""
 
 import asyncio
+import inspect
 import json
 import os
 from dataclasses import dataclass, field, make_dataclass
 from decimal import Decimal
 
 from crdtmesh.sdk import (
+    CallError,
     Context,
     JsonDocument,
     LWWMap,
@@ -119,6 +121,19 @@ class Worker:
         return name
 
 
+class Front:
+    """A concurrent actor, which reports the outcome of its nested call."""
+
+    @action
+    async def take(self, ctx: Context, name: str) -> str:
+        await asyncio.sleep(0.1)  # so that calls overlap, and events interrupt them
+        try:
+            await ctx.actor("shop", "fronted", timeout=2).record(name)
+        except CallError as error:
+            return error.outcome
+        return "applied"
+
+
 class Takings:
     @action
     def add(self, ctx: Context[PNCounter], amount: int) -> None:
@@ -215,13 +230,16 @@ def shop_of(release: Release) -> System:
 
     system = System("shop")
     optional = [f"optional{number}" for number in release.actors]
-    system.actor("direct", "outbox", "delayed", "nested", *optional, state=Ids)(Ledger)
+    system.actor("direct", "outbox", "delayed", "nested", "fronted", *optional, state=Ids)(Ledger)
     for name, actor in {"slow": Slow, "topic": Subscriber, "clock": Clock, "replies": Till, "audit": Audit}.items():
         system.actor(name, state=Ids)(actor)
     system.actor("board", state=JsonDocument)(Board)
     system.actor("desk", state=Ids)(Desk)
     system.actor("routed", state=Ids)(Routed)
-    system.actor("worker")(Worker)
+    has_option = "concurrent" in inspect.signature(system.actor).parameters  # the previous release lacks it
+    concurrent = {"concurrent": 2} if has_option else {}
+    system.actor("worker", **concurrent)(Worker)
+    system.actor("front", **concurrent)(Front)
     system.actor("takings", state=PNCounter)(Takings)
     system.actor("prices", state=LWWMap[Product])(Prices)
     was = [f"account{number}" for number in range(release.actor_name)]

@@ -189,6 +189,22 @@ async def topic(clients: Clients, name: str) -> Outcome:
     return clients.record(name, outcome, "topic")
 
 
+async def concurrent_calls(clients: Clients, name: str) -> Outcome:
+    """Makes more calls at once than a host may run. They are not retried, because the actor has no state."""
+
+    async def call(each: str) -> Outcome:
+        outcomes: list[Outcome] = ["unknown"]
+
+        async def take(client: Client) -> None:
+            outcomes.append(await client.invoke("shop", "front", "take", each, timeout=TIMEOUT_S))
+
+        await clients.attempt(take, attempts=1)
+        return clients.record(each, outcomes[-1], "fronted")
+
+    first, *_ = await asyncio.gather(*(call(f"{name}-{number}") for number in range(3)))
+    return first
+
+
 async def lock(clients: Clients, name: str) -> Outcome:
     """Two clients compete. A token must be new, and above those that were seen before it was requested."""
     earlier, tokens = clients.model.token, []
@@ -213,7 +229,7 @@ FEATURES: dict[str, Callable[[Clients, str], Awaitable[Outcome]]] = {
     feature.__name__: feature
     for feature in (
         *(crdt_actor, single_writer, template, typed_map, document, stock, expiry),
-        *(outbox, route, delayed_call, job, topic, lock, remote_call),
+        *(outbox, route, delayed_call, job, topic, concurrent_calls, lock, remote_call),
     )
 }
 # Features without a request of their own, and the feature whose success shows that they had work.

@@ -15,7 +15,7 @@ ACCOUNTS = ("ann", "ben", "cem", "dora")
 # This account has no sale after the first step, so its stored state stays in the format of an earlier release.
 DORMANT = "dora"
 # Single-writer actors that list the ids which one feature has delivered.
-LEDGERS = ("direct", "desk", "routed", "outbox", "delayed", "nested", "replies", "topic", "audit", "slow")
+LEDGERS = ("direct", "desk", "routed", "outbox", "delayed", "nested", "replies", "topic", "audit", "slow", "fronted")
 EXTRA_DEFAULT = 7
 # How many members, the first by name, are deleted by mistake before a `state restore`.
 DELETED_MEMBERS = 3
