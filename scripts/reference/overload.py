@@ -35,9 +35,29 @@ The callers of a busy host take turns. A caller is one client connection, one pe
 
 One caller's calls to an actor keep their order, and no call passes a one-way call. If a mailbox is full, a new call displaces the last call of a caller that has over twice as many in flight.
 
+## Concurrent actors
+
+A call of a [concurrent actor](../guides/actors.md#concurrent-actors) needs one of its host's *slots*. There are 256 by default and at most 4,096, for all actions and instances together. Calls that wait for a slot follow the rules above, and instances take turns. If calls of a stateless actor fail while they wait, the error and the log event `actor.calls_queued` name the option.
+
+| Subject | Rule |
+|---|---|
+| Placement | A node with a host runs its own calls. A named actor's calls go to the least busy of that node's hosts, and an instance stays on one of them. A node without a host uses the peer to which it has the fewest calls in flight. |
+| `init` | Runs on each host, before that host's calls. |
+| Timeouts | A call holds its slot until its handler has ended. A thread cannot be cancelled, so give blocking requests a timeout. |
+| Durable calls | Use slots, on the node that owns the actor's queue. At most 256 are in flight. |
+| Messages | Use slots, and are shared among all hosts. A host holds at most 64 durable messages of a subscriber, or its `prefetch`. |
+| Ordered subscribers | Run on one node, one message at a time, beside the limit. |
+| Timers | Run on one node. An occurrence is skipped while the previous one runs. |
+| Jobs | Have their own `limit`. |
+| Streams | Need no slot. A synchronous Python generator has one thread for its whole stream. |
+| Nested calls | A handler may call its own actor or template, directly or through others. On the same host that call needs no slot, so it cannot deadlock. |
+| Nodes of 0.5.0 | A host of such a node warns, and takes one call at a time. Such a node sends its calls to one node. |
+
+`python -m benchmarks concurrent_calls` offers 500 calls a second to an action of 0.2 s on three nodes.
+
 ## Limits
 
-- Waits inside a handler, such as for a lock or a connection pool, are invisible to the node, because it does not limit how many handlers wait at once. Bound such waits in the handler.
+- Waits inside a handler, such as for a lock or a connection pool, are invisible to the node, because it does not limit how many actors wait at once. Bound such waits in the handler, or with the limit of a concurrent actor.
 - Hosts that do not report when they start a turn, such as Spawn's HTTP hosts, have mailboxes that are bounded only by count.
 - A refusal costs the node and the client CPU time too. A flood of the cheapest requests lowers the capacity, so use a [rate limit](../operations/security.md#endpoints) for clients that you do not control.
 
