@@ -43,10 +43,10 @@ def by_value(
     others = {*kinds, *(column.lower() for table in tables for column in (*table.keys, *table.columns.values()))}
     others -= words.own_columns()
     others |= words.aliases(others)
-    # A function such as `max` drops the affinity that `strftime.annotations` gives, so its numbers are cast too.
+    # A function such as `max` drops the affinity that `strftime.insertions` gives, so its numbers are cast too.
     formatted = {STRFTIME} | words.aliases({STRFTIME}) if "strftime" in words.all else set()
     values = words.parameters(parameters)
-    before, after = strftime.annotations(strftime.calls_in(words, values))
+    before, after = strftime.insertions(strftime.calls_in(words, values))
     parts, end = [], 0
     for at, match in enumerate(words.matches):
         token = text = match[0]

@@ -19,7 +19,7 @@ from crdtmesh.sdk.entries.query_words import BOUNDARIES, Words
 _OPENING: Final = "(CAST(/*crdtmesh*/"
 
 ANNOTATIONS: Final = rf"{re.escape(_OPENING)}| AS crdtmesh_text\)(?: COLLATE crdtmesh_width_\d+)?\)"
-"""A regular expression for what `annotations` adds."""
+"""A regular expression for what `insertions` adds."""
 
 _NUMERIC_FORMAT: Final = re.compile(r"(?:%[deGgHIjklMmSsUuVWwY]|\d)+(?:\.(?:%[dHjMmSY]|\d)+)?|%[fJ]")
 
@@ -36,7 +36,7 @@ class Call(NamedTuple):
 
 
 def add_width_collations(database: sqlite3.Connection) -> None:
-    """Defines the collations of `annotations` for a connection."""
+    """Defines the collations of `insertions` for a connection."""
     for width in set(_WIDTHS.values()):
         database.create_collation(f"crdtmesh_width_{width}", partial(_compare_padded, width))
 
@@ -58,7 +58,7 @@ def calls_in(words: Words, values: Mapping[int, Any]) -> list[Call]:
     return calls
 
 
-def annotations(calls: list[Call]) -> tuple[dict[int, str], dict[int, str]]:
+def insertions(calls: list[Call]) -> tuple[dict[int, str], dict[int, str]]:
     """Returns the text to insert before tokens, and the text to insert after tokens, by their position."""
     before, after = {}, {}
     for call in calls:
