@@ -116,7 +116,8 @@ class EventWriter:
             if part.data_type.is_bottom(part.delta.store):  # the change only removes
                 self._check_deleted(shard.system, part.name)
         if shard.system == MESH_SYSTEM:
-            self._kernel.recheck_voter_lists()
+            for part in event.parts:
+                self._kernel.mesh_entry_changed(part.name.key)
         if push:
             self.encode_unsent()
             self._expect(shard.system, event)
@@ -234,7 +235,8 @@ class EventWriter:
         self._record_changes(changes, (), size_bytes)
         self._kernel.events.extend(_with_versions(changes))
         if changes[0][0].key.system == MESH_SYSTEM:
-            self._kernel.recheck_voter_lists()
+            for entry, _ in changes:
+                self._kernel.mesh_entry_changed(entry.key.key)
 
     def _record_changes(self, changes: Sequence[Change], scheduled: Container[int], size_bytes: int) -> None:
         """Updates each entry's expiry schedule, the disk format that it needs, and its size estimate.

@@ -36,6 +36,7 @@ from crdtmesh.replication.outputs import (
 )
 from crdtmesh.replication.pacing import Pacer
 from crdtmesh.replication.push.outbox import Outbox
+from crdtmesh.replication.state.durable_calls import JOB_PREFIX
 from crdtmesh.replication.state.expiry import NEVER_DUE_MS
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
@@ -140,6 +141,11 @@ class Kernel:
         """Reports that the visible value of an entry has changed."""
         self.events.append(change)
         if change.key.system == MESH_SYSTEM:
+            self.mesh_entry_changed(change.key.key)
+
+    def mesh_entry_changed(self, key: str) -> None:
+        """Handles a change in `_mesh`. The entries of jobs are frequent there, and no voter list depends on them."""
+        if not key.startswith(JOB_PREFIX):
             self.recheck_voter_lists()
 
     def recheck_voter_lists(self) -> None:
