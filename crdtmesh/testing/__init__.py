@@ -1,7 +1,8 @@
 """Test kits: `ActorTestKit` for actors, and property-based checks for replicated data types.
 
 `ActorTestKit(system)` runs actors without a node, and `ActorTestKit.running(system)` also runs their durable work.
-Neither has further dependencies.
+`Replicas` runs an actor with CRDT state under partitions. These have no further dependencies. `check_actor` searches
+for a history of such replicas that breaks an invariant.
 
 `check_laws` checks the lattice laws of a data type, and `check_convergence` runs random histories with partitions,
 duplicates and reordering:
@@ -15,7 +16,7 @@ duplicates and reordering:
         check_laws(BASKET, OPERATIONS)
         check_convergence(BASKET, OPERATIONS)
 
-`BASKET` is any `crdtmesh.crdts.DataType`, such as your own type or a `Product` of several. These checks need
+`BASKET` is any `crdtmesh.crdts.DataType`, such as your own type or a `Product` of several. The three checks need
 hypothesis, which the extra `testing` installs and which is imported on first use. The built-in types are tested with
 the same kit.
 """
@@ -31,6 +32,10 @@ if TYPE_CHECKING:
     from crdtmesh.testing.histories import Event as Event
     from crdtmesh.testing.histories import History as History
     from crdtmesh.testing.histories import Recorder as Recorder
+    from crdtmesh.testing.partitions.check import Counterexample as Counterexample
+    from crdtmesh.testing.partitions.check import check_actor as check_actor
+    from crdtmesh.testing.partitions.replicas import Replicas as Replicas
+    from crdtmesh.testing.partitions.story import Call as Call
     from crdtmesh.testing.product import Product as Product
     from crdtmesh.testing.strategies import operation as operation
     from crdtmesh.testing.system.kit import NotSettled as NotSettled
@@ -40,15 +45,19 @@ if TYPE_CHECKING:
 
 _MODULES: Final = {
     "ActorTestKit": "actors",
+    "Call": "partitions.story",
+    "Counterexample": "partitions.check",
     "Event": "histories",
     "History": "histories",
     "NotSettled": "system.kit",
     "Product": "product",
     "ProjectionFailed": "actors",
     "Recorder": "histories",
+    "Replicas": "partitions.replicas",
     "Step": "worlds",
     "SystemKit": "system.kit",
     "World": "worlds",
+    "check_actor": "partitions.check",
     "check_convergence": "checks",
     "check_laws": "checks",
     "operation": "strategies",

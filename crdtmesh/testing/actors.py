@@ -20,7 +20,7 @@ import functools
 import itertools
 import time
 from collections import Counter, deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import Any, NamedTuple, Self, TypeVar, overload
 
@@ -186,9 +186,15 @@ class ActorTestKit:
     @functools.cached_property
     def _turns(self) -> Turns:
         """The host. It is created at the first call, because it needs a running event loop."""
+        self._warn_of_lifespan()
+        return Turns(self._system, self._users, _Calls(self, self._now), answered=self._hand_out)
+
+    def _warn_of_lifespan(self) -> None:
         if self._system.lifespan is not None and self._lifespan is None:
             warn_once(f"the lifespan of {self._system.name!r} has not run; use `async with ActorTestKit(system)`")
-        return Turns(self._system, self._users, _Calls(self), answered=self._hand_out)
+
+    def _now(self) -> datetime:
+        return utc_now()
 
     @overload
     def actor(self, system: str, name: str, *, parent: str = "", timeout: Duration | None = None) -> ActorProxy: ...
@@ -511,14 +517,14 @@ class ActorTestKit:
 class _Calls(HostCalls):
     """Routes the calls between actors to the kit instead of a node."""
 
-    def __init__(self, kit: ActorTestKit) -> None:
-        super().__init__("127.0.0.1:1")
+    def __init__(self, kit: ActorTestKit, now: Callable[[], datetime]) -> None:
+        super().__init__("127.0.0.1:1", now)
         self.run = "kit"
         self._kit = kit
 
     def surroundings(self) -> Surroundings:
-        """Returns the real clock, and no clients."""
-        return Surroundings(None, utc_now)
+        """Returns the kit's clock, and no clients."""
+        return Surroundings(None, self._now)
 
     @property
     def stream(self) -> Any:

@@ -40,7 +40,7 @@ def check_laws(
         AssertionError: a law does not hold; hypothesis reports the smallest example that it found.
     """
 
-    @_drawn(examples, shrink)
+    @search_settings(examples, shrink=shrink)
     @given(data=st.data(), order=st.permutations(REPLICA_IDS))
     def check(data: st.DataObject, order: list[bytes]) -> None:
         world = data.draw(worlds(data_type, operations))
@@ -76,7 +76,7 @@ def check_convergence(
         AssertionError: the replicas disagree, or a value differs from the specification.
     """
 
-    @_drawn(examples, shrink)
+    @search_settings(examples, shrink=shrink)
     @given(data=st.data())
     def check(data: st.DataObject) -> None:
         converge(data, data_type, operations, specification)
@@ -117,7 +117,8 @@ def _same(a: PlainValue, b: PlainValue) -> bool:
     return values.encode(a) == values.encode(b)
 
 
-def _drawn(examples: int, shrink: bool) -> settings:
+def search_settings(examples: int, *, shrink: bool) -> settings:
+    """Returns the Hypothesis settings of a check."""
     return settings(
         max_examples=examples,
         deadline=None,

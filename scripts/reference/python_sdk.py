@@ -85,6 +85,11 @@ def python_sdk() -> str:
         "State": _methods(StateClient),
         "Handles": _handles(handles),
         "Testing": _classes(testing.ActorTestKit, testing.SystemKit, Asked, module="crdtmesh.testing."),
+        "Testing under partitions": (
+            *_classes(testing.Replicas, module="crdtmesh.testing."),
+            *described("crdtmesh.testing.", [_function(testing.check_actor)]),
+            *_classes(testing.Call, testing.Counterexample, module="crdtmesh.testing."),
+        ),
         "Results and options": _classes(*(each for each in classes if each not in placed)),
         "Errors": (_errors(errors), _VALUE_ERRORS.lstrip(), *_classes(sdk.CallError, sdk.Refused, sdk.RetryAfter)),
     }

@@ -1,0 +1,119 @@
+"""The steps of a generated history, and the strategy that draws them."""
+
+from __future__ import annotations
+
+import inspect
+import itertools
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from hypothesis import strategies as st
+
+from crdtmesh.common.call_metadata import init_action_in
+from crdtmesh.sdk.actors.binding import Parameter
+from crdtmesh.sdk.actors.decorators import marks_of
+from crdtmesh.sdk.actors.specs import ActionSpec, ActorSpec
+from crdtmesh.sdk.names import nearest
+from crdtmesh.testing.partitions.arguments import NoValues, values_of
+from crdtmesh.wire import payloads
+
+Values = st.SearchStrategy[Any] | Sequence[Any]
+
+# Each history has this many places, some of them empty. Lists of varying length would mostly be too short to fail.
+STEPS_MAX: Final = 16
+_CALLS_PER_EXCHANGE: Final = 4
+
+# In seconds. An hour is beyond the drift guard, so the stamps of such a clock do not move the other clocks.
+_SKEWS_S: Final = (0, 20, -20, 3_600, -3_600)
+
+
+class CallStep(NamedTuple):
+    """A call of the method `action` at a replica. The arguments are JSON, so that their text can be run again."""
+
+    replica: str
+    action: str
+    arguments: Mapping[str, Any]
+
+
+class Exchange(NamedTuple):
+    """An exchange between some replicas, while the others are partitioned from them."""
+
+    replicas: tuple[str, ...]
+
+
+class Plan(NamedTuple):
+    """A history that has yet to run. `skews_s` says how far the clock of each replica is ahead."""
+
+    steps: Sequence[CallStep | Exchange]
+    skews_s: Mapping[str, int]
+
+
+def actions_of(spec: ActorSpec, wanted: Collection[str] | None) -> dict[str, ActionSpec]:
+    """Returns the actions to call, by the names of their methods. None means all that a client can simply call."""
+    actions = {}
+    for method in dir(spec.actor_class):
+        marks = marks_of(inspect.getattr_static(spec.actor_class, method))
+        action = None if marks is None else spec.actions.get(marks.name or method)
+        if action is not None and not (action.takes_steps or action.is_event_only):
+            actions[method] = action
+    if wanted is None:
+        init = init_action_in(spec.actions)
+        wanted = [method for method, action in actions.items() if action.name != init]
+    for method in wanted:
+        if method not in actions:
+            raise ValueError(f"actions: {spec.name!r} has no action {method!r:.64}; {nearest(method, actions)}")
+    if not wanted:
+        raise ValueError(f"actions: {spec.name!r} has no action to call")
+    return {method: actions[method] for method in wanted}
+
+
+def plans(
+    actions: Mapping[str, ActionSpec], given: Mapping[str, Values], replicas: Sequence[str]
+) -> st.SearchStrategy[Plan]:
+    """Returns a strategy for histories. `given` has the author's values, by `parameter` or `action.parameter`."""
+    _check_names(given, actions)
+    replica = st.sampled_from(replicas)
+    calls = [
+        st.builds(CallStep, replica, st.just(method), _arguments(method, action, given))
+        for method, action in actions.items()
+    ]
+    groups = st.sampled_from([tuple(replicas), *itertools.combinations(replicas, 2)])
+    kinds = [st.none(), *[st.one_of(calls)] * _CALLS_PER_EXCHANGE, st.builds(Exchange, groups)]
+    step = st.sampled_from(range(len(kinds))).flatmap(kinds.__getitem__)
+    steps = st.tuples(*[step] * STEPS_MAX).map(lambda drawn: [each for each in drawn if each is not None])
+    skews = st.fixed_dictionaries(dict.fromkeys(replicas, st.sampled_from(_SKEWS_S)))
+    return st.builds(Plan, steps, skews)
+
+
+def _check_names(given: Collection[str], actions: Mapping[str, ActionSpec]) -> None:
+    known = set()
+    for method, action in actions.items():
+        for parameter in action.signature.parameters:
+            known |= {parameter.name, f"{method}.{parameter.name}"}
+    for name in given:
+        if name not in known:
+            raise ValueError(f"arguments: no action has the parameter {name!r:.64}; {nearest(name, known)}")
+
+
+def _arguments(method: str, action: ActionSpec, given: Mapping[str, Values]) -> st.SearchStrategy[dict[str, Any]]:
+    parameters = action.signature.parameters
+    return st.fixed_dictionaries({each.name: _argument(method, each, given) for each in parameters})
+
+
+def _argument(method: str, parameter: Parameter, given: Mapping[str, Values]) -> st.SearchStrategy[Any]:
+    name = f"{method}.{parameter.name}"
+    values = given.get(name, given.get(parameter.name))
+    if isinstance(values, st.SearchStrategy):
+        return values.map(_as_sent)
+    if values is None:
+        try:
+            return values_of(parameter.annotation)
+        except NoValues as error:
+            raise ValueError(f"{name}: {error}; pass arguments={{{name!r}: ...}}") from None
+    if isinstance(values, str | bytes) or not isinstance(values, Sequence) or not values:
+        raise ValueError(f"arguments: expected a strategy or a list of values for {name}, got {values!r:.64}")
+    return st.sampled_from(values).map(_as_sent)
+
+
+def _as_sent(value: Any) -> Any:
+    return payloads.decode(*payloads.encode(value))
