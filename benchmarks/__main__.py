@@ -26,6 +26,7 @@ BENCHMARKS: Final = (
     "remote_call",
     "remote_backlog",
     "views",
+    "projections",
     "live_copy",
     "states",
     "sdks",
