@@ -120,6 +120,12 @@ ATTEMPT_METADATA: Final = "crdtmesh.attempt"
 ROUTED_METADATA: Final = "crdtmesh.routed"
 """Sent when a task repeats its pipe or forward: the time of the first attempt, in Unix milliseconds."""
 
+WORK_METADATA: Final = "crdtmesh.work"
+"""The key of a call's `WorkTag` on its way to a peer. The peer removes it."""
+
+FORCED_METADATA: Final = "crdtmesh.forced"
+"""Tells another mesh that an operator has forced the retry of this durable call."""
+
 RAISED_METADATA: Final = "crdtmesh.raised"
 """The key of a value that changes whenever a task's handler has raised, but not after a crash. Absent before that."""
 
@@ -214,6 +220,7 @@ class Heirs(enum.Enum):
 HEIRS: Final[Mapping[str, Heirs]] = {
     CONSUMER_METADATA: Heirs.NONE,
     EXISTING_METADATA: Heirs.NONE,
+    FORCED_METADATA: Heirs.NONE,
     JOB_ANSWERS_METADATA: Heirs.NONE,
     NESTED_METADATA: Heirs.NONE,
     NODE_METADATA: Heirs.NONE,
@@ -224,6 +231,7 @@ HEIRS: Final[Mapping[str, Heirs]] = {
     SITE_METADATA: Heirs.NONE,
     STORE_METADATA: Heirs.NONE,
     VIA_METADATA: Heirs.NONE,
+    WORK_METADATA: Heirs.NONE,
     ATTEMPT_METADATA: Heirs.ROUTES,
     CALLER_METADATA: Heirs.ROUTES,
     CALL_ID_METADATA: Heirs.ROUTES,

@@ -688,9 +688,15 @@ class Replica:
         kept = self.read(operation_ids.ids_key(key))
         return operation_ids.answer_to(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms), jobs_ms=self.jobs_ms())
 
-    def hold_ids_for_jobs(self, jobs_ms: Callable[[], int]) -> None:
-        """Sets the function that returns when the oldest unfinished job was first due (`operation_ids.is_held`)."""
+    def hold_ids(self, jobs_ms: Callable[[], int], can_run: operation_ids.CanRun) -> None:
+        """Sets the functions that say which stored work still needs its ids (`operation_ids.is_held`, `adding`)."""
         self._updates.jobs_ms = jobs_ms
+        self._updates.can_run = can_run
+
+    @property
+    def can_run(self) -> operation_ids.CanRun:
+        """The function that says whether stored work can still run."""
+        return self._updates.can_run
 
     def jobs_ms(self) -> int:
         """Returns when the oldest unfinished job was first due, or `operation_ids.NO_JOBS_MS`."""

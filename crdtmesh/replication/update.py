@@ -29,6 +29,7 @@ class Update:
         others: further entries with their operations. An entry may be listed only once.
         operation_id: idempotency key. An update whose id was already applied is skipped. Empty for none.
         id_source: who chose that id.
+        owner: the stored work for which that id is held (`operation_ids.adding`); empty for none.
         ttl_ms: the entries live for at least this long from now; 0 removes their expiry. If None, the `ttl_rules`
             option applies, and without a matching rule the expiry is unchanged. An update without operations changes
             only the expiry.
@@ -61,6 +62,7 @@ class Update:
         "operation_id",
         "operations",
         "others",
+        "owner",
         "precomputed",
         "timeout_ms",
         "ttl_ms",
@@ -86,6 +88,7 @@ class Update:
         answer: Answer = NO_ANSWER,
         id_source: IdSource = IdSource.CLIENT,
         is_rewrite: bool = False,
+        owner: bytes = b"",
     ) -> None:
         self.key: Final = key
         self.operations: Final = operations
@@ -101,6 +104,7 @@ class Update:
         self.companions: Final = companions
         self.id_source: Final = id_source
         self.is_rewrite: Final = is_rewrite
+        self.owner: Final = owner
         self.answer: Final = answer
         self.precomputed: OffloadedWork | None = None
         is_apart = view is None and not is_linearizable
@@ -134,6 +138,7 @@ class Update:
             answer=self.answer,
             id_source=self.id_source,
             is_rewrite=self.is_rewrite,
+            owner=self.owner,
         )
 
     def with_parts(self, parts: Sequence[Part], inside: Collection[EntryKey] = ()) -> "Update":

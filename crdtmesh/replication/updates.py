@@ -66,6 +66,7 @@ class Updates:
         self.has_majority: Callable[[], bool] = lambda: True
         # Returns when the oldest unfinished job was first due (`operation_ids.is_held`).
         self.jobs_ms: Callable[[], int] = lambda: operation_ids.NO_JOBS_MS
+        self.can_run: operation_ids.CanRun = operation_ids.never_runs
         self.evicted_ids: Final[Counter[operation_ids.IdSource]] = Counter()
         self._id_clock: Final = IdClock(kernel.now_ns)
 
@@ -80,7 +81,9 @@ class Updates:
     def has_held_ids(self, ids_key: EntryKey, wall_ms: int) -> bool:
         """Whether an unfinished job or task may still need one of the operation ids in this hidden entry."""
         kept = self._systems.entry(ids_key)
-        return operation_ids.has_held(kept, wall_ms=self.ids_now_ms(wall_ms), jobs_ms=self.jobs_ms())
+        return operation_ids.has_held(
+            kept, wall_ms=self.ids_now_ms(wall_ms), jobs_ms=self.jobs_ms(), can_run=self.can_run
+        )
 
     def ids_until_ms(self, wall_ms: int) -> int:
         """Returns the wall-clock time until which an operation id that is recorded now will be remembered."""
@@ -275,6 +278,8 @@ class Updates:
                 jobs_ms=self.jobs_ms(),
                 source=update.id_source,
                 evicted=self.evicted_ids,
+                owner=update.owner,
+                can_run=self.can_run,
             )
             updates = [*updates, (ids_key, note)]
         updates += update.companions

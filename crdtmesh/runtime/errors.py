@@ -40,6 +40,7 @@ A turn may pass its call on to another actor, by a *pipe* or *forward*. If that 
 """
 
 import enum
+from typing import Final
 
 from crdtmesh.errors import MeshError
 from crdtmesh.runtime.address import ActorAddress
@@ -72,6 +73,22 @@ class Outcome(enum.IntEnum):
     """Nothing was changed; a retry is safe."""
     UNKNOWN = 2
     """The call may have taken effect, or may still do so."""
+
+
+TRANSIENT: Final = frozenset(
+    {
+        ErrorCode.NO_HOST,
+        ErrorCode.UNKNOWN_ACTOR,
+        ErrorCode.MAILBOX_FULL,
+        ErrorCode.UNDONE,
+        ErrorCode.LIMIT_REACHED,
+        ErrorCode.DRAINING,
+        ErrorCode.TIMEOUT,
+        ErrorCode.PEER_LOST,
+        ErrorCode.STORAGE_FAILED,
+    }
+)
+"""The errors that are worth retrying if the outcome is `not_applied`, because the state of the mesh causes them."""
 
 
 class RuntimeRefusal(MeshError):

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, NewType, TypeAlias
 
 from crdtmesh.common.retry_policy import RetryPolicy
+from crdtmesh.common.work_tags import NO_WORK, WorkTag
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
@@ -88,12 +89,10 @@ class TaskGuard(NamedTuple):
     Attributes:
         pin: a hash of the task's key. It is stored in the state to record that the task was applied.
         is_open: returns whether the task is still stored at this node, that is, neither completed nor cancelled.
-        is_only_task: returns whether this is the only task that is due for the target actor.
     """
 
     pin: bytes
     is_open: Callable[[], bool]
-    is_only_task: Callable[[], bool]
 
 
 class CallExtra(NamedTuple):
@@ -108,6 +107,7 @@ class CallExtra(NamedTuple):
         by: the client that requested the durable call; empty if an actor did.
         is_kept: the call is an attempt of a durable call or message, so it is retried if the host is lost.
         guard: the deduplication data of a durable call or message whose target has an opaque state.
+        work: the stored work that the call is part of.
     """
 
     metadata: dict[str, str]
@@ -117,6 +117,7 @@ class CallExtra(NamedTuple):
     by: str = ""
     is_kept: bool = False
     guard: TaskGuard | None = None
+    work: WorkTag = NO_WORK
 
 
 class Call(NamedTuple):

@@ -674,6 +674,7 @@ class Runtime:
             if key.system == event.system and (version := event.version_of(key)):
                 self.state_changed(key, WHOLE, version)
         self._scheduler.index.invalidate(filter(is_client_call, event.client_calls))
+        self._scheduler.work.transferred([*(event.calls or ()), *filter(is_client_call, event.client_calls)])
         if event.calls:
             self._scheduler.calls_transferred(event.calls)
 

@@ -1,6 +1,7 @@
 """Constructs the components of the actor runtime and connects them."""
 
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from crdtmesh.runtime.abilities import Ability
 from crdtmesh.runtime.announcements import last_lacked
@@ -13,6 +14,7 @@ from crdtmesh.runtime.durable.jobs.pacing import Pacing
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.durable.messages.source import DurableMessages
+from crdtmesh.runtime.durable.open_work import OpenWork
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.durable.projection_views import ViewCalls
 from crdtmesh.runtime.durable.queue_control import QueueControl
@@ -45,6 +47,7 @@ from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.in_doubt_writes import InDoubtWrites
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
+from crdtmesh.runtime.turns.pending_routes import PendingRoutes
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.responses import Responses
 from crdtmesh.runtime.turns.state_access import StateEncoder
@@ -95,7 +98,9 @@ class Parts:
         stored = schedules.stored()
         index = CallIndex(schedules.find_target, stored)
         self.shared_calls = SharedCalls(kernel, has_calls=bool(stored))
-        self.outbox = OutboxCalls(kernel, self.instances, self.messages, index)
+        work = OpenWork(kernel, schedules.stored)
+        pending_routes = PendingRoutes(kernel, self.instances, work)
+        self.outbox = OutboxCalls(kernel, self.instances, self.messages, index, pending_routes)
         self.turns = Turns(kernel, self.replies, self.outbox, self.instances, encode_state)
         self.responses = Responses(kernel, self.replies, self.turns)
         self.in_doubt_writes = InDoubtWrites(
@@ -150,6 +155,7 @@ class Parts:
             outbox=self.outbox,
             schedules=schedules,
             index=index,
+            work=work,
             liveness=self.liveness,
             shared=self.shared_calls,
             messages=self.messages,
@@ -162,6 +168,7 @@ class Parts:
         self.views = ViewCalls(kernel, self.replies)
         self.scheduler.projections.sources.observers.append(self.views.changed)
         store = JobStore(kernel, self.scheduler.add_dead_letter)
+        kernel.replica.hold_ids(partial(work.jobs_ms, store.index), work.can_run)
         submissions = Submissions(kernel, store=store, instances=self.instances, replies=self.replies)
         pacing = Pacing(kernel, self.remote_offers, self.requests, self.routes)
         self.jobs = Jobs(
@@ -286,6 +293,9 @@ class Parts:
                 TimedTask.REQUESTS: (self.requests.tick, self.requests.next_ns),
                 TimedTask.SHED: (self.turns.backlogs.check, self.turns.backlogs.next_ns),
                 TimedTask.WITHHOLD: (self.queues.tick, self.queues.next_ns),
+                TimedTask.OPEN_WORK: (work.tick, work.next_ns),
+                TimedTask.WAITING_ROUTES: (pending_routes.waiting.tick, pending_routes.waiting.next_ns),
+                TimedTask.PIPED_RESULTS: (pending_routes.piped.tick, pending_routes.piped.next_ns),
                 TimedTask.SHARE: (self.shared_calls.tick, lambda: None),
             },
         )

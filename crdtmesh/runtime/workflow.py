@@ -77,6 +77,26 @@ class Route(NamedTuple):
     parent: str = ""
 
 
+class RouteCall(NamedTuple):
+    """The call that a pipe or forward makes.
+
+    Attributes:
+        operation_id: the id by which the target recognises a repetition; empty for none.
+        node: the node that must run it; empty for any.
+        doubt_ms: since when the target may have applied an earlier attempt, in Unix milliseconds; 0 if it has not.
+        first_ms: the time as of which the target looks up the id, if a task repeats the route; otherwise 0.
+    """
+
+    actor: ActorAddress
+    action: str
+    type_url: str
+    payload: bytes
+    operation_id: str = ""
+    node: str = ""
+    doubt_ms: int = 0
+    first_ms: int = 0
+
+
 class Workflow(NamedTuple):
     """The further calls that a turn requests: side effects, a broadcast, and a pipe or forward.
 

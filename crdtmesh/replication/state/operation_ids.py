@@ -7,7 +7,9 @@ newer ids from the same `IdSource`. Pruning scans all ids, so most updates skip 
 `expiry` removes the set.
 
 A job may resume after any time, so the ids of jobs' nested calls also outlast every job that is older (`is_held`).
-The id of a task whose pipe or forward has not succeeded is kept longer too (`_is_overdue`).
+Other stored work adds a *hold* to its id: a further element (owner, id, expiry time), which version 0.5.0 ignores. The
+id then stays while that work can run again, and counts for its calls alone (`held_since_ms`). A node cannot see the
+work of another mesh, so the id of any task whose pipe or forward has not succeeded stays for a week (`_is_overdue`).
 
 A node knows only the ids of the updates that it has applied. A retry must therefore go to the same node, even after a
 restart, or to a node that has reached the update's session token. Two nodes that have not seen each other's update both
@@ -16,7 +18,7 @@ apply it.
 
 import enum
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final, NamedTuple, cast
 
 from crdtmesh.crdts.core.clock import HybridClock
@@ -80,8 +82,35 @@ def is_held(until: int, jobs_time: int) -> bool:
     return until > jobs_time and until % SOURCE_MODULUS == remainder
 
 
-def has_held(kept: EntryView | None, *, wall_ms: int, jobs_ms: int) -> bool:
+CanRun = Callable[[bytes], bool]
+"""Returns whether the stored work with this owner, a hash of its key, can still run."""
+
+
+class _Hold(NamedTuple):
+    until_ms: int
+    operation_id: str
+    owner: bytes
+    encoded: bytes
+
+
+def never_runs(owner: bytes) -> bool:
+    """The `CanRun` of a set of ids that has no holds."""
+    return False
+
+
+def held_since_ms(kept: EntryView | None, operation_id: str, owner: bytes, now_ms: int) -> int:
+    """Returns the time as of which a call of this work looks up its id: now, or before the id's hold began."""
+    text, encoded = encode(operation_id), _encoded(kept)
+    if not owner or text not in b"".join(encoded):
+        return now_ms
+    holds = _holds([each for each in encoded if text in each])
+    return min([now_ms, *[each.until_ms - 1 for each in holds if each.owner == owner]])
+
+
+def has_held(kept: EntryView | None, *, wall_ms: int, jobs_ms: int, can_run: CanRun = never_runs) -> bool:
     """Whether an unfinished job or task may still need one of a key's ids."""
+    if any(can_run(hold.owner) for hold in _holds(_encoded(kept))):
+        return True
     ids = _ids(_encoded(kept))
     return any(is_held(until_ms, jobs_ms) or _is_overdue(each, until_ms, wall_ms) for until_ms, _, each in ids)
 
@@ -129,9 +158,16 @@ It sorts before "repeated", which replaces it, so `answer_to` prefers a success 
 
 _PENDING_TEXT: Final = PENDING_ROUTE.encode()
 
+# A hold is a list that begins with eight bytes. Its first bytes show that much faster than decoding does.
+_HOLD_HEAD: Final = b"\x01\xc4\x08"
+_HEAD_BYTES_MAX: Final = 6
+
 # How many ids of tasks with a pending route are kept in addition to the window. Exactly these tasks will be retried,
 # and a busy queue would displace them within one backoff. It equals the limit of a state's task pins.
 _PENDING_MAX: Final = 4_096
+
+HOLDS_MAX: Final = 4_096
+"""The most holds of one key; beyond this, the oldest end. It equals the limit of a state's task pins."""
 
 OVERDUE_MS_MAX: Final = 7 * 24 * 3_600_000
 """How long the id of a task with a pending route outlasts its expiry time. A dead letter is kept for as long."""
@@ -228,7 +264,7 @@ def has_room(kept: EntryView | None, size_bytes: int) -> bool:
     return sum(map(len, _encoded(kept))) + size_bytes <= IDS_BYTES_SOFT
 
 
-def adding(
+def adding(  # noqa: PLR0913 - options by name
     kept: EntryView | None,
     operation_id: str,
     *,
@@ -238,37 +274,49 @@ def adding(
     jobs_ms: int = NO_JOBS_MS,
     source: IdSource = IdSource.CLIENT,
     evicted: Counter[IdSource] | None = None,
+    owner: bytes = b"",
+    can_run: CanRun = never_runs,
 ) -> list[Operation]:
     """Returns the operations that add an id, and that occasionally prune expired and surplus ids.
 
-    The ids that are pruned before their time are counted in `evicted`.
+    The ids that are pruned before their time are counted in `evicted`. With an `owner`, the id gets a hold.
     """
     reply = answer if any(answer) else ()
-    added = Operation("add", ((operation_id, with_source(until_ms, source), *reply),))
+    added = [Operation("add", ((operation_id, with_source(until_ms, source), *reply),))]
+    if owner:
+        added.append(Operation("add", ((owner, operation_id, with_source(until_ms, source)),)))
     encoded = _encoded(kept)
     full_count = OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
-    if len(encoded) % PRUNE_EVERY and len(encoded) < SOURCE_MODULUS * full_count:
-        return [added]
-    ids = sorted(_ids(encoded))
+    count_max = SOURCE_MODULUS * full_count + (0 if can_run is never_runs else 2 * HOLDS_MAX)
+    if len(encoded) % PRUNE_EVERY >= len(added) and len(encoded) < count_max:
+        return added
+    holds = sorted(_holds(encoded))
+    # Long ids with long replies could otherwise fill the entry, whose updates would then be refused.
+    holds_max = HOLDS_MAX if sum(map(len, encoded)) < 2 * IDS_BYTES_SOFT else OPERATION_IDS_PER_KEY_MAX
+    held = set([(hold.until_ms, hold.operation_id) for hold in holds if can_run(hold.owner)][-holds_max:])
+    ids = sorted(
+        [(expiry_ms, found, each) for expiry_ms, found, each in _ids(encoded) if (expiry_ms, found) not in held]
+    )
     # If this limit is reached, a multiple of PRUNE_EVERY remains, so that the next update continues the pruning.
-    removed_max = _REMOVED_AT_ONCE_MAX - (-len(encoded) - 1) % PRUNE_EVERY
+    removed_max = _REMOVED_AT_ONCE_MAX - (-len(encoded) - len(added)) % PRUNE_EVERY
     live = {each: expiry_ms for expiry_ms, _, each in ids if expiry_ms > wall_ms or is_held(expiry_ms, jobs_ms)}
     overdue = [each for expiry_ms, _, each in ids if each not in live and _is_overdue(each, expiry_ms, wall_ms)]
     spared = set(overdue[-OPERATION_IDS_PER_KEY_MAX:])
-    removed = [each for _, _, each in ids if each not in live and each not in spared][:removed_max]
-    for owner in IdSource:
-        remainder: int = owner.value
+    ended = [hold.encoded for hold in holds if (hold.until_ms, hold.operation_id) not in held]
+    removed = [*ended, *[each for _, _, each in ids if each not in live and each not in spared]][:removed_max]
+    for chooser in IdSource:
+        remainder: int = chooser.value
         window = [each for each, expiry_ms in live.items() if expiry_ms % SOURCE_MODULUS == remainder]
-        if owner is IdSource.TASK:
+        if chooser is IdSource.TASK:
             pending = set([each for each in window if _PENDING_TEXT in each][-_PENDING_MAX:])
             window = [each for each in window if each not in pending]
         if len(window) >= full_count:
-            surplus = len(window) + (owner is source) - OPERATION_IDS_PER_KEY_MAX
+            surplus = len(window) + (chooser is source) - OPERATION_IDS_PER_KEY_MAX
             surplus = min(surplus, removed_max - len(removed))
             removed += window[:surplus]
             if evicted is not None:
-                evicted[owner] += surplus
-    return [*[Operation("remove", (decode(each),)) for each in removed], added]
+                evicted[chooser] += surplus
+    return [*[Operation("remove", (decode(each),)) for each in removed], *added]
 
 
 def adding_large(
@@ -327,6 +375,14 @@ def replacing_pending(kept: EntryView | None, operation_id: str, answer: Answer)
 def _encoded(kept: EntryView | None) -> Collection[bytes]:
     """Returns the elements of a set of ids as canonical bytes."""
     return () if kept is None else cast("KeyedDots", kept.store).keys
+
+
+def _holds(encoded: Iterable[bytes]) -> Iterator[_Hold]:
+    for each in encoded:
+        if _HOLD_HEAD in each[:_HEAD_BYTES_MAX]:
+            match decode(each):
+                case (bytes(owner), str(operation_id), int(until_ms)):
+                    yield _Hold(until_ms, operation_id, owner, each)
 
 
 def _ids(encoded: Iterable[bytes]) -> Iterator[tuple[int, str, bytes]]:

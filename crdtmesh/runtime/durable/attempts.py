@@ -5,12 +5,11 @@ task back. The count therefore restarts when the owner changes or restarts.
 `registry.crash_blame` has the rule for poison tasks.
 """
 
-from collections import Counter, OrderedDict
-from collections.abc import Callable, Iterator, Sequence
+from collections import OrderedDict
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.refused_calls import RefusedCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
 from crdtmesh.runtime.registry.crash_blame import SUSPECT_LOSSES, culprit_among
@@ -28,6 +27,7 @@ class Failures:
         retry_ns: when the backoff before its next attempt ends; 0 if it is not pausing.
         is_transient: its last failure was transient or not counted, so the pause ends early if a host comes or goes.
         may_have_run: an execution has ended with an unknown outcome.
+        routing: while its pipe or forward waits, the metadata that leads to the host whose node has that route.
     """
 
     __slots__ = (
@@ -39,6 +39,7 @@ class Failures:
         "raised",
         "reason",
         "retry_ns",
+        "routing",
         "task",
         "task_list",
     )
@@ -52,6 +53,7 @@ class Failures:
         self.reason = ""
         self.may_have_run = False
         self.is_transient = False
+        self.routing: Mapping[str, str] | None = None
 
 
 class Attempts:
@@ -59,7 +61,6 @@ class Attempts:
 
     def __init__(self) -> None:
         self._failures: OrderedDict[EntryKey, Failures] = OrderedDict()
-        self._by_actor: Counter[ActorAddress] = Counter()
         self._pauses: KeyedHeap[EntryKey] = KeyedHeap()
         self._refused = RefusedCalls()
 
@@ -78,12 +79,7 @@ class Attempts:
         failures = self._failures.get(task.key)
         if failures is None:
             failures = self._failures[task.key] = Failures(task_list, task)
-            self._by_actor[task.actor] += 1
         return failures
-
-    def has_any(self, actor: ActorAddress) -> bool:
-        """Whether any task for this actor has a failure record at this node."""
-        return actor in self._by_actor
 
     def forget(self, key: EntryKey) -> None:
         """Drops the failure record of a call or message that has ended."""
@@ -91,9 +87,6 @@ class Attempts:
         if failures is not None:
             self._pauses.remove(key)
             self._refused.remove(failures.task)
-            self._by_actor[failures.task.actor] -= 1
-            if not self._by_actor[failures.task.actor]:
-                del self._by_actor[failures.task.actor]
 
     def is_suspect(self, key: EntryKey) -> bool:
         """Whether a task may be crashing its hosts, because it was in flight when `SUSPECT_LOSSES` hosts died."""

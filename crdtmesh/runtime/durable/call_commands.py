@@ -124,7 +124,7 @@ class CallCommands:
         """Responds to a peer's `SKIP_EVENT`."""
         return _response(self._skip(request.payload.decode(errors="replace")))
 
-    def retry(self, caller: CallerId, call_id: int, name: str) -> None:
+    def retry(self, caller: CallerId, call_id: int, name: str, *, is_forced: bool = False) -> None:
         """Retries a dead letter, or an event on which a projection keeps failing.
 
         The reply is STATE_UNCHANGED if the id is unknown.
@@ -133,16 +133,16 @@ class CallCommands:
         projection knows that it is stuck.
         """
         if (turn := self._admit(caller, call_id)) is not None:
-            self._publishing.when_ready(turn, partial(self._retry, turn, name))
+            self._publishing.when_ready(turn, partial(self._retry, turn, name, is_forced))
 
-    def _retry(self, turn: Turn, name: str) -> None:
+    def _retry(self, turn: Turn, name: str, is_forced: bool) -> None:
         dead_letters = self._scheduler.dead_letters
         if (found := next(map(dead_letters.find, dead_letters.index.keys(name)), None)) is not None:
             if found.lacks_argument:
                 message = f"the argument of {name!r} was too large to store with its dead letter; submit it again"
                 self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             else:
-                self._change(turn, partial(dead_letters.retry, found))
+                self._change(turn, partial(dead_letters.retry, found, is_forced=is_forced))
             return
         own = self._list.local_report().rows if self._scheduler.projections.retry(name) else []
 

@@ -22,6 +22,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import NAME_SIZE_BYTES_MAX
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
+from crdtmesh.runtime.durable.task import FORCED_NOTE
 
 RETENTION_MS: Final = 7 * 24 * 3_600_000
 
@@ -100,12 +101,7 @@ class DeadLetters:
 
     def find(self, key: EntryKey) -> DeadLetter | None:
         """Returns the dead letter under a key, or None if it was retried, dropped or has expired."""
-        view = self._replica.read(key)
-        match None if view is None or view.is_hidden else view.value():
-            case (kept, int(at_ms), str(reason)):
-                call = schedule_in(call_key_of(key), kept)
-                return None if call is None else DeadLetter(key, call, at_ms, reason)
-        return None
+        return dead_letter_in(self._replica, key)
 
     def add(
         self, call: ScheduledCall, reason: str, others: Sequence[Part] = (), calls: Sequence[Part] = (), *, wall_ms: int
@@ -137,13 +133,14 @@ class DeadLetters:
         update = Update(dead_letter_key_of(call.key), noted, others, companions=companions, ttl_ms=RETENTION_MS)
         self._replica.apply(update, wall_ms=wall_ms)
 
-    def retry(self, found: DeadLetter, *, wall_ms: int) -> None:
-        """Turns a dead letter back into a pending task.
+    def retry(self, found: DeadLetter, *, is_forced: bool = False, wall_ms: int) -> None:
+        """Turns a dead letter back into a pending task. If it `is_forced`, it runs even if it may be applied twice.
 
         Raises:
             ReplicationError: nothing was changed.
         """
-        kept = [Operation("set", (found.call.value,))]
+        about = found.call.about._replace(notes={**found.call.about.notes, FORCED_NOTE: is_forced})
+        kept = [Operation("set", (found.call._replace(about=about).value,))]
         self._replica.apply(Update(found.call.key, kept, companions=[(found.key, _CLEAR)]), wall_ms=wall_ms)
 
     def drop(self, key: EntryKey, *, wall_ms: int) -> None:
@@ -154,6 +151,16 @@ class DeadLetters:
         """
         self._replica.update(key, _CLEAR, ticket=None, wall_ms=wall_ms)
         self.changed(key)
+
+
+def dead_letter_in(replica: Replica, key: EntryKey) -> DeadLetter | None:
+    """Decodes the dead letter under a key. Returns None if there is none."""
+    view = replica.read(key)
+    match None if view is None or view.is_hidden else view.value():
+        case (kept, int(at_ms), str(reason)):
+            call = schedule_in(call_key_of(key), kept)
+            return None if call is None else DeadLetter(key, call, at_ms, reason)
+    return None
 
 
 def _shortened(call: ScheduledCall) -> ScheduledCall:

@@ -18,12 +18,14 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import (
     ATTEMPT_METADATA,
+    FORCED_METADATA,
     JOB_METADATA,
     RAISED_METADATA,
     RECEIPT_METADATA,
     SCOPE_METADATA,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.work_tags import NO_WORK
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.lease import LeaseState
@@ -52,6 +54,7 @@ from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.state.receipts import Attempt
 from crdtmesh.runtime.turns.site_receipts import listing_in, policy_in
 from crdtmesh.runtime.turns.task_pins import pin_of
+from crdtmesh.runtime.turns.waiting_routes import wait_in
 
 # The most durable calls and messages (*tasks*) in flight for one actor, and in total. Both limits are far below the
 # default capacity of a mailbox and of a node, so tasks do not fill either, however many become due at once.
@@ -100,11 +103,12 @@ class _Run:
         removed: for a task whose target keeps a deduplication record, the callback that releases that record.
         attempt: for a remote call, what it tells its target about receipts (`site_calls`).
         result: the payload of its reply, if a publisher has asked for it.
+        routing: the metadata that leads to the host of a shared consumer group.
         copy: a duplicate of the message (from a retried publish) that became due during this attempt. It is queued
             again when the attempt ends.
     """
 
-    __slots__ = ("attempt", "copy", "number", "queue", "removed", "result", "task", "task_list", "turn")
+    __slots__ = ("attempt", "copy", "number", "queue", "removed", "result", "routing", "task", "task_list", "turn")
 
     def __init__(self, task_list: TaskList, queue: Queue, task: ScheduledCall) -> None:
         self.task_list = task_list
@@ -115,6 +119,7 @@ class _Run:
         self.removed: Removed | None = None
         self.attempt: Attempt | None = None
         self.result = b""
+        self.routing: Mapping[str, str] | None = None
         self.copy: ScheduledCall | None = None
 
     def read(self, payload: bytes) -> None:
@@ -449,8 +454,13 @@ class Dispatcher:
         self._in_flight += 1
         self._lanes.setdefault(run.task_list.actor, _Lane()).count += 1
         metadata, failures, guard = task.metadata, self.attempts.find(task.key), None
-        if routing := self._sources[run.task_list.kind].started(run.task_list, task):
-            metadata = {**metadata, **routing}
+        run.routing = self._sources[run.task_list.kind].started(run.task_list, task)
+        if failures is not None and failures.routing:
+            run.routing = failures.routing
+        if run.routing:
+            metadata = {**metadata, **run.routing}
+        may_have_run = failures is not None and failures.may_have_run
+        work = task.work_tag(may_have_run=may_have_run) if kernel.gate_0_6.is_open else NO_WORK
         if failures is not None and (failures.attempts or failures.postponed_ms):
             metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
             if failures.raised:
@@ -462,11 +472,13 @@ class Dispatcher:
             state = EntryKey(task.actor.system, state_key(run.queue.actor), OPAQUE_TYPE)
             run.removed = partial(self._release_pin, state, task.key)
             is_open = partial(self._sources[run.task_list.kind].is_open, task)
-            guard = TaskGuard(pin_of(task.key), is_open, partial(self._is_only_task, task.actor))
+            guard = TaskGuard(pin_of(task.key), is_open)
         if task.actor.system in self._remote.names and (attempt := self._sites.attempt(task)) is not None:
             run.attempt = attempt
             run.removed = partial(self._sites.removed, task)
             metadata = {**metadata, RECEIPT_METADATA: attempt.encoded()}
+            if work.is_forced:
+                metadata[FORCED_METADATA] = "true"
         # A stored call with a job id must submit that job, and not run the action directly. A nonzero `scheduled_ms`
         # makes the router submit it.
         submitted_ms = kernel.agreed_ms if JOB_METADATA in metadata else 0
@@ -475,7 +487,7 @@ class Dispatcher:
             task.action,
             task.type_url,
             task.payload,
-            CallExtra(metadata, task.caller, scheduled_ms=submitted_ms, is_kept=True, guard=guard),
+            CallExtra(metadata, task.caller, scheduled_ms=submitted_ms, is_kept=True, guard=guard, work=work),
             now_ns=kernel.now_ns,
             done=partial(self._ended, run),
             timeout_ms=self._terms[task.about.kind].timeout_ms,
@@ -489,12 +501,6 @@ class Dispatcher:
     def _release_pin(self, state: EntryKey, task: EntryKey, is_confirmed: bool) -> None:
         if is_confirmed:
             self._router.pins.release(state, pin_of(task))
-
-    def _is_only_task(self, actor: ActorAddress) -> bool:
-        if self._kernel.pauses.holds_any:  # a paused task is in no lane, and may have been applied before a restart
-            return False
-        lane = self._lanes.get(actor)
-        return lane is not None and lane.count == 1 and not lane.blocked and not self.attempts.has_any(actor)
 
     def _recall(self, run: _Run) -> bool:
         """Requeues a started task if it still waits in an actor's mailbox at this node. Returns whether it did."""
@@ -617,7 +623,9 @@ class Dispatcher:
             failures.postponed_ms += retry.postponed_ms
             if failure.code is ErrorCode.HANDLER_ERROR:
                 failures.raised += 1
-            failures.is_transient = is_transient(failure) or not is_charged
+            route_waits = wait_in(failure) is not None
+            failures.is_transient = is_transient(failure) or route_waits or not is_charged
+            failures.routing = run.routing if route_waits and failure.outcome is Outcome.UNKNOWN else None
             failures.may_have_run |= failure.outcome is Outcome.UNKNOWN
             if task.actor.system in self._remote.names and failure.outcome is Outcome.NOT_APPLIED and not is_charged:
                 self.attempts.pause_refused(failures, self._kernel.now_ns + retry.delay_ns)

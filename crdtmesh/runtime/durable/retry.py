@@ -2,7 +2,8 @@
 
 A *transient* failure, such as a missing host or a full mailbox, changed nothing and is retried without limit. An
 unknown action, or work that the host cannot read, is retried for `UPGRADE_MS_MAX`. Every other failure is an *attempt*,
-which counts toward the policy's limit, unless the handler has asked for its retry time.
+which counts toward the policy's limit, unless the handler has asked for its retry time. A task whose pipe or forward
+waits for its target (`turns.waiting_routes`) is retried as a direct call of that target would be.
 """
 
 import json
@@ -10,9 +11,10 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from crdtmesh.common.retry_policy import RETRY_AFTER, RetryPolicy
-from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import for_caller, is_final, refusal_reason, unreadable_cause
+from crdtmesh.runtime.turns.waiting_routes import Wait, wait_in
 
 MS_NS: Final = 1_000_000
 
@@ -37,28 +39,11 @@ POSTPONED_MS_MIN: Final = 100
 UNREADABLE_PREFIX: Final = "unreadable: "
 """Starts the stored reason of a task that its host could not read, in place of an error code."""
 
-UNKNOWN_ACTOR_NS: Final = 3_600_000_000_000
-"""How long a node must have run before it dead-letters the calls of an actor that no host has declared.
+ABSENT_DELAY_MS_MAX: Final = 300_000
+"""The longest pause of a task whose pipe or forward waits for a host. It ends early if a host connects.
 
-The calls must also be overdue by `UPGRADE_MS_MAX`. Being overdue is not enough, because after a long downtime calls are
-overdue before any host has had time to connect.
+The pause grows with the task's age, because each retry activates the first actor.
 """
-
-# Errors that are transient if the outcome is `not_applied`: the state of the mesh causes these errors, not the task
-# itself.
-_TRANSIENT: Final = frozenset(
-    {
-        ErrorCode.NO_HOST,
-        ErrorCode.UNKNOWN_ACTOR,
-        ErrorCode.MAILBOX_FULL,
-        ErrorCode.UNDONE,
-        ErrorCode.LIMIT_REACHED,
-        ErrorCode.DRAINING,
-        ErrorCode.TIMEOUT,
-        ErrorCode.PEER_LOST,
-        ErrorCode.STORAGE_FAILED,
-    }
-)
 
 _INTERRUPTED: Final = frozenset({ErrorCode.HOST_LOST, ErrorCode.PEER_LOST, ErrorCode.STORAGE_FAILED, ErrorCode.TIMEOUT})
 
@@ -131,6 +116,10 @@ def decide(
     """
     if (asked_ms := _asked_delay_ms(failure)) is not None:
         return Retry(asked_ms * MS_NS, attempts, asked_ms) if postponed_ms + asked_ms <= POSTPONED_MS_MAX else None
+    if (wait := wait_in(failure)) is not None:
+        delay_ms = 0 if wait is Wait.BUSY else min(age_ms // 8, ABSENT_DELAY_MS_MAX)
+        has_ended = wait is Wait.UNDECLARED and age_ms >= UPGRADE_MS_MAX
+        return None if has_ended else Retry(max(delay_ms, TRANSIENT_DELAY_MS) * MS_NS, attempts)
     if failure.code is ErrorCode.UNKNOWN_ACTION:
         return Retry(TRANSIENT_DELAY_MS * MS_NS, attempts) if age_ms < UPGRADE_MS_MAX else None
     if is_transient(failure):
@@ -170,7 +159,7 @@ def waits_for_remote(failure: CallFailure) -> bool:
 
 def is_transient(failure: CallFailure) -> bool:
     """Whether a failure changed nothing and was not caused by the task."""
-    return failure.outcome is Outcome.NOT_APPLIED and failure.code in _TRANSIENT
+    return failure.outcome is Outcome.NOT_APPLIED and failure.code in TRANSIENT
 
 
 def backoff_ns(policy: RetryPolicy, attempts: int, name: str) -> int:

@@ -16,9 +16,9 @@ from crdtmesh.crdts.core.base import Touched
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.durable_calls import is_block, is_dead_letter, is_outbox_call
+from crdtmesh.replication.state.durable_calls import dead_letter_key_of, is_block, is_dead_letter, is_outbox_call
 from crdtmesh.replication.update import Part
-from crdtmesh.runtime.address import ActorAddress, declared_as
+from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.durable.call_index import SLICE, CallIndex
 from crdtmesh.runtime.durable.call_list import CallList
@@ -30,10 +30,11 @@ from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, Terms
 from crdtmesh.runtime.durable.jobs.records import job_in
 from crdtmesh.runtime.durable.messages.source import DurableMessages
+from crdtmesh.runtime.durable.open_work import OpenWork
 from crdtmesh.runtime.durable.projection_sources import is_followed
 from crdtmesh.runtime.durable.projections import Projections
 from crdtmesh.runtime.durable.retention import RetentionSweep, is_sweep
-from crdtmesh.runtime.durable.retry import CALL_DEFAULTS, MESSAGE_DEFAULTS, MS_NS, UNKNOWN_ACTOR_NS, UPGRADE_MS_MAX
+from crdtmesh.runtime.durable.retry import CALL_DEFAULTS, MESSAGE_DEFAULTS, MS_NS, UPGRADE_MS_MAX
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls, is_client_call
 from crdtmesh.runtime.durable.shared_calls import SharedCalls
 from crdtmesh.runtime.durable.site_calls import SiteCalls
@@ -73,6 +74,7 @@ class Scheduler:
         due_ms: when `tick` must run, by this node's wall clock, which may jump; NEVER_NS for never.
         schedules: the stored calls.
         index: finds stored calls by id.
+        work: says which work can still run.
         dead_letters: the dead letters.
         cancellation: cancels calls by their caller-assigned ids.
         crons: the cron schedules.
@@ -91,6 +93,7 @@ class Scheduler:
         outbox: OutboxCalls,
         schedules: ScheduledCalls,
         index: CallIndex,
+        work: OpenWork,
         liveness: Liveness,
         shared: SharedCalls,
         messages: DurableMessages,
@@ -104,9 +107,9 @@ class Scheduler:
         self._workflows = workflows
         self._router = router
         self._replies = replies
-        self._started_ns = kernel.now_ns
         self.schedules = schedules
         self.index = index
+        self.work = work
         self.dead_letters = DeadLetters(kernel.replica)
         self._shared = shared
         self._queue = CallQueue(kernel, self.schedules, shared)
@@ -263,6 +266,7 @@ class Scheduler:
         """
         if is_dead_letter(key):
             self.dead_letters.changed(key)
+            self.work.changed(key)
             return True
         if is_outbox_call(key):
             self._kernel.replica.mark_outbox_calls()
@@ -271,8 +275,10 @@ class Scheduler:
         if is_block(key):
             self._kernel.replica.mark_outbox_calls()
             self._messages.changed(key, touched)
+            self.work.changed(key, touched)
             self._arm()
             return True
+        self._outbox.pending_routes.piped.changed(key)
         if is_cron(key):
             self.crons.changed(key)
             self._arm()
@@ -300,6 +306,7 @@ class Scheduler:
     def _call_changed(self, key: EntryKey) -> None:
         is_stored = self._kernel.replica.peek(key) is not None
         self.index.changed(key, is_stored=is_stored)
+        self.work.changed(key)
         if not is_stored:
             self.schedules.unschedule_call(key)
             self._deferred.discard(key)
@@ -366,6 +373,7 @@ class Scheduler:
             ReplicationError: nothing was changed.
         """
         self._completions.fail(task, failure, others, calls, attempt)
+        self.work.changed(dead_letter_key_of(task.key))  # a job leaves its index before the change is reported
 
     # --- verbs
 
@@ -455,10 +463,10 @@ class Scheduler:
     def _dead_letter_unknown(self, task_list: TaskList) -> None:
         """Dead-letters the overdue calls of an actor that no host has declared, on any node."""
         kernel, actor = self._kernel, task_list.actor
-        if kernel.now_ns < self._started_ns + UNKNOWN_ACTOR_NS or actor.system in kernel.remote_systems.names:
+        if actor.system in kernel.remote_systems.names:
             return
         keys = self._queue.overdue(task_list, kernel.agreed_ms - UPGRADE_MS_MAX, SLICE // 16)
-        if not keys or not kernel.lease.may_take_over or self._is_declared(actor):
+        if not keys or not self._outbox.pending_routes.undeclared.includes(actor):
             return
         message = f"no host has declared actor {actor} within a day of the call's due time"
         failure = CallFailure(0, ErrorCode.UNKNOWN_ACTOR, Outcome.NOT_APPLIED, message)
@@ -466,11 +474,6 @@ class Scheduler:
             if call is not None and self._dispatcher.age_ms(call) > UPGRADE_MS_MAX:
                 with suppress(ReplicationError):
                     self.add_dead_letter(call, failure)
-
-    def _is_declared(self, actor: ActorAddress) -> bool:
-        instances, absent = self._instances, self._instances.remote_offers.ever_offered
-        names = {declared_as(actor), actor._replace(name=instances.template_of(actor))}
-        return any(instances.kind(name) is not None or absent(name) for name in names)
 
     # --- timers
 

@@ -5,6 +5,7 @@ from typing import Final, NamedTuple, Protocol
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.common.entry_keys import SCHEDULE_PREFIX
+from crdtmesh.common.work_tags import WorkTag
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
@@ -12,10 +13,22 @@ from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, NO_DELAY_MARK, NOTHING, CallDetails, CallKind, stored_call
+from crdtmesh.runtime.state.durable_calls import (
+    ANSWERS,
+    ASKED_NOTE,
+    NO_DELAY_MARK,
+    NOTHING,
+    CallDetails,
+    CallKind,
+    stored_call,
+)
+from crdtmesh.runtime.turns.task_pins import pin_of
 
 TIME_MS_MAX: Final = (1 << 63) - 1
 """The latest due time of a task: the largest signed 64-bit integer. A key holds the time as 16 hexadecimal digits."""
+
+FORCED_NOTE: Final = "forced"
+"""The key in `CallDetails.notes` that marks a retried dead letter. Its value says whether the retry was forced."""
 
 
 class ScheduledCall(NamedTuple):
@@ -62,6 +75,18 @@ class ScheduledCall(NamedTuple):
     def value(self) -> PlainValue:
         """The value of the task's entry."""
         return stored_call(self.actor, self.action, self.type_url, self.payload, self.metadata, self.caller, self.about)
+
+    def work_tag(self, *, may_have_run: bool) -> WorkTag:
+        """Returns the tag of an attempt. `may_have_run` says that an earlier one is known to be in doubt."""
+        notes = self.about.notes
+        is_retried = FORCED_NOTE in notes
+        return WorkTag(
+            pin_of(self.key),
+            doubt_ms=max(1, self.asked_ms) if may_have_run or is_retried else 0,
+            is_retried=is_retried,
+            is_forced=bool(notes.get(FORCED_NOTE)),
+            wants_result=self.about.kind is CallKind.JOB or bool(notes.get(ANSWERS)),
+        )
 
 
 class TaskList(NamedTuple):

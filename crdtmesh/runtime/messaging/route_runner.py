@@ -10,15 +10,18 @@ from typing import Final, NamedTuple
 from crdtmesh.common.call_metadata import ROUTED_METADATA, inherited
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
 from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, Answer
-from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, CallFailure
+from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
+from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallExtra, CallFailure
 from crdtmesh.runtime.origins import Origin
+from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Caller, Turn
 from crdtmesh.runtime.routing.router import Router
-from crdtmesh.runtime.turns.pending_routes import PendingRoutes, RouteCall, route_id
+from crdtmesh.runtime.turns.pending_routes import PendingRoutes, is_of_task, is_stateful, route_id
+from crdtmesh.runtime.turns.piped_results import PIPED_BYTES_MAX
 from crdtmesh.runtime.turns.replays import replayed
 from crdtmesh.runtime.turns.replies import Replies
-from crdtmesh.runtime.workflow import REPEAT_ROUTE, Route
+from crdtmesh.runtime.turns.waiting_routes import Wait, as_waiting, wait_in
+from crdtmesh.runtime.workflow import REPEAT_ROUTE, Route, RouteCall
 
 HOPS_MAX: Final = 32
 """The longest chain of actors that pass a call on (by pipe or forward). A cycle would otherwise run until timeout."""
@@ -27,18 +30,9 @@ MS_NS: Final = 1_000_000
 
 _ROUTE_FAILED: Final = " ran, and the call that it routed to failed: "
 
-# The target could not take the call just now. With the outcome `unknown`, these codes would make a durable call a dead
-# letter at once, so they are reported as a timeout, which is retried.
-_UNAVAILABLE: Final = frozenset(
-    {
-        ErrorCode.NO_HOST,
-        ErrorCode.UNKNOWN_ACTOR,
-        ErrorCode.MAILBOX_FULL,
-        ErrorCode.UNDONE,
-        ErrorCode.LIMIT_REACHED,
-        ErrorCode.DRAINING,
-    }
-)
+# The target could not take the call just now. A node of version 0.5.0 in the middle of a chain reports these codes with
+# the outcome `unknown`, which would make a durable call a dead letter at once. They become a timeout, which is retried.
+_UNAVAILABLE: Final = TRANSIENT - {ErrorCode.PEER_LOST, ErrorCode.STORAGE_FAILED}
 
 
 class _InFlight(NamedTuple):
@@ -47,20 +41,25 @@ class _InFlight(NamedTuple):
     Attributes:
         turn: the first actor's turn.
         attempt: the turn of the route's call; None if it was refused at once.
+        call: what was sent.
         is_stored: the route is stored with the operation id of `turn`.
-        may_be_duplicate: the target may have applied an earlier attempt.
+        sent_ms: when it was sent, by the voters' median clock.
     """
 
     turn: Turn
     attempt: Turn | None
+    call: RouteCall
     is_stored: bool
-    may_be_duplicate: bool
+    sent_ms: int
 
 
 class RouteRunner:
     """Makes the calls of pipes and forwards as `caller`. The id of such a call is the negated number of its turn."""
 
-    def __init__(self, caller: Caller, replies: Replies, router: Router, pending: PendingRoutes) -> None:
+    def __init__(
+        self, kernel: Kernel, caller: Caller, replies: Replies, router: Router, pending: PendingRoutes
+    ) -> None:
+        self._kernel = kernel
         self._caller = caller
         self._replies = replies
         self._router = router
@@ -85,7 +84,7 @@ class RouteRunner:
         elif isinstance(call, CallFailure):
             self._replies.fail(turn, call.code, call.outcome, call.message)
         else:
-            self._call(turn, call, now_ns, is_stored=True)
+            self._call(turn, call, now_ns, is_stored=is_stateful(turn))
 
     def _call(self, turn: Turn, call: RouteCall, now_ns: int, *, is_stored: bool) -> None:
         hops = 1 if turn.extra is None else turn.extra.hops + 1
@@ -94,21 +93,20 @@ class RouteRunner:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.UNKNOWN, message)
             return
         metadata = inherited(turn.metadata, is_route=True)
-        # A stateless actor in the middle of a chain runs again in a retry, and the next actor must recognise that.
-        if is_stored or (turn.origin is Origin.ROUTE and turn.operation_id):
-            metadata[OPERATION_METADATA] = route_id(turn)
+        if call.operation_id:
+            metadata[OPERATION_METADATA] = call.operation_id
         if is_stored:
-            self._retries.setdefault(metadata[OPERATION_METADATA], [])
+            self._retries.setdefault(call.operation_id, [])
         if call.first_ms:
             metadata[ROUTED_METADATA] = str(call.first_ms)
         if call.node:
             metadata[NODE_METADATA] = call.node
         timeout_ms = max(1, (turn.deadline_ns - now_ns) // MS_NS)
-        extra = CallExtra(metadata, turn.actor, hops=hops)
+        extra = CallExtra(metadata, turn.actor, hops=hops, work=turn.work._replace(doubt_ms=call.doubt_ms))
         request = (-turn.number, call.actor, call.action, call.type_url, call.payload, timeout_ms, extra)
         self._router.take(self._caller, (request,), now_ns=now_ns)
         attempt = self._caller.calls.get(-turn.number)
-        self._in_flight[-turn.number] = _InFlight(turn, attempt, is_stored, call.may_be_duplicate)
+        self._in_flight[-turn.number] = _InFlight(turn, attempt, call, is_stored, self._kernel.agreed_ms)
 
     def succeeded(self, call_id: int, type_url: str, payload: bytes) -> None:
         """Passes a route's reply on to the first caller. Ignores the replies of other calls."""
@@ -120,16 +118,42 @@ class RouteRunner:
         route = self._end(failure.id, None)
         if route is None:
             return
-        if route.is_stored and failure.outcome is Outcome.NOT_APPLIED and not route.may_be_duplicate:
+        if route.is_stored and failure.outcome is Outcome.NOT_APPLIED and not route.call.doubt_ms:
             self._pending.not_applied(route.turn)
         code, message = failure.code, failure.message
         if _ROUTE_FAILED not in message:  # in a chain, only the last actor that ran is named
             message = f"actor {route.turn.actor}{_ROUTE_FAILED}{message}"
-        if route.is_stored and route.turn.origin is Origin.TASK and code in _UNAVAILABLE:
+        if (wait := self._wait_for(route, failure)) is not None:
+            self._keep(route, failure)
+            if wait_in(failure) is None:
+                message = as_waiting(message, wait)
+            if wait is not Wait.UNDECLARED:  # version 0.5.0 ignores the mark, but retries a timeout
+                code = ErrorCode.TIMEOUT
+        elif route.is_stored and route.turn.origin is Origin.TASK and code in _UNAVAILABLE:
             code = ErrorCode.TIMEOUT
         elif route.turn.origin is Origin.EVENT:  # too large to be stored, and projections do not log transient errors
             code = ErrorCode.HANDLER_ERROR
         self._replies.fail(route.turn, code, Outcome.UNKNOWN, message)
+
+    def _wait_for(self, route: _InFlight, failure: CallFailure) -> Wait | None:
+        """Returns why the route of stored work must wait for its target; None if the attempt has failed."""
+        if not is_of_task(route.turn) or (is_stateful(route.turn) and not route.is_stored):
+            return None
+        if failure.outcome is Outcome.UNKNOWN or wait_in(failure) is not None:
+            return wait_in(failure)
+        if failure.code is ErrorCode.UNKNOWN_ACTION:
+            return Wait.UNDECLARED
+        if failure.code in (ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR):
+            return Wait.UNDECLARED if self._pending.undeclared.includes(route.call.actor) else Wait.ABSENT
+        return Wait.BUSY if failure.code in TRANSIENT else None
+
+    def _keep(self, route: _InFlight, failure: CallFailure) -> None:
+        """Lists a route as waiting, with its call unless the first actor has stored that."""
+        call = route.call
+        if failure.outcome is Outcome.UNKNOWN:  # the target has run, and its own route waits
+            call = call._replace(doubt_ms=call.doubt_ms or route.sent_ms)
+        is_stored = route.is_stored and len(call.payload) <= PIPED_BYTES_MAX
+        self._pending.waiting.add(route.turn, None if is_stored else call)
 
     def awaits(self, turn: Turn) -> bool:
         """Whether a turn waits for the reply to its route, or to the route of an earlier attempt."""
@@ -157,6 +181,8 @@ class RouteRunner:
         return route
 
     def _reply(self, turn: Turn, type_url: str, payload: bytes) -> None:
-        if type_url == STATE_REPEATED:  # a nested call must learn that there is no result
+        if type_url == STATE_REPEATED and turn.origin is Origin.JOB:
+            type_url = NO_PAYLOAD
+        elif type_url == STATE_REPEATED:  # a nested call must learn that there is no result
             type_url, payload = replayed(turn, Answer(STATE_REPEATED))
         self._replies.reply(turn, type_url, payload)

@@ -129,6 +129,12 @@ class TimedTask(enum.IntEnum):
     """Fetches rights of bounded counters, and resumes the decrements that wait for them."""
     EXPIRE = enum.auto()
     """Ends the instances whose states have expired (`durable.instance_expiry`)."""
+    OPEN_WORK = enum.auto()
+    """Indexes the stored work that can still run (`durable.open_work`)."""
+    WAITING_ROUTES = enum.auto()
+    """Forgets the waiting pipes and forwards whose work has ended."""
+    PIPED_RESULTS = enum.auto()
+    """Removes the large piped results whose work has ended."""
     SHED = enum.auto()
     """Orders the calls that wait for a host, and refuses those that cannot meet their deadline (`turns.backlogs`)."""
 

@@ -11,9 +11,10 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from crdtmesh.common.call_metadata import QUERY_METADATA, STORE_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import QUERY_METADATA, RECEIPT_METADATA, STORE_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA, level_in
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
+from crdtmesh.common.work_tags import NO_WORK, WorkTag
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.parts import DIVISIBLE
 from crdtmesh.replication.agreement.ballots import Ballot
@@ -21,7 +22,7 @@ from crdtmesh.replication.agreement.registers import is_still_base
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.entry import Snapshot
-from crdtmesh.replication.state.operation_ids import NO_ANSWER, IdSource
+from crdtmesh.replication.state.operation_ids import NO_ANSWER, PENDING_ROUTE, IdSource
 from crdtmesh.replication.state.spare_store import SpareStore
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
@@ -185,6 +186,11 @@ class Turn:
         return {} if self.extra is None else self.extra.metadata
 
     @property
+    def work(self) -> WorkTag:
+        """The stored work that the call is part of."""
+        return NO_WORK if self.extra is None else self.extra.work
+
+    @property
     def others(self) -> Sequence[Part]:
         """For an update of several entries, the (key, operations) pairs after the first; otherwise empty."""
         return () if self.update is None else self.update.others
@@ -233,6 +239,9 @@ class Turn:
             return route_id_source(self.operation_id)
         # A durable message from a peer arrives as a one-way call.
         if extra.is_kept or (self.is_one_way and not self.is_clients_own):
+            return IdSource.TASK
+        # Only the ids of tasks keep a pending route beyond the window, which another mesh's durable call needs too.
+        if RECEIPT_METADATA in extra.metadata and self.answer.type_url == PENDING_ROUTE:
             return IdSource.TASK
         if WAITING_METADATA not in extra.metadata:
             return IdSource.CLIENT

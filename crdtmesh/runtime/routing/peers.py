@@ -32,6 +32,7 @@ from crdtmesh.runtime.routing.peer_codec import (
     fits,
     holds,
 )
+from crdtmesh.runtime.routing.work_tagging import for_peer
 from crdtmesh.runtime.turns.deadlines import Deadlines
 from crdtmesh.runtime.turns.replies import Replies
 
@@ -121,7 +122,7 @@ class PeerCalls:
             message = f"{self._calls_max} calls wait for {peer.name} (peer_calls_max); call later"
             self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
             return
-        if not fits(turn.as_call()):
+        if not fits((*turn.as_call()[:6], for_peer(self._kernel, turn.extra))):
             message = (
                 f"a call to another node is limited to {METADATA_MAX} metadata keys, {TEXT_CHARS_MAX} characters per "
                 f"text and {MESSAGE_BYTES_MAX} bytes in all; send less at a time, or ask the actor's own node"
@@ -226,7 +227,7 @@ class PeerCalls:
         A durable call gets its whole timeout, which the peer starts with the turn. This node cannot know when that is,
         so it extends its own deadline by `timeout_max_ms`. That deadline ends the attempt if the reply is lost.
         """
-        timeout_ms, extra = turn.timeout_ms, turn.extra
+        timeout_ms, extra = turn.timeout_ms, for_peer(self._kernel, turn.extra)
         if turn.is_one_way:
             timeout_ms = ONE_WAY_TIMEOUT_MS
         elif extra is not None and extra.is_kept:

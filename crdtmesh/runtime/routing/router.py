@@ -54,6 +54,7 @@ from crdtmesh.runtime.routing.state_wait import must_wait
 from crdtmesh.runtime.routing.targets import TargetSelector, may_wait
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED, Unplaced
 from crdtmesh.runtime.routing.validation import TERMS, Validator, terms_problem
+from crdtmesh.runtime.routing.work_tagging import tagged
 from crdtmesh.runtime.state.durable_calls import DurableCall, problem_of
 from crdtmesh.runtime.state.state_lineage import NO_STAMP
 from crdtmesh.runtime.turns import overlapping_calls
@@ -149,6 +150,11 @@ class Router:
             if metadata is not extra.metadata:
                 extra = extra._replace(metadata=dict(metadata))
                 call = (call_id, actor, action, type_url, payload, timeout_ms, extra)
+        if extra is not None and (with_tag := tagged(self._kernel, caller, extra)) is not extra:
+            extra = with_tag
+            call = (call_id, actor, action, type_url, payload, timeout_ms, extra)
+            if caller.peer is not None and extra.work.owner:
+                self._turns.results.deduplication.work.expect(extra.work.owner)
         terms = None if extra is None or TERMS.isdisjoint(extra.metadata) else extra
         if terms is not None and (problem := terms_problem(terms)) is not None:
             self._replies.refuse(caller, call_id, ErrorCode.INVALID_REQUEST, problem)

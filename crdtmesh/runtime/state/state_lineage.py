@@ -19,14 +19,17 @@ from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ball
 from crdtmesh.replication.agreement.lifetime import Lifetime
 from crdtmesh.replication.state.operation_ids import (
     NO_JOBS_MS,
+    OPERATION_ID_MS,
     OPERATION_IDS_PER_KEY_MAX,
     OVERDUE_MS_MAX,
     SOURCE_MODULUS,
+    CanRun,
     IdSource,
     is_held,
     with_source,
 )
 from crdtmesh.runtime.state.durable_calls import DurableCall
+from crdtmesh.runtime.state.held_ids import HeldIds, split_held
 from crdtmesh.runtime.state.history.offsets import delivery_in, with_delivery
 from crdtmesh.runtime.state.history.rows import RowLog
 from crdtmesh.runtime.state.history.tail import NO_EVENTS, Tail
@@ -89,6 +92,7 @@ class Lineage(NamedTuple):
         stamps: the ballot and number of the last write under each recent ballot, latest first; empty for a value that
             was written without a ballot.
         operations: the expiry times and hashes of applied operation ids, oldest first; then those of tasks' routes.
+            The holds of stored work precede them (`held_ids`).
         until_ms: when the value expires, in Unix milliseconds; 0 for never.
         calls: the outbox calls that have not been moved to entries of their own yet.
         events: the latest events of the actor's history.
@@ -194,12 +198,43 @@ class Lineage(NamedTuple):
             place = operations.find(wanted, place + 1)
         return False
 
-    def remembers_routes_since(self, since_ms: int) -> bool:
-        """Whether no id of a task's route has been displaced whose deduplication window ended after `since_ms`."""
-        _, _, routes = self.operations.partition(_ROUTES_DIVIDER)
-        if len(routes) < OPERATION_IDS_PER_KEY_MAX * _OPERATION_BYTES:
+    def holds(self, operation_id: str, owner: bytes) -> bool:
+        """Whether the stored work `owner` has applied this operation id, however long ago."""
+        held, _ = split_held(self.operations)
+        return held is not None and held.has(owner, _hash(operation_id))
+
+    def holds_all_since(self, since_ms: int) -> bool:
+        """Whether every id that unfinished stored work has applied since this time is held."""
+        held, _ = split_held(self.operations)
+        return held is not None and held.is_complete_since(since_ms)
+
+    def remembers_routes_since(self, since_ms: int, source: IdSource = IdSource.TASK) -> bool:
+        """Whether no id of a route has been displaced from its source's window, if it would expire after `since_ms`."""
+        others, _, routes = split_held(self.operations)[1].partition(_ROUTES_DIVIDER)
+        ids = routes if source is IdSource.TASK else others
+        sources = _sources_of(ids)
+        if sources.count(source.value) < OPERATION_IDS_PER_KEY_MAX:
             return True
-        return int.from_bytes(routes[:_SECOND_BYTES], "big") * 1_000 < since_ms
+        oldest = sources.index(source.value) * _OPERATION_BYTES
+        return int.from_bytes(ids[oldest : oldest + _SECOND_BYTES], "big") * 1_000 < since_ms
+
+    def with_hold(
+        self, operation_id: str, owner: bytes, *, now_ms: int, can_run: CanRun, evicted: Counter[IdSource]
+    ) -> "Lineage":
+        """Returns a copy that holds an id for its owner, if it has one, and lacks some holds whose work has ended."""
+        held, rest = split_held(self.operations)
+        if held is None and owner:
+            # Version 0.5.0 may have applied routes without a hold, or dropped their holds.
+            latest = rest.partition(_ROUTES_DIVIDER)[2][-_OPERATION_BYTES:][:_SECOND_BYTES]
+            held = HeldIds(max(0, int.from_bytes(latest, "big") - OPERATION_ID_MS // 1_000))
+        if held is None or not (owner or held.holds):
+            return self
+        held = held.swept(can_run, self.number)
+        if owner:
+            if held.is_full:
+                evicted[IdSource.TASK] += 1
+            held = held.added(owner, _hash(operation_id), now_ms)
+        return self._replace(operations=held.encoded() + rest)
 
     def restarted(self) -> "Lineage":
         """Returns a copy for a state that is recreated after a removal: no expiry, events, offsets or view rows."""
@@ -224,7 +259,8 @@ class Lineage(NamedTuple):
         """
         if (delivery := delivery_in(operation_id)) is not None:
             return self._replace(places=with_delivery(self.places, delivery, life=self.ballot.counter))
-        others, _, routes = self.operations.partition(_ROUTES_DIVIDER)
+        held, rest = split_held(self.operations)
+        others, _, routes = rest.partition(_ROUTES_DIVIDER)
         others = _unexpired(others, wall_ms, jobs_ms)
         routes = _unexpired(routes, wall_ms - OVERDUE_MS_MAX, jobs_ms)
         if operation_id.startswith(TASK_ROUTE_ID_PREFIX):
@@ -233,7 +269,8 @@ class Lineage(NamedTuple):
             routes = _with_id(routes, operation_id, until_ms, source, counted)
         else:
             others = _with_id(others, operation_id, until_ms, source, evicted)
-        return self._replace(operations=others + _ROUTES_DIVIDER + routes if routes else others)
+        rest = others + _ROUTES_DIVIDER + routes if routes else others
+        return self._replace(operations=rest if held is None else held.encoded() + rest)
 
 
 NO_LINEAGE: Final = Lineage()
@@ -268,13 +305,18 @@ def _unexpired(ids: bytes, wall_ms: int, jobs_ms: int) -> bytes:
 
 def _with_id(ids: bytes, new: str, until_ms: int, source: IdSource, evicted: Counter[IdSource] | None) -> bytes:
     """Appends an id to a list. If the source's window is full, drops its oldest id."""
-    sources = ids[_SECOND_BYTES - 1 :: _OPERATION_BYTES].translate(_SOURCES)
+    sources = _sources_of(ids)
     if sources.count(source.value) >= OPERATION_IDS_PER_KEY_MAX:
         oldest = sources.index(source.value) * _OPERATION_BYTES
         ids = ids[:oldest] + ids[oldest + _OPERATION_BYTES :]
         if evicted is not None:
             evicted[source] += 1
     return ids + with_source(until_ms // 1_000, source).to_bytes(_SECOND_BYTES, "big") + _hash(new)
+
+
+def _sources_of(ids: bytes) -> bytes:
+    """Returns the value of each id's `IdSource`."""
+    return ids[_SECOND_BYTES - 1 :: _OPERATION_BYTES].translate(_SOURCES)
 
 
 def _hash(operation_id: str) -> bytes:

@@ -31,6 +31,7 @@ def write_state(  # noqa: PLR0913 - options by name
     *,
     operation_id: str = "",
     id_source: IdSource = IdSource.CLIENT,
+    owner: bytes = b"",
     until_ms: int | None = None,
     relayed: Sequence[DurableCall] = (),
     answer: Answer = NO_ANSWER,
@@ -47,6 +48,7 @@ def write_state(  # noqa: PLR0913 - options by name
         lineage: the metadata embedded in the replaced value, plus the outbox calls and events of this write.
         operation_id: the id to record with the write; empty for none.
         id_source: who chose that id.
+        owner: the stored work for which the id's result is held; empty for none.
         until_ms: the expiry time in Unix milliseconds. 0 means never, and None keeps the current expiry time.
         relayed: the outbox calls to remove from the value and store in entries of their own.
         answer: the result to store with the operation id.
@@ -88,6 +90,8 @@ def write_state(  # noqa: PLR0913 - options by name
                     until_ms=ids_ms,
                     jobs_ms=jobs_ms,
                     source=id_source,
+                    owner=owner,
+                    can_run=replica.can_run,
                 )
                 companions.append((ids, note))
             operation_id = ""
@@ -121,6 +125,7 @@ def write_state(  # noqa: PLR0913 - options by name
         [Operation("set", (opaque.to_plain(state, lineage),))],
         operation_id=operation_id,
         id_source=id_source,
+        owner=owner,
         view=activation.view,
         is_linearizable=activation.claim.has_ballot,
         inside=(activation.key,) if until_ms or lineage.lifetime is not None else (),

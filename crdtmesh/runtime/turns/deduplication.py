@@ -1,6 +1,23 @@
 """Deduplication: decides whether a state has already applied a call, and records the calls that it applies.
 
-`Deduplication` returns verdicts and sends no reply; `state_access` ends the turn accordingly.
+`Deduplication` returns verdicts and sends no reply; `state_access` ends the turn accordingly. It follows one rule:
+
+    The record of stored work is kept for as long as that work can run again (`durable.open_work`).
+
+| Record | Proves | Is kept | Shows a pending route by |
+|---|---|---|---|
+| Id in the companion entry | A call of a CRDT state | 10 minutes, and while it is held | its stored answer |
+| Id in the opaque value | A call of an opaque state | 10 minutes, and while it is held | a second id |
+| Pin (`task_pins`) | A durable call or message | until its task is removed | its reversed bytes |
+| Receipt (`state.receipts`) | Another mesh's durable call | until that mesh confirms it | a second copy |
+| Offset (`history.offsets`) | A projection's event | permanently | nothing: the route is an outbox call |
+
+An id is *held* for the durable call, message or job that made the call, directly or by routes and nested calls
+(`common.work_tags`). The ids of a job's nested calls instead outlast every older job, because hosts do not name the
+job's turn.
+
+Every record has a limit. If an opaque state may have applied a route or a dead letter, and has displaced its record,
+the outcome is `unknown`, and only an operator's forced retry runs it.
 """
 
 import enum
@@ -9,10 +26,20 @@ from typing import Final, NamedTuple
 from crdtmesh.common.call_metadata import SKIP_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, Answer, IdSource
+from crdtmesh.replication.state.operation_ids import (
+    OPERATION_ID_MS,
+    PENDING_ROUTE,
+    Answer,
+    IdSource,
+    held_since_ms,
+    ids_key,
+    is_repeated,
+)
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, TaskGuard
+from crdtmesh.runtime.origins import Origin
+from crdtmesh.runtime.refusals import as_final
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
@@ -20,9 +47,10 @@ from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, o
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
 from crdtmesh.runtime.turns import replays, retry_records
-from crdtmesh.runtime.turns.pending_routes import deduplication_ms, marker_of
+from crdtmesh.runtime.turns.pending_routes import FORCE_ADVICE, PendingRoutes, deduplication_ms, is_of_task, marker_of
 from crdtmesh.runtime.turns.site_receipts import receipts_after, site_call
-from crdtmesh.runtime.turns.task_pins import PINS_MAX, Admission, TaskPins, routed_pin
+from crdtmesh.runtime.turns.task_pins import PINS_MAX, Admission, TaskPins, may_have_displaced, routed_pin
+from crdtmesh.runtime.turns.waiting_routes import Wait, as_waiting
 
 
 class Verdict(enum.Enum):
@@ -36,7 +64,7 @@ class Verdict(enum.Enum):
     SKIP_EVENT = enum.auto()
     """It only advances a projection's offset."""
     REFUSE = enum.auto()
-    """It fails as `not_applied`."""
+    """It fails without running."""
 
 
 class Finding(NamedTuple):
@@ -46,7 +74,7 @@ class Finding(NamedTuple):
         type_url, payload: the reply to an applied call.
         has_route: the applied call had a pipe or forward that may not have succeeded (`pending_routes`).
         is_in_companion: the proof is in the companion entry, and not in an opaque value that needs a confirmation.
-        code, message: the error of a refused call.
+        code, outcome, message: the error of a refused call.
     """
 
     verdict: Verdict
@@ -55,10 +83,15 @@ class Finding(NamedTuple):
     has_route: bool = False
     is_in_companion: bool = False
     code: ErrorCode = ErrorCode.INVALID_REQUEST
+    outcome: Outcome = Outcome.NOT_APPLIED
     message: str = ""
 
 
 RUN: Final = Finding(Verdict.RUN)
+_REPEAT_ROUTE: Final = Finding(Verdict.APPLIED, has_route=True)
+
+# How far the nodes' readings of the voters' median clock may differ.
+_CLOCK_MARGIN_MS: Final = 2_000
 
 
 class Deduplication:
@@ -66,36 +99,36 @@ class Deduplication:
 
     Attributes:
         pins: the records of durable calls and messages in opaque states.
+        work: says which stored work can still run.
     """
 
-    def __init__(self, kernel: Kernel) -> None:
+    def __init__(self, kernel: Kernel, routes: PendingRoutes) -> None:
         self._kernel = kernel
         self._replica = kernel.replica
-        self.pins = TaskPins(kernel)
+        self._routes = routes
+        self.work = routes.work
+        self.pins = TaskPins(kernel, routes.work)
 
     def find(self, activation: Activation, turn: Turn) -> Finding:
         """Returns the verdict on a turn that is about to be dispatched. No earlier attempt may be in flight."""
-        key, extra = activation.key, turn.extra
         if (delivery := delivery_in(turn.operation_id)) is not None:
             return self._find_delivery(activation, turn, delivery)
-        if key is None:  # calls from actors or nodes run without deduplication
-            return _refused(ErrorCode.INVALID_REQUEST, no_state_message(turn)) if turn.is_clients_own else RUN
-        if not activation.claim.has_ballot:
-            return self._find_id(turn, key, opaque.NO_LINEAGE)
-        entry = self._replica.written(key)
-        lineage = opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
-        if extra is not None and extra.guard is not None:
-            found = self._find_task(activation, turn, extra.guard, lineage)
-            if found is not RUN:
-                return found
-        remote = site_call(self._replica, turn, lineage.receipts)
-        if remote is not None and remote.is_applied:
-            found = self._applied(turn, key, turn.operation_id, lineage)
-            # A receipt outlives the route's record, and does not prove its success.
-            return found._replace(has_route=found.has_route or remote.record.has_route(remote.attempt))
-        found = self._find_id(turn, key, lineage)
-        if found is RUN and remote is not None and (refusal := remote.refusal()) is not None:
-            return _refused(*refusal)
+        if activation.key is None:
+            found = self._find_stateless(turn)
+        elif activation.claim.has_ballot:
+            found = self._find_in_value(activation, turn, activation.key)
+        else:
+            found = self._find_id(turn, activation.key, opaque.NO_LINEAGE)
+        if (
+            found.has_route
+            and turn.work.is_forced
+            and activation.key is not None
+            and not self._routes.stored_type(turn)
+        ):
+            return RUN
+        if found is RUN and self._routes.waiting.is_full(turn.actor) and is_of_task(turn):
+            message = f"too many pipes and forwards of actor {turn.actor} wait for their targets"
+            return _refused(ErrorCode.NO_HOST, as_waiting(message, Wait.ABSENT))
         return found
 
     def find_in_confirmed(self, turn: Turn, lineage: Lineage) -> Finding:
@@ -104,7 +137,7 @@ class Deduplication:
             return RUN
         assert turn.activation is not None
         assert turn.activation.key is not None
-        return self._applied(turn, turn.activation.key, turn.operation_id, lineage, wall_ms=0)
+        return self._applied(turn, turn.activation.key, turn.operation_id, lineage, now_ms=0)
 
     def has_applied(self, update: Update, lineage: Lineage) -> bool:
         """Whether a linearizable register, whose value has this lineage, has applied an update's operation id."""
@@ -123,6 +156,14 @@ class Deduplication:
         if extra is None:
             return lineage
         has_route = turn.answer.type_url == PENDING_ROUTE
+        if turn.operation_id:
+            lineage = lineage.with_hold(
+                turn.operation_id,
+                turn.work.owner if extra.guard is None else b"",
+                now_ms=self._kernel.agreed_ms,
+                can_run=self.work.can_run,
+                evicted=self._replica.evicted_ids,
+            )
         if extra.guard is None:
             return self._with_route_marker(turn, lineage) if has_route else lineage
         guard = extra.guard._replace(pin=routed_pin(extra.guard.pin)) if has_route else extra.guard
@@ -139,16 +180,62 @@ class Deduplication:
             marker, wall_ms=now_ms, until_ms=until_ms, jobs_ms=replica.jobs_ms(), source=IdSource.TASK
         )
 
+    def _find_stateless(self, turn: Turn) -> Finding:
+        if turn.is_clients_own:
+            return _refused(ErrorCode.INVALID_REQUEST, no_state_message(turn))
+        return _REPEAT_ROUTE if self._routes.waiting.has(turn) else RUN
+
+    def _find_in_value(self, activation: Activation, turn: Turn, key: EntryKey) -> Finding:
+        """Returns the verdict of an opaque state that is written under ballots."""
+        entry, guard = self._replica.written(key), None if turn.extra is None else turn.extra.guard
+        lineage = opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
+        if guard is not None and (found := self._find_task(activation, turn, guard, lineage)) is not RUN:
+            return found
+        remote = site_call(self._replica, turn, lineage.receipts)
+        if remote is not None and remote.is_applied:
+            found = self._applied(turn, key, turn.operation_id, lineage)
+            # A receipt outlives the route's record, and does not prove its success.
+            return found._replace(has_route=found.has_route or remote.record.has_route(remote.attempt))
+        if (found := self._find_id(turn, key, lineage)) is not RUN:
+            return found
+        if remote is not None and (refusal := remote.refusal()) is not None:
+            return _refused(*refusal)
+        if guard is not None and turn.work.is_retried:
+            return self._find_displaced_pin(turn, lineage)
+        if turn.origin is Origin.ROUTE and turn.work.doubt_ms:
+            return self._find_displaced_route(turn, key, lineage)
+        return RUN
+
     def _find_id(self, turn: Turn, key: EntryKey, lineage: Lineage) -> Finding:
-        replica, wall_ms = self._replica, self._kernel.wall_ms
-        turn.ids_ms = deduplication_ms(turn, replica.ids_now_ms(wall_ms))
+        replica, owner = self._replica, turn.work.owner
+        now_ms, jobs_ms, kept = replica.ids_now_ms(self._kernel.wall_ms), replica.jobs_ms(), replica.read(ids_key(key))
+        turn.ids_ms = deduplication_ms(turn, now_ms)
         for known in replays.known_ids(turn):
-            if lineage.has_done(known, wall_ms=turn.ids_ms, jobs_ms=replica.jobs_ms()):
+            if lineage.has_done(known, wall_ms=turn.ids_ms, jobs_ms=jobs_ms) or (owner and lineage.holds(known, owner)):
                 return self._applied(turn, key, known, lineage)
-            if replica.has_done(key, known, wall_ms=wall_ms):
+            if is_repeated(kept, known, wall_ms=held_since_ms(kept, known, owner, now_ms), jobs_ms=jobs_ms):
                 found = self._applied(turn, key, known, lineage)
                 return found._replace(is_in_companion=found.verdict is Verdict.APPLIED)
         return RUN
+
+    def _find_displaced_pin(self, turn: Turn, lineage: Lineage) -> Finding:
+        """Returns the verdict on a retried dead letter that has no pin. A stored route suggests that it had one."""
+        has_record = self._routes.stored_type(turn) == PENDING_ROUTE
+        if turn.work.is_forced:
+            return _REPEAT_ROUTE if has_record else RUN
+        return _unknown(turn) if has_record or may_have_displaced(lineage.pins, turn.work.doubt_ms) else RUN
+
+    def _find_displaced_route(self, turn: Turn, key: EntryKey, lineage: Lineage) -> Finding:
+        """Returns the verdict on a route whose id is missing, although an earlier attempt may have been applied."""
+        since_ms = turn.work.doubt_ms - _CLOCK_MARGIN_MS
+        if turn.work.owner and lineage.holds_all_since(since_ms):
+            return RUN
+        expiry_ms = since_ms + OPERATION_ID_MS
+        if lineage.has_done(turn.operation_id, wall_ms=expiry_ms):
+            return self._applied(turn, key, turn.operation_id, lineage)
+        return (
+            RUN if turn.work.is_forced or lineage.remembers_routes_since(expiry_ms, turn.id_source) else _unknown(turn)
+        )
 
     def _find_task(self, activation: Activation, turn: Turn, guard: TaskGuard, lineage: Lineage) -> Finding:
         assert activation.key is not None
@@ -156,7 +243,7 @@ class Deduplication:
         if admission is Admission.SKIP:
             return self._applied(turn, activation.key, turn.operation_id, lineage)
         if admission is Admission.RESUME:
-            return Finding(Verdict.APPLIED, has_route=True)
+            return _REPEAT_ROUTE
         if admission is Admission.FULL:
             message = f"actor {turn.actor} has {PINS_MAX} unfinished tasks; check the targets of its pipes and forwards"
             return _refused(ErrorCode.MAILBOX_FULL, message)
@@ -179,10 +266,12 @@ class Deduplication:
         return Finding(Verdict.SKIP_EVENT) if is_skipped else RUN
 
     def _applied(
-        self, turn: Turn, key: EntryKey, known_id: str, lineage: Lineage, *, wall_ms: int | None = None
+        self, turn: Turn, key: EntryKey, known_id: str, lineage: Lineage, *, now_ms: int | None = None
     ) -> Finding:
         """Returns the finding for a turn whose earlier attempt is recorded under `known_id`."""
-        answer = self._replica.answer_to(key, known_id, wall_ms=self._kernel.wall_ms if wall_ms is None else wall_ms)
+        if now_ms is None:
+            now_ms = self._replica.ids_now_ms(self._kernel.wall_ms)
+        answer = replays.stored_answer(self._replica, turn, key, known_id, now_ms)
         has_route = answer.type_url == PENDING_ROUTE or (
             not any(answer) and lineage.has_done(marker_of(known_id), wall_ms=0)
         )
@@ -208,6 +297,13 @@ def _other_action_message(turn: Turn, recorded: str) -> str:
         f"operation id {given!r} belongs to a call of {recorded[:64]!r} of actor {turn.actor}, "
         f"so {turn.action[:64]!r} has not run; give each call its own id"
     )
+
+
+def _unknown(turn: Turn) -> Finding:
+    message = f"actor {turn.actor} may have applied this call, and no longer has its id; check its state"
+    if is_of_task(turn):
+        message += FORCE_ADVICE
+    return Finding(Verdict.REFUSE, outcome=Outcome.UNKNOWN, message=as_final(message))
 
 
 def _refused(code: ErrorCode, message: str) -> Finding:

@@ -240,6 +240,15 @@ class Turns:
             return True
         if is_task and activation.definition.rates:
             self._rate_advice.task_arrived(activation, turn.action)
+        # A stateless actor has no record that a turn in flight could write, so its verdict need not wait.
+        is_decided = activation.key is None and turn.operation_id != ""
+        if is_decided and self.state_access.deduplicate(activation, turn, now_ns=now_ns) is not Verdict.RUN:
+            return True
+        return self._start(activation, turn, now_ns)
+
+    def _start(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
+        """Dispatches a turn that its host may take, unless its state has applied it. Returns False if it must wait."""
+        is_task = turn.origin is Origin.TASK
         if overlapping_calls.overlaps(activation, turn):
             return self._overlap(activation, turn, now_ns)
         is_full = is_task and 0 < activation.definition.prefetch <= len(activation.in_flight)
@@ -262,7 +271,7 @@ class Turns:
         runs_alone = turn.is_one_way and not is_task and activation.slots is None
         if activation.in_flight and (runs_alone or (turn.operation_id and self._may_be_done(activation, turn))):
             return turn.origin is Origin.EVENT and self._pipeline_event(activation, turn, now_ns)
-        if turn.operation_id:
+        if turn.operation_id and activation.key is not None:
             verdict = self.state_access.deduplicate(activation, turn, now_ns=now_ns)
             if verdict is not Verdict.RUN:
                 return verdict is not Verdict.WAIT

@@ -23,8 +23,9 @@ from crdtmesh.common.call_metadata import (
 from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX
 from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX, encode
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE
-from crdtmesh.replication.state.operation_ids import Answer
+from crdtmesh.replication.state.operation_ids import NO_JOBS_MS, Answer, IdSource
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
@@ -37,6 +38,7 @@ from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.registry.remote_systems import backlog_refusal
 from crdtmesh.runtime.state.durable_calls import (
     CANCEL_COMMAND,
+    NO_DELAY_MARK,
     DurableCall,
     call_name,
     companion_parts,
@@ -86,12 +88,19 @@ class NamedCalls(Protocol):
 class OutboxCalls:
     """Builds the durable calls that a turn requests, so that they can be written atomically with its changes."""
 
-    def __init__(self, kernel: Kernel, instances: Instances, messages: Publisher, index: NamedCalls) -> None:
+    def __init__(
+        self,
+        kernel: Kernel,
+        instances: Instances,
+        messages: Publisher,
+        index: NamedCalls,
+        pending_routes: PendingRoutes,
+    ) -> None:
         self._kernel = kernel
         self._instances = instances
         self._messages = messages
         self._index = index
-        self.pending_routes = PendingRoutes(kernel, instances)
+        self.pending_routes = pending_routes
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
         """Moves the durable calls among a turn's requested effects to its outbox. Returns the rest, or None."""
@@ -127,11 +136,35 @@ class OutboxCalls:
     def store(self, turn: Turn) -> None:
         """Atomically writes the outbox calls of a stateless actor's turn, which has no state to write them with.
 
+        Stored work runs such a turn again in each attempt, perhaps after the targets have forgotten the ids of its
+        calls. So the write holds an id for these calls, and a later attempt that requests the same calls skips them.
+
         Raises:
             CrdtError, ReplicationError: nothing was changed.
         """
-        (key, operations), *others = companion_parts(_anchor(turn, turn.workflow), turn.outbox_calls)
-        self._kernel.replica.apply(Update(key, operations, companions=others), wall_ms=self._kernel.wall_ms)
+        replica, anchor = self._kernel.replica, _anchor(turn, turn.workflow)
+        (key, operations), *others = companion_parts(anchor, turn.outbox_calls)
+        if owner := turn.work.owner:
+            name = turn_name(
+                turn.actor, " ".join([call.name.removesuffix(NO_DELAY_MARK) for call in turn.outbox_calls])
+            )
+            kept = replica.read(operation_ids.ids_key(anchor))
+            if operation_ids.held_since_ms(kept, name, owner, NO_JOBS_MS) < NO_JOBS_MS:
+                turn.has_written = True  # the reply waits for the commit of the earlier attempt
+                return
+            now_ms, until_ms = replica.ids_now_ms(self._kernel.wall_ms), replica.ids_until_ms(self._kernel.wall_ms)
+            hold = operation_ids.adding(
+                kept,
+                name,
+                wall_ms=now_ms,
+                until_ms=until_ms,
+                jobs_ms=replica.jobs_ms(),
+                source=IdSource.TASK,
+                owner=owner,
+                can_run=replica.can_run,
+            )
+            others.append((operation_ids.ids_key(anchor), hold))
+        replica.apply(Update(key, operations, companions=others), wall_ms=self._kernel.wall_ms)
         turn.has_written = True
 
     def refusal(self, turn: Turn, workflow: Workflow) -> tuple[ErrorCode, str] | None:

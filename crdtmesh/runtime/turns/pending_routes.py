@@ -10,9 +10,13 @@ may repeat it depends on whether the target can deduplicate that id:
 | CRDT state | Repeated | Repeated at the node that got the first attempt |
 | Stateless | Repeated: tasks run at least once | Fails as `unknown` |
 
-A task's record outlasts the deduplication window, for example during a pause, and so does the derived id in an opaque
-state. An expired id counts only for a repetition (`deduplication_ms`), because a later task may reuse an operation id.
-If the state may have applied the route and has since displaced the id, another opaque state does not repeat the route.
+The record and the derived id of stored work are held while that work can run again (`deduplication`). Another mesh's
+work is not visible here, so its records stay for a week, and an expired id counts only for a repetition
+(`deduplication_ms`). A repetition says since when an attempt is in doubt, so that an opaque target can tell whether it
+may have displaced the id.
+
+A stateless first actor stores nothing, and runs again in each attempt. The id of its route is derived like that of a
+nested call, and a route that waits for its target is kept in memory (`waiting_routes`).
 
 A record expires with its operation id, and may reach a node later than an opaque state does. Such a state therefore
 also notes that the turn had a route (`marker_of`, `task_pins`), so that a missing record is not taken for a success.
@@ -20,9 +24,10 @@ also notes that the turn had a route (`marker_of`, `task_pins`), so that a missi
 
 from collections.abc import Sequence
 from contextlib import suppress
+from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import RECEIPT_METADATA, ROUTED_METADATA
+from crdtmesh.common.call_metadata import RAISED_METADATA, RECEIPT_METADATA, ROUTED_METADATA, SCOPE_METADATA
 from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
 from crdtmesh.crdts.core.values import decode, encode
 from crdtmesh.crdts.errors import CrdtError
@@ -31,7 +36,9 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.operation_ids import (
     ANSWER_BYTES_MAX,
+    NO_ANSWER,
     OPERATION_ID_MS,
+    OVERDUE_MS_MAX,
     PENDING_ROUTE,
     Answer,
     IdSource,
@@ -41,36 +48,26 @@ from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, Kind, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import STATE_REPEATED, CallFailure
-from crdtmesh.runtime.origins import ROUTE_ID_PREFIXES, Origin
-from crdtmesh.runtime.refusals import as_final
+from crdtmesh.runtime.messages import NOOP_URL, STATE_REPEATED, CallFailure
+from crdtmesh.runtime.origins import ATTEMPTS, ROUTE_ID_PREFIXES, Origin
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.registry.undeclared import UndeclaredActors
 from crdtmesh.runtime.state.durable_calls import turn_name
 from crdtmesh.runtime.state.opaque_state import lineage_in
+from crdtmesh.runtime.state.receipts import CALL_CHARS
+from crdtmesh.runtime.state.state_lineage import NO_LINEAGE
 from crdtmesh.runtime.turns import retry_records
-from crdtmesh.runtime.workflow import Route, RouteKind
+from crdtmesh.runtime.turns.piped_results import PIPED_BYTES_MAX, PipedResults
+from crdtmesh.runtime.turns.replays import may_store, stored_answer
+from crdtmesh.runtime.turns.task_pins import StoredWork
+from crdtmesh.runtime.turns.waiting_routes import WaitingRoutes
+from crdtmesh.runtime.workflow import Route, RouteCall, RouteKind
+
+FORCE_ADVICE: Final = "; crdtmesh calls retry --force runs it anyway"
 
 _SUCCEEDED: Final = Answer(STATE_REPEATED)
-
-
-class RouteCall(NamedTuple):
-    """The call that a pipe or forward makes.
-
-    Attributes:
-        node: the node that must run it; empty for any.
-        may_be_duplicate: the target may have applied an earlier attempt.
-        first_ms: the time of the first attempt, if a task repeats the route; otherwise 0.
-    """
-
-    actor: ActorAddress
-    action: str
-    type_url: str
-    payload: bytes
-    node: str = ""
-    may_be_duplicate: bool = False
-    first_ms: int = 0
 
 
 class _Record(NamedTuple):
@@ -82,7 +79,7 @@ class _Record(NamedTuple):
         is_pipe: the argument is the stored result. A forward takes the argument of the retry.
         first_ms: the time of the first attempt, on the clock by which operation ids expire.
         until_ms: the end of the deduplication window of the earliest attempt whose outcome is unknown; 0 for none.
-        type_url, payload: a pipe's result. The payload is None if it was too large.
+        type_url, payload: a pipe's result. The payload is None if it was too large for the record (`piped_results`).
     """
 
     name: str
@@ -97,18 +94,56 @@ class _Record(NamedTuple):
 
 
 class PendingRoutes:
-    """Stores the routes of turns that have an operation id, and decides what a retry does with them."""
+    """Stores the routes of turns that have an operation id, and decides what a retry does with them.
 
-    def __init__(self, kernel: Kernel, instances: Instances) -> None:
+    Attributes:
+        work: says which stored work can still run.
+        waiting: the routes that wait for their target.
+        piped: the results that are too large for a record.
+        undeclared: the actors for which no route may wait longer than a day.
+    """
+
+    def __init__(self, kernel: Kernel, instances: Instances, work: StoredWork) -> None:
         self._kernel = kernel
         self._replica = kernel.replica
         self._instances = instances
+        self.work = work
+        self.waiting = WaitingRoutes(kernel, work.can_run)
+        self.piped = PipedResults(kernel, work)
+        self.undeclared = UndeclaredActors(kernel, instances)
 
     def first_call(self, turn: Turn, route: Route) -> RouteCall:
         """Returns the call that a turn has just requested."""
+        call = RouteCall(self._target(turn, route), route.action, turn.argument_type, turn.argument)
         if route.kind is RouteKind.PIPE:
-            return RouteCall(self._target(turn, route), route.action, turn.type_url, turn.payload)
-        return RouteCall(self._target(turn, route), route.action, turn.argument_type, turn.argument)
+            call = call._replace(type_url=turn.type_url, payload=turn.payload)
+        if turn.answer.type_url == PENDING_ROUTE:
+            return call._replace(operation_id=route_id(turn))
+        # A stateless actor runs again in a retry, and the next actor must recognise that.
+        if turn.origin is Origin.ROUTE and turn.operation_id:
+            return call._replace(operation_id=route_id(turn), doubt_ms=turn.work.doubt_ms)
+        if turn.work.owner and turn.origin in ATTEMPTS:
+            return call._replace(operation_id=self._id_after_stateless(turn, call), doubt_ms=turn.work.doubt_ms)
+        if RECEIPT_METADATA in turn.metadata and self._kernel.gate_0_6.is_open:
+            # The id includes the receipt, which no other call has, so it counts however old it is.
+            return call._replace(operation_id=self._id_after_stateless(turn, call), first_ms=1)
+        return call
+
+    def _id_after_stateless(self, turn: Turn, call: RouteCall) -> str:
+        """Derives a route's id as for a nested call, because a job may resume with another target or argument."""
+        metadata, aliases = turn.metadata, self._instances.aliases
+        target = aliases.actor(call.actor)
+        repeats_calls = False
+        parts = (
+            turn.operation_id,
+            metadata.get(SCOPE_METADATA, ""),
+            metadata.get(RECEIPT_METADATA, "")[:CALL_CHARS],
+            metadata.get(RAISED_METADATA, "") if repeats_calls else "",
+            *target,
+            aliases.action(target, call.action),
+            blake2b(call.payload).hexdigest(),
+        )
+        return ROUTE_ID_PREFIXES[IdSource.TASK] + turn_name(turn.actor, "\0".join(parts))
 
     def to_store(self, turn: Turn, route: Route, type_url: str, payload: bytes) -> Answer:
         """Returns what to store with the operation id of a turn that has a route and this result."""
@@ -131,30 +166,49 @@ class PendingRoutes:
                 size_bytes <= RESULT_BYTES_MAX and operation_ids.has_room(ids, size_bytes)
             )
             record = record._replace(type_url=type_url, payload=payload if fits else None)
+            if not fits:
+                ttl_ms = (
+                    2 * OPERATION_ID_MS
+                    if turn.id_source is IdSource.CLIENT and not is_of_task(turn)
+                    else OVERDUE_MS_MAX
+                )
+                self.piped.store(turn, _key_of(turn), payload, ttl_ms=ttl_ms)
         return _encoded(record)
 
     def repeated_call(self, turn: Turn) -> RouteCall | CallFailure | None:
         """Returns the call that a deduplicated turn must repeat, or why it cannot. None if the route has succeeded."""
+        kept = self.waiting.take(turn)
+        if not is_stateful(turn):
+            return kept or _failure(turn, ErrorCode.TIMEOUT, "another attempt has taken it")
         answer = self._stored(turn)
-        if answer.type_url == STATE_REPEATED:
+        if answer.type_url not in ("", PENDING_ROUTE):
             return None
         record = _record_in(answer)
         if record is None:  # not final, because the record or the task's removal may still arrive
-            return _failure(turn, ErrorCode.TIMEOUT, "its record has expired, or has not reached this node")
+            advice = FORCE_ADVICE if is_of_task(turn) else ""
+            return _failure(turn, ErrorCode.TIMEOUT, f"its record has expired, or has not reached this node{advice}")
         actor = ActorAddress(turn.actor.system, record.name, record.parent)
-        if record.payload is None:
-            cause = f"the result for {actor} was too large to be stored (at most {RESULT_BYTES_MAX} bytes)"
-            return _failure(turn, ErrorCode.INVALID_REQUEST, as_final(cause))
-        call = RouteCall(actor, record.action, turn.argument_type, turn.argument, may_be_duplicate=record.until_ms > 0)
+        call = RouteCall(actor, record.action, turn.argument_type, turn.argument, route_id(turn))
         if record.is_pipe:
-            call = call._replace(type_url=record.type_url, payload=record.payload)
-        if _is_of_task(turn):
-            if not record.until_ms:
-                until_ms = self._replica.ids_until_ms(self._kernel.wall_ms)
-                self._replace(turn, _encoded(record._replace(until_ms=until_ms)))
-            elif answer.stamp and self._may_have_forgotten(actor, route_id(turn), record):
+            payload = self._piped_result(turn, record, kept)
+            if payload is None:
+                cause = (
+                    f"the result for {actor} has not reached this node, or was too large (over {PIPED_BYTES_MAX} bytes)"
+                )
+                return _failure(turn, ErrorCode.TIMEOUT, cause)
+            call = call._replace(type_url=record.type_url, payload=payload)
+        if record.until_ms:
+            if is_of_task(turn) and answer.stamp and self._older_target_may_have_forgotten(call, record):
                 return _failure(turn, ErrorCode.TIMEOUT, f"{actor} may have applied it, and no longer has its id")
-            return call._replace(first_ms=record.first_ms)
+            call = call._replace(doubt_ms=self._doubt_ms(record))
+        else:
+            until_ms = self._replica.ids_until_ms(self._kernel.wall_ms)
+            self._replace(turn, _encoded(record._replace(until_ms=until_ms)))
+        return call._replace(first_ms=record.first_ms) if is_of_task(turn) else self._at_most_once(turn, call, record)
+
+    def _at_most_once(self, turn: Turn, call: RouteCall, record: _Record) -> RouteCall | CallFailure:
+        """Returns the repetition of a route that is not a task's, if its target would recognise a duplicate."""
+        actor = call.actor
         offer = self._instances.described(self._resolved(actor))
         state = StateKind.NONE if offer is None or offer.kind is Kind.POOLED else offer.state
         if state is StateKind.OPAQUE:
@@ -163,18 +217,29 @@ class PendingRoutes:
             return call._replace(node=record.node)
         return _failure(turn, ErrorCode.INVALID_REQUEST, f"{actor} might then run {record.action[:64]!r} twice")
 
+    def stored_type(self, turn: Turn) -> str:
+        """Returns `PENDING_ROUTE` if this node has the route of a turn's earlier attempt; empty if it has nothing."""
+        return self._stored(turn).type_url
+
     def succeeded(self, turn: Turn, result: Answer) -> None:
         """Records that a turn's route has succeeded, so that a retry gets its result and does not repeat it."""
-        records: list[Part] = []
-        if not _is_of_task(turn):
+        record = _record_in(self._stored(turn))
+        if record is not None and record.payload is None:
+            self.piped.remove(turn, _key_of(turn))
+        if is_of_task(turn):
+            self._replace(turn, _SUCCEEDED)
+        elif turn.work.owner and may_store(self._replica, turn, result.type_url, result.payload):
+            self._replace(turn, Answer(result.type_url or NOOP_URL, result.payload))  # only this record is held
+        else:
             stamped = result._replace(stamp=self._stored(turn).stamp)
-            records = retry_records.result_parts(self._kernel, turn, _key_of(turn), stamped)
-        self._replace(turn, _SUCCEEDED, records)
+            self._replace(turn, _SUCCEEDED, retry_records.result_parts(self._kernel, turn, _key_of(turn), stamped))
 
     def result_of(self, turn: Turn) -> Answer:
         """Returns the result of a route that has succeeded, or `STATE_REPEATED` if it is not stored."""
-        succeeded = _SUCCEEDED._replace(stamp=self._stored(turn).stamp)
-        return retry_records.with_result(self._kernel, _key_of(turn), turn.operation_id, succeeded)
+        answer = self._stored(turn)
+        if answer.type_url in ("", PENDING_ROUTE):
+            return _SUCCEEDED
+        return retry_records.with_result(self._kernel, _key_of(turn), turn.operation_id, answer)
 
     def failed(self, turn: Turn, attempt: Turn) -> None:
         """Corrects the record of a turn's route if its first attempt went to another node than expected."""
@@ -185,24 +250,36 @@ class PendingRoutes:
                 self._replace(turn, _encoded(record._replace(node=node)))
 
     def not_applied(self, turn: Turn) -> None:
-        """Records that no attempt of a route was applied, so that a task may repeat it however long it waits."""
-        answer = self._stored(turn)
-        record = _record_in(answer)
-        if record is not None and answer.stamp and _is_of_task(turn):
+        """Records that no attempt of a route was applied, so that a retry may repeat it however long it waits."""
+        if (record := _record_in(self._stored(turn))) is not None:
             self._replace(turn, _encoded(record._replace(until_ms=0)))
 
-    def _may_have_forgotten(self, target: ActorAddress, operation_id: str, record: _Record) -> bool:
-        """Whether an attempt's deduplication window has ended, and an opaque target may have displaced its id."""
-        now_ms = self._replica.ids_now_ms(self._kernel.wall_ms)
-        entry = self._replica.written(EntryKey(target.system, state_key(self._resolved(target)), OPAQUE_TYPE))
-        if entry is None or now_ms < record.until_ms:
+    def _piped_result(self, turn: Turn, record: _Record, kept: RouteCall | None) -> bytes | None:
+        if record.payload is not None:
+            return record.payload
+        return self.piped.find(turn, _key_of(turn)) if kept is None else kept.payload
+
+    def _doubt_ms(self, record: _Record) -> int:
+        """Returns when the earliest attempt with an unknown outcome was made, by the voters' median clock."""
+        kernel = self._kernel
+        return max(1, kernel.agreed_ms - (self._replica.ids_until_ms(kernel.wall_ms) - record.until_ms))
+
+    def _older_target_may_have_forgotten(self, call: RouteCall, record: _Record) -> bool:
+        """Whether an opaque target may have displaced an expired id. Version 0.5.0 leaves this check to the sender."""
+        if self._kernel.gate_0_6.is_open or self._replica.ids_now_ms(self._kernel.wall_ms) < record.until_ms:
             return False
-        lineage = lineage_in(entry.store)
+        entry = self._replica.written(EntryKey(call.actor.system, state_key(self._resolved(call.actor)), OPAQUE_TYPE))
+        lineage = NO_LINEAGE if entry is None else lineage_in(entry.store)
         since_ms = record.until_ms - OPERATION_ID_MS  # a margin, because the target's node has its own clock
-        return not (lineage.has_done(operation_id, wall_ms=record.first_ms) or lineage.remembers_routes_since(since_ms))
+        return not (
+            lineage.has_done(call.operation_id, wall_ms=record.first_ms) or lineage.remembers_routes_since(since_ms)
+        )
 
     def _stored(self, turn: Turn) -> Answer:
-        return self._replica.answer_to(_key_of(turn), turn.operation_id, wall_ms=self._kernel.wall_ms)
+        if not is_stateful(turn):
+            return NO_ANSWER
+        now_ms = self._replica.ids_now_ms(self._kernel.wall_ms)
+        return stored_answer(self._replica, turn, _key_of(turn), turn.operation_id, now_ms)
 
     def _replace(self, turn: Turn, answer: Answer, records: Sequence[Part] = ()) -> None:
         key = ids_key(_key_of(turn))
@@ -229,7 +306,7 @@ class PendingRoutes:
 
 def route_id(turn: Turn) -> str:
     """Returns the operation id of a turn's route, which is the same in every attempt."""
-    if _is_of_task(turn):
+    if is_of_task(turn):
         source = IdSource.TASK
     elif turn.id_source is IdSource.JOB:
         source = IdSource.JOB
@@ -251,11 +328,16 @@ def marker_of(operation_id: str) -> str:
     return f"{operation_id}\0route"
 
 
-def _is_of_task(turn: Turn) -> bool:
-    """Whether a durable call or message, of this mesh or another, began the chain of routes that a turn is in."""
+def is_of_task(turn: Turn) -> bool:
+    """Whether a task, of this mesh or another, or a job began the chain of routes that a turn is in."""
     if turn.origin is Origin.ROUTE:
         return turn.id_source is IdSource.TASK
-    return turn.origin is Origin.TASK or RECEIPT_METADATA in turn.metadata
+    return turn.origin in ATTEMPTS or RECEIPT_METADATA in turn.metadata
+
+
+def is_stateful(turn: Turn) -> bool:
+    """Whether a turn's actor has a state, with which its route can be stored."""
+    return turn.activation is not None and turn.activation.key is not None
 
 
 def _key_of(turn: Turn) -> EntryKey:

@@ -14,12 +14,16 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import (
     ANSWER_BYTES_MAX,
+    PENDING_ROUTE,
     Answer,
+    answer_to,
     count_with_prefix,
     has_room,
+    held_since_ms,
     ids_key,
 )
 from crdtmesh.runtime.messages import STATE_REPEATED
+from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.records import Turn
 
 # The format of the ids that nodes and hosts generate, which no two sites share.
@@ -46,9 +50,24 @@ def may_store(replica: Replica, turn: Turn, type_url: str, payload: bytes) -> bo
     if size_bytes <= ANSWER_BYTES_MAX:
         return True
     key = None if turn.activation is None else turn.activation.key
-    if key is None or turn.nested is None or len(payload) > RESULT_BYTES_MAX:
+    is_needed = turn.nested is not None or (turn.origin is Origin.ROUTE and turn.work.wants_result)
+    if key is None or not is_needed or len(payload) > RESULT_BYTES_MAX:
         return False
     return has_room(replica.read(ids_key(key)), size_bytes)
+
+
+def owner_of_id(turn: Turn) -> bytes:
+    """Returns the work for which a turn's id and result are held; empty if there is none, or its pin is enough."""
+    extra, activation = turn.extra, turn.activation
+    is_pinned = extra is not None and extra.guard is not None and activation is not None and activation.claim.has_ballot
+    return b"" if is_pinned and turn.answer.type_url != PENDING_ROUTE else turn.work.owner
+
+
+def stored_answer(replica: Replica, turn: Turn, key: EntryKey, known_id: str, now_ms: int) -> Answer:
+    """Returns what is stored with an id that has not expired by `now_ms`, or that is held for the turn's work."""
+    kept = replica.read(ids_key(key))
+    since_ms = held_since_ms(kept, known_id, turn.work.owner, now_ms)
+    return answer_to(kept, known_id, wall_ms=since_ms, jobs_ms=replica.jobs_ms())
 
 
 def known_ids(turn: Turn) -> list[str]:

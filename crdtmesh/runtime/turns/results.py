@@ -88,7 +88,7 @@ class Results:
 
     def __init__(self, kernel: Kernel, replies: Replies, outbox: OutboxCalls) -> None:
         self.outbox = outbox
-        self.deduplication = Deduplication(kernel)
+        self.deduplication = Deduplication(kernel, outbox.pending_routes)
         self.rights = RightsWaits(kernel)
         self._kernel = kernel
         self._replica = kernel.replica
@@ -237,6 +237,7 @@ class Results:
                 records=turn.retry_records,
                 id_source=turn.id_source,
                 is_change=(after != before and not is_rewrite) or view.is_hidden or not view.store,
+                owner=replays.owner_of_id(turn),
                 wall_ms=wall_ms,
             )
         except (TailFull, CrdtError, ReplicationError) as error:
@@ -404,6 +405,7 @@ def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> U
         companions=[*turn.retry_records, *companions] if turn.retry_records else companions,
         answer=turn.answer,
         id_source=turn.id_source,
+        owner=turn.work.owner,
     )
     if turn.large_update is not None:
         update.precomputed = turn.large_update.precomputed

@@ -246,7 +246,7 @@ class StateAccess:
         if found.has_route:
             turn.workflow = REPEAT_ROUTE
         if found.verdict is Verdict.REFUSE:
-            self._replies.fail(turn, found.code, Outcome.NOT_APPLIED, found.message)
+            self._replies.fail(turn, found.code, found.outcome, found.message)
         elif found.verdict is Verdict.SKIP_EVENT:
             self._skip_event(activation, turn, now_ns)
         elif found.is_in_companion:

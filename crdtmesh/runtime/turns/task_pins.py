@@ -13,14 +13,17 @@ still hold the task after that. So a turn also stores a hash of its task's key, 
     "crdtmesh.pins": mark (8 bytes), then for each task the second when it was pinned (4) and a hash of its key (8)
 
 If a node stops after it removes a task but before it drops the pin, the pin becomes an *orphan*. Orphans are dropped
-once all voters have been linked for `ORPHAN_S` and the actor has no other open task, because all copies of their tasks
-are then gone.
+once all voters have been linked for `ORPHAN_S`, because all copies of their tasks are then gone. A task that is still
+stored, or is a dead letter, keeps its pin.
+
+If a state has `PINS_MAX` pins, a new task displaces an orphan or a dead letter's pin, or else waits. A pseudo-pin
+records when the latest displaced dead letter was applied (`may_have_displaced`).
 """
 
 import enum
 from collections import OrderedDict
 from hashlib import blake2b
-from typing import Final
+from typing import Final, Protocol
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.messages import TaskGuard
@@ -30,7 +33,7 @@ from crdtmesh.runtime.registry.records import Activation
 ORPHAN_S: Final = 600
 
 PINS_MAX: Final = 4_096
-"""The most *pins* in a state; beyond this, the oldest are dropped. A pin records an applied durable call or message.
+"""The most *pins* in a state. A pin records an applied durable call or message.
 
 This is far above the few hundred pins that a node can leave behind when it stops.
 """
@@ -46,6 +49,23 @@ _MARK_BYTES: Final = 8
 _SECOND_BYTES: Final = 4
 _PIN_BYTES: Final = 12
 _NO_MARK: Final = bytes(_MARK_BYTES)
+_DISPLACED: Final = b"<displ.>"
+
+# How often a state's old pins are checked for orphans. The pins of dead letters stay old for a week.
+_SWEEP_S: Final = 60
+
+
+class StoredWork(Protocol):
+    """Says which durable calls, messages and jobs can still run; see `durable.open_work`."""
+
+    def can_run(self, owner: bytes) -> bool:
+        """Whether the work with this `pin_of` is stored or is a dead letter. Also True while that is not known."""
+
+    def is_dead_letter(self, owner: bytes) -> bool:
+        """Whether the work is known to be a dead letter."""
+
+    def expect(self, owner: bytes) -> None:
+        """Records that a peer has named this work, which may not have reached this node yet."""
 
 
 class Admission(enum.Enum):
@@ -72,21 +92,24 @@ class _Known:
         catch_up: the number of the catch-up round that this node began when it saw the mark. 0 if that round has ended,
             or if this node wrote the mark.
         released: the pins that may be dropped, because a majority has the removal of their tasks.
+        swept_ns: when the pins were last checked for orphans; None if never.
     """
 
-    __slots__ = ("catch_up", "mark", "released")
+    __slots__ = ("catch_up", "mark", "released", "swept_ns")
 
     def __init__(self) -> None:
         self.mark = _NO_MARK
         self.catch_up = 0
         self.released: set[bytes] = set()
+        self.swept_ns: int | None = None
 
 
 class TaskPins:
     """Keeps opaque states from applying a durable task twice, by storing a hash of the task (a *pin*) in the state."""
 
-    def __init__(self, kernel: Kernel) -> None:
+    def __init__(self, kernel: Kernel, work: StoredWork) -> None:
         self._kernel = kernel
+        self._work = work
         self._known: OrderedDict[EntryKey, _Known] = OrderedDict()
         self._waiting: dict[Activation, None] = {}
 
@@ -100,10 +123,9 @@ class TaskPins:
             return Admission.SKIP
         if _contains(pins, routed_pin(guard.pin)):
             return Admission.RESUME if guard.is_open() else Admission.DROP
-        if len(pins) > PINS_MAX * _PIN_BYTES and not self._of(activation.key).released:
-            oldest_s = int.from_bytes(pins[_MARK_BYTES : _MARK_BYTES + _SECOND_BYTES], "big")
-            if 0 <= self._kernel.wall_ms // 1_000 - oldest_s < ORPHAN_S:
-                return Admission.FULL
+        is_full = len(pins) > PINS_MAX * _PIN_BYTES and not self._of(activation.key).released
+        if is_full and self._displaceable(_split(pins)) is None:
+            return Admission.FULL
         if not self._has_removals(activation.key, pins[:_MARK_BYTES] or _NO_MARK):
             self._waiting[activation] = None
             return Admission.WAIT
@@ -125,7 +147,7 @@ class TaskPins:
         """Returns a state's deduplication records (pins) after it has applied a task.
 
         The task's pin is added. Three kinds of pins are dropped: released pins, old pins whose tasks can no longer
-        exist anywhere, and the oldest pins beyond `PINS_MAX`. The caller must write the result, because the list of
+        exist anywhere, and one that makes room at `PINS_MAX`. The caller must write the result, because the list of
         released pins is cleared.
 
         Args:
@@ -133,16 +155,48 @@ class TaskPins:
         """
         known, now_s = self._of(state), self._kernel.wall_ms // 1_000
         mark = pins[:_MARK_BYTES] or _NO_MARK
-        before = [pins[start : start + _PIN_BYTES] for start in range(_MARK_BYTES, len(pins), _PIN_BYTES)]
+        before = _split(pins)
         kept = [pin for pin in before if pin[_SECOND_BYTES:] not in known.released] if known.released else before
         known.released.clear()
-        old = max(0, now_s - ORPHAN_S).to_bytes(_SECOND_BYTES + 1, "big")[1:]
-        if kept and kept[0] < old and self._kernel.lease.is_whole_for(ORPHAN_S * 10**9) and guard.is_only_task():
-            kept = [pin for pin in kept if pin >= old]
-        kept = kept[1 - PINS_MAX :]
+        now_ns = self._kernel.now_ns
+        is_due = known.swept_ns is None or now_ns >= known.swept_ns + _SWEEP_S * 10**9
+        if kept and is_due and self._is_old(kept[0]) and self._kernel.lease.is_whole_for(ORPHAN_S * 10**9):
+            known.swept_ns = now_ns
+            kept = [pin for pin in kept if not self._is_orphan(pin)]
+        if len(kept) >= PINS_MAX:
+            kept = self._with_room(kept)
         if len(kept) < len(before):
             known.mark = mark = blake2b(stamp, digest_size=_MARK_BYTES).digest()
         return b"".join([mark, *kept, now_s.to_bytes(_SECOND_BYTES + 1, "big")[1:], guard.pin])
+
+    def _with_room(self, pins: list[bytes]) -> list[bytes]:
+        """Displaces pins until one more fits. The pseudo-pin takes the place of the first that was not an orphan."""
+        kept = [pin for pin in pins if not pin.endswith(_DISPLACED)]
+        displaced = [pin for pin in pins if pin.endswith(_DISPLACED)]
+        while kept and len(kept) + len(displaced) >= PINS_MAX:
+            pin = self._displaceable(kept) or kept[0]
+            kept.remove(pin)
+            if not self._is_orphan(pin):
+                displaced = [max([pin[:_SECOND_BYTES] + _DISPLACED, *displaced])]
+        return [*displaced, *kept]
+
+    def _displaceable(self, pins: list[bytes]) -> bytes | None:
+        """Returns the oldest pin that is an orphan or a dead letter's, or None."""
+        for pin in pins:
+            name = pin[_SECOND_BYTES:]
+            if self._work.is_dead_letter(routed_pin(name)) or self._work.is_dead_letter(name) or self._is_orphan(pin):
+                return pin
+        return None
+
+    def _is_orphan(self, pin: bytes) -> bool:
+        name = pin[_SECOND_BYTES:]
+        if name == _DISPLACED or not self._is_old(pin):
+            return False
+        return not (self._work.can_run(name) or self._work.can_run(routed_pin(name)))
+
+    def _is_old(self, pin: bytes) -> bool:
+        # A time in the future comes from a wrong clock, and must not keep the pin until then.
+        return abs(self._kernel.wall_ms // 1_000 - int.from_bytes(pin[:_SECOND_BYTES], "big")) > ORPHAN_S
 
     def _has_removals(self, state: EntryKey, mark: bytes) -> bool:
         """Whether this node knows of the completion of all tasks that the state no longer lists as applied.
@@ -178,6 +232,18 @@ def pin_of(task: EntryKey) -> bytes:
 def routed_pin(pin: bytes) -> bytes:
     """Returns the pin that is stored instead of `pin` if the task's turn has a pipe or forward (`pending_routes`)."""
     return pin[::-1]
+
+
+def may_have_displaced(pins: bytes, due_ms: int) -> bool:
+    """Whether a state may have applied a dead letter that was due at this time, and has displaced its pin since."""
+    if pins[_MARK_BYTES + _SECOND_BYTES : _MARK_BYTES + _PIN_BYTES] != _DISPLACED:
+        return False
+    # The margin allows for the difference between the clocks of the task's sender and of the actor's node.
+    return due_ms // 1_000 <= int.from_bytes(pins[_MARK_BYTES : _MARK_BYTES + _SECOND_BYTES], "big") + ORPHAN_S
+
+
+def _split(pins: bytes) -> list[bytes]:
+    return [pins[start : start + _PIN_BYTES] for start in range(_MARK_BYTES, len(pins), _PIN_BYTES)]
 
 
 def _contains(pins: bytes, wanted: bytes) -> bool:

@@ -4,10 +4,11 @@ A job that crashes its host takes the other jobs of that host with it. `registry
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import ATTEMPT_METADATA, RAISED_METADATA, SCOPE_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy
+from crdtmesh.common.work_tags import NO_WORK
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
 from crdtmesh.runtime.durable.jobs.records import FAILOVER, Ending, Job, Kind, Run
@@ -22,6 +23,9 @@ from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Caller, Host, Turn
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.dispatch import Turns
+from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.waiting_routes import wait_in
+from crdtmesh.runtime.workflow import REPEAT_ROUTE
 from gossip.timers import NEVER_NS
 
 MS_NS: Final = 1_000_000
@@ -50,18 +54,26 @@ _POISON: Final = _HOST_LOST._replace(
 )
 
 
+class RouteWait(NamedTuple):
+    """A job whose handler has returned, and whose pipe or forward waits at this node (`turns.waiting_routes`)."""
+
+    due_ms: int
+    policy: RetryPolicy | None
+
+
 class Attempt:
     """A job that a host is running.
 
     Attributes:
         job: the job's data when the attempt began.
+        host: None if the attempt only repeats a pipe or forward.
         run: the progress that the handler last reported.
         write_ns: the earliest time for the next write of the progress.
     """
 
     __slots__ = ("host", "job", "policy", "run", "traceback", "turn", "write_ns")
 
-    def __init__(self, job: Job, host: HostId, turn: Turn, policy: RetryPolicy | None) -> None:
+    def __init__(self, job: Job, host: HostId | None, turn: Turn, policy: RetryPolicy | None) -> None:
         self.job = job
         self.host = host
         self.turn = turn
@@ -86,6 +98,7 @@ class Attempts:
         *,
         router: Router,
         turns: Turns,
+        replies: Replies,
         retry_after: Callable[[Job, int], None],
     ) -> None:
         self._kernel = kernel
@@ -94,7 +107,10 @@ class Attempts:
         self._agreement = agreement
         self._router = router
         self._turns = turns
+        self._replies = replies
         self._retry_after = retry_after
+        self.waiting_routes = turns.results.outbox.pending_routes.waiting
+        self.route_waits: dict[str, RouteWait] = {}
         self._caller = Caller(None, None)
         self._last_call = 0
         self._by_job: dict[str, Attempt] = {}
@@ -118,8 +134,11 @@ class Attempts:
         """Whether a job's handler is running or is still stopping, or its result has not been collected yet."""
         return bool(self._by_job or self._stopping) or self._caller.out is not None
 
-    def begin(self, record: Record, host: Host, *, is_failover: bool) -> bool:
-        """Hands a job to a host. Returns False if the job's call is not stored, or the router does not admit it."""
+    def begin(self, record: Record, host: Host | None, *, is_failover: bool) -> bool:
+        """Hands a job to a host. Returns False if the job's call is not stored, or the router does not admit it.
+
+        Without a host, the job must be in `route_waits`, and only its pipe or forward is repeated.
+        """
         job, now_ns = record.job, self._kernel.now_ns
         call = self._store.call_of(job)
         if call is None:
@@ -135,22 +154,31 @@ class Attempts:
             metadata[RAISED_METADATA] = f"{job.generation}.{job.failures}.{job.postponed_ms}"
         elif job.failures or job.generation:
             metadata[RAISED_METADATA] = f"{job.generation}.{job.failures}"
+        work = NO_WORK
         if records.SCOPED_NOTE in call.about.notes:
             metadata[SCOPE_METADATA] = scope_of(job.id, job.asked_ms, records.number_in(call.about.notes, "ttl_ms"))
+            if self._kernel.gate_0_6.is_open:
+                work = call.work_tag(may_have_run=job.attempt > 1 or job.postponed_ms > 0)
         self._last_call += 1
-        extra = CallExtra(metadata, call.caller)
+        extra = CallExtra(metadata, call.caller, work=work)
         request = (self._last_call, call.actor, call.action, call.type_url, call.payload, 0, extra)
         turn = self._router.admit(self._caller, request, now_ns=now_ns)
         if turn is None:
             return False
         self._store.write(record, job)
+        timeout_ms = records.number_in(call.about.notes, "timeout_ms")
+        turn.deadline_ns = now_ns + timeout_ms * MS_NS if timeout_ms else NEVER_NS
+        if host is None:
+            attempt = Attempt(job, None, turn, self.route_waits.pop(job.id).policy)
+            self._by_job[job.id] = self._by_call[self._last_call] = attempt
+            turn.workflow = REPEAT_ROUTE
+            self._replies.reply(turn, "", b"")
+            return True
         definition = host.definition(call.actor)
         attempt = Attempt(job, host.id, turn, definition.retry_policy(call.action))
         self._by_job[job.id] = self._by_call[self._last_call] = attempt
         if job.is_suspect:
             self._kernel.crashes.suspect_started(turn)
-        timeout_ms = records.number_in(call.about.notes, "timeout_ms")
-        turn.deadline_ns = now_ns + timeout_ms * MS_NS if timeout_ms else NEVER_NS
         self._turns.dispatch_concurrent(definition, host, turn, now_ns=now_ns)
         return True
 
@@ -206,6 +234,8 @@ class Attempts:
 
     def stop_if_outdated(self, name: str, record: Record | None) -> None:
         """Cancels the handler of a job that has ended, was retried as a dead letter, or has another owner."""
+        if record is None or record.job.ending is not None:
+            self.route_waits.pop(name, None)
         attempt = self._by_job.get(name)
         if attempt is not None and self._version_of(attempt, record) is None:
             self._stop(attempt)
@@ -259,7 +289,7 @@ class Attempts:
             return
         endings: list[tuple[int, Ending]] = [(failure.id, failure) for failure in out.failures]
         endings += zip(out.ids, zip(out.type_urls, out.payloads, strict=True), strict=True)
-        lost: dict[HostId, list[tuple[Record, Job]]] = {}
+        lost: dict[HostId | None, list[tuple[Record, Job]]] = {}
         for number, ending in endings:
             if (attempt := self._by_call.get(number)) is None:
                 continue
@@ -302,6 +332,8 @@ class Attempts:
             attempt=job.attempt if has_run else job.attempt - 1,
             crashes=0 if has_run else job.crashes,
         )
+        if wait_in(failure) is not None and self.waiting_routes.has(attempt.turn):
+            self.route_waits[job.id] = RouteWait(self._kernel.agreed_ms + retry.delay_ns // MS_NS, attempt.policy)
         self._wait(record, job, failure, retry.delay_ns)
 
     def recover(self) -> None:

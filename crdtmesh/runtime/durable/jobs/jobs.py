@@ -23,7 +23,6 @@ from typing import Final
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.replication.outputs import EntryKey, TicketEvent
 from crdtmesh.replication.quorum.lease import LeaseState
-from crdtmesh.replication.state.operation_ids import NO_JOBS_MS
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.jobs import records
@@ -100,7 +99,7 @@ class Jobs:
         self._slots = Slots(kernel, store, instances=instances, routes=router.routes, router=router, liveness=liveness)
         self._agreement = JobAgreement(kernel, store, self._failover, self._review_after)
         self._attempts = Attempts(
-            kernel, store, self._agreement, router=router, turns=turns, retry_after=self._retry_after
+            kernel, store, self._agreement, router=router, turns=turns, replies=replies, retry_after=self._retry_after
         )
         self._lease_seen = LeaseState.WAITING, 0
         self._check_ns = 0
@@ -114,14 +113,7 @@ class Jobs:
         self._reviews: KeyedHeap[str] = KeyedHeap()
         self._retries: KeyedHeap[tuple[str, int]] = KeyedHeap()
         kernel.lease.listeners.append(self._lease_changed)
-        kernel.replica.hold_ids_for_jobs(self._first_asked_ms)
         self._arm()
-
-    def _first_asked_ms(self) -> int:
-        """Returns when the oldest unfinished job was first due; 0 while this node may not know all jobs."""
-        if self._lease.state is LeaseState.WAITING:
-            return 0
-        return self._index.first_asked_ms or NO_JOBS_MS
 
     # --- callers
 
@@ -225,6 +217,8 @@ class Jobs:
         """Handles a change of hosts or nodes, which may let queued jobs start, or make this node take over jobs."""
         self._failover.update()
         self._review_jobs_of(self._failover.failed | self._failover.crashed)
+        waits = self._attempts.route_waits
+        self._review_soon([name for name, wait in waits.items() if self._index.make_due(name, wait.due_ms)])
         self.wake_all()
 
     def wake_all(self) -> None:
@@ -289,9 +283,18 @@ class Jobs:
         lane = self._lane_of(self._store.find(name))
         if lane is None:
             self._ready.remove(name)
+        elif name in self._attempts.route_waits and not self._router.is_draining:
+            self._resume_route(record)
         else:
             self._ready.put(job, lane)
             self._wake(job.kind)
+
+    def _resume_route(self, record: Record) -> None:
+        """Retries the waiting pipe or forward of a job. That needs no host, and only this node has the route."""
+        job = record.job
+        may_start = self._lease.may_run_own_work and not self._kernel.pauses.holds(*job.kind)
+        if not (may_start and self._attempts.begin(record, None, is_failover=not self._may_start_as_owner(job))):
+            self._review_after(job.id, CHECK_NS)
 
     def _is_heir(self, job: Job) -> bool:
         """Whether the owner of a job has failed, and this node should run the job in its place."""
@@ -401,6 +404,8 @@ class Jobs:
     def _dispatch(self, kind: Kind) -> None:
         """Starts an action's queued jobs or passes them to other nodes, by priority, while hosts have capacity."""
         if self._kernel.pauses.holds(*kind) and not self._router.is_draining:  # a stopping node only passes jobs on
+            return
+        if self._attempts.waiting_routes.is_full(kind[0]) and not self._router.is_draining:
             return
         lanes = [*_LANES] if self._lease.may_run_own_work else [Lane.IMMEDIATE]
         for _ in range(sys.maxsize if self._router.is_draining else SLICE):

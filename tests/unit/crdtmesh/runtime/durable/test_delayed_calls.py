@@ -6,6 +6,7 @@ import pytest
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA, SCOPE_METADATA
 from crdtmesh.common.levels import LOCAL, OPERATION_METADATA
+from crdtmesh.common.work_tags import NO_WORK
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
@@ -49,7 +50,7 @@ def test_delayed_call_is_acknowledged_when_on_disk_and_runs_when_due() -> None:
     ((columns,),) = node.turns.values()
     assert ([b"x"], [CallExtra({"trace": "1", OPERATION_METADATA: ANY, SCOPE_METADATA: ""}, STOCK, is_kept=True)]) == (
         columns.payloads,
-        [extra for _, extra in columns.extras],
+        [extra._replace(work=NO_WORK) for _, extra in columns.extras],
     )
     assert ["echo"] == answer_all(host)
     node.advance(60_000)

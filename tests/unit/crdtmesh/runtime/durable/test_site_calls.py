@@ -399,7 +399,7 @@ def test_quick_read_of_a_packed_call_agrees_with_the_full_read() -> None:
     assert full == quick
 
 
-def test_call_whose_route_failed_becomes_a_dead_letter_after_its_operation_id_has_expired() -> None:
+def test_call_whose_route_has_no_host_waits_beyond_the_deduplication_window() -> None:
     shop = Shop(Office())
     shop.office.workflow = Workflow((), None, Route(RouteKind.FORWARD, "absent", "echo", ()))
     sales = lose_replies(shop, 1)
@@ -407,4 +407,5 @@ def test_call_whose_route_failed_becomes_a_dead_letter_after_its_operation_id_ha
     shop.work(70)
 
     assert sales == shop.office.booked()
-    assert 1 == shop.dead_letters()
+    assert 0 == shop.dead_letters()
+    assert 1 == shop.pending()

@@ -124,7 +124,7 @@ def test_further_call_has_its_own_identity_and_is_applied_once_after_a_failure(o
 
     (operation_id,) = {extra.metadata.get(OPERATION_METADATA) for extra in chain.at_target}
     assert chain.at_first[0].metadata[OPERATION_METADATA] != operation_id
-    assert (is_lost or (is_route and origin is Origin.JOB)) == (operation_id is None)
+    assert is_lost == (operation_id is None)
     assert operation_id is None or is_route == operation_id.startswith("crdtmesh.route.")
     metadata = chain.at_target[0].metadata
     assert ATTEMPT_METADATA not in metadata

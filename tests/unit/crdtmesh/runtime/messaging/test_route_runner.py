@@ -20,10 +20,12 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, TurnEffects
 from crdtmesh.runtime.origins import route_id_source
+from crdtmesh.runtime.refusals import as_final
 from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.state import state_lineage
 from crdtmesh.runtime.turns import task_pins
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes
+from crdtmesh.runtime.turns.piped_results import PIPED_BYTES_MAX
 from crdtmesh.runtime.workflow import Invocation, Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.helpers import later
 from tests.unit.crdtmesh.runtime.mesh import (
@@ -183,11 +185,13 @@ def test_task_is_retried_if_the_target_of_its_route_has_no_host(node):
     assert VAULT == succeed(late).actor
 
 
-def test_task_whose_result_was_too_large_becomes_a_dead_letter(node, host):
+@pytest.mark.slow
+def test_task_whose_result_exceeds_an_entry_becomes_a_dead_letter(node, host):
     start_task(node)
-    pipe(host, VAULT, bytes(RESULT_BYTES_MAX + 1))
+    pipe(host, VAULT, bytes(PIPED_BYTES_MAX + 1))
     fail(host)
-    node.advance(1_000)
+    for _ in range(12):
+        node.advance(1_000)
     (letter,) = node.runtime.dead_letters
     assert "too large" in letter.reason
     assert [] == host.take()
@@ -249,7 +253,10 @@ def test_single_writer_in_a_chain_applies_a_route_once_across_a_long_pause(node,
     assert [] == list(node.runtime.dead_letters)
 
 
-def test_route_is_not_repeated_late_if_a_single_writer_has_displaced_its_id(node, host, monkeypatch):
+def test_route_is_not_repeated_late_beside_an_older_node_if_a_single_writer_has_displaced_its_id(
+    node, host, monkeypatch
+):
+    monkeypatch.setattr(node.runtime.gate_0_6, "older", ["b"])
     monkeypatch.setattr(state_lineage, "OPERATION_IDS_PER_KEY_MAX", 2)
     node.enlist(node.name)
     start_task(node)
@@ -341,8 +348,9 @@ def test_crdt_actor_applies_a_task_once_although_its_route_fails_for_hours(node,
 def test_route_that_never_succeeds_is_removed_after_a_week(node, host):
     node.enlist(node.name)
     start_task(node, LIST)
-    pipe(host, ECHO, bytes(RESULT_BYTES_MAX + 1))
-    fail(host)
+    pipe(host, ECHO)
+    (turn,) = host.take()
+    host.answer([], [(turn.number, as_final("it broke"), ErrorCode.HANDLER_ERROR)])
     ids = ids_key(STOCK_KEY._replace(key=LIST.name))
     node.advance(OVERDUE_MS_MAX)
     assert node.replica.read(ids) is not None

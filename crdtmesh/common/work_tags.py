@@ -1,0 +1,42 @@
+"""What a node knows about the earlier and later attempts of a call (`runtime.turns.deduplication`).
+
+Hosts and clients never see a tag. It is passed on to pipes, forwards and nested calls, and reaches a peer as metadata.
+"""
+
+import re
+from typing import Final, NamedTuple
+
+_ENCODED: Final = re.compile(r"((?:[0-9a-f]{16})?),([0-9]{1,18}),([01])([01])([01])")
+
+
+class WorkTag(NamedTuple):
+    """Names the stored work that a call is part of, and says whether the call may have been applied before.
+
+    Attributes:
+        owner: the hash of the key of the durable call, message or job (`task_pins.pin_of`); empty for a client's route.
+        doubt_ms: since when an attempt with an unknown outcome may have been made, in Unix milliseconds; 0 for none.
+        is_retried: the work has been a dead letter.
+        is_forced: an operator has asked to run it even if it may be applied twice.
+        wants_result: the work's result is stored or passed to a reply action.
+    """
+
+    owner: bytes = b""
+    doubt_ms: int = 0
+    is_retried: bool = False
+    is_forced: bool = False
+    wants_result: bool = False
+
+    def encoded(self) -> str:
+        """Returns the value of `WORK_METADATA`."""
+        return f"{self.owner.hex()},{self.doubt_ms},{int(self.is_retried)}{int(self.is_forced)}{int(self.wants_result)}"
+
+
+NO_WORK: Final = WorkTag()
+
+
+def parse_tag(text: str) -> WorkTag:
+    """Parses a value of `WORK_METADATA`. Returns `NO_WORK` if it is malformed."""
+    match = _ENCODED.fullmatch(text)
+    if match is None:
+        return NO_WORK
+    return WorkTag(bytes.fromhex(match[1]), int(match[2]), match[3] == "1", match[4] == "1", match[5] == "1")

@@ -1,0 +1,116 @@
+"""Stored work changes each state once, whatever its origin, however late and for whatever reason it runs again."""
+
+from itertools import product
+
+import pytest
+
+from crdtmesh.replication.state.operation_ids import PRUNE_EVERY
+from tests.unit.crdtmesh.runtime.turns.retry_mesh import (
+    BOOKS,
+    CRDT,
+    DAY_MS,
+    FINAL,
+    FIRST,
+    HANG,
+    HOUR_MS,
+    MINUTE_MS,
+    PRINTER,
+    SINGLE_WRITER,
+    STATELESS,
+    RetryMesh,
+    retry_after,
+)
+
+ORIGINS = ("call", "message", "cron", "job", "remote")
+STATES = (STATELESS, CRDT, SINGLE_WRITER)
+DOINGS = ("write", "nested", "effect", "pipe", "forward")
+TARGETS = ("idle", "busy", "absent")
+REASONS = ("backoff", "retry after", "pause", "dead letter", "restart")
+DELAYS = {"minute": MINUTE_MS, "hour": HOUR_MS, "six days": 6 * DAY_MS}
+
+
+def is_possible(origin, first, does, target, reason, delay):
+    return not (
+        (origin == "job" and first != STATELESS)
+        or (does == "write" and first == STATELESS)
+        or (target != "idle" and does not in ("pipe", "forward"))
+        or (reason == "retry after" and delay == "six days")  # a handler may postpone its work by a day
+        or (origin == "remote" and reason == "pause")  # a pause holds only the work that its own mesh stores
+    )
+
+
+def is_promised(origin, first, does, target, reason, delay):
+    """False for the rows of "Idempotent retries" that promise less: a mesh cannot see when another's work ends."""
+    if origin != "remote":
+        return True
+    is_window_over = delay != "minute"
+    return target != "busy" and not (is_window_over and (does == "nested" or (does, first) == ("effect", STATELESS)))
+
+
+CELLS = [
+    cell
+    for cell in product(ORIGINS, STATES, DOINGS, TARGETS, REASONS, DELAYS)
+    if is_possible(*cell) and is_promised(*cell)
+]
+
+
+def covering_pairs(cells):
+    """Returns a few cells that together have every pair of values."""
+    pairs = {cell: {(one, other) for one in cell for other in cell} for cell in cells}
+    missing, chosen = set().union(*pairs.values()), []
+    while missing:
+        chosen.append(max(cells, key=lambda cell: len(pairs[cell] & missing) - 5 * ("busy" in cell) / 10))
+        missing -= pairs[chosen[-1]]
+    return chosen
+
+
+def run_again(mesh, origin, target, reason, delay_ms):
+    mesh.failure = {"retry after": retry_after(delay_ms), "dead letter": FINAL, "restart": HANG}.get(reason, "jam")
+    mesh.begin(origin)
+    if reason in ("pause", "restart"):
+        mesh.pause(True)
+    if reason == "restart":
+        mesh.crash("a")
+        if mesh.shop is not None:
+            mesh.shop.runtime("a").remote_calls.stream_lost(FIRST.system, "cut")
+    if target == "absent":
+        mesh.lose_books()
+    mesh.wait(delay_ms * 9 // 10)
+    # Other tasks are what makes a state drop its old records.
+    if target != "absent":
+        mesh.others(2_000 if target == "busy" else PRUNE_EVERY // 2 + 1)
+    mesh.others(PRUNE_EVERY // 2 + 1, FIRST)
+    mesh.failure = None
+    assert 0 == mesh.ran[PRINTER]
+    assert (reason == "dead letter") == bool(mesh.dead_letters())
+    mesh.pause(False)
+    mesh.retry()
+    mesh.wait(delay_ms // 5)
+    if target == "absent":
+        mesh.wait(HOUR_MS)
+        mesh.connect_books()
+    mesh.wait(10 * MINUTE_MS)
+
+
+def check_cell(origin, first, does, target, reason, delay):
+    is_timed = reason == "backoff" or (origin == "remote" and reason == "restart")
+    mesh = RetryMesh(first, does, backoff_ms=DELAYS[delay] if is_timed else 1_000)
+    run_again(mesh, origin, target, reason, DELAYS[delay])
+
+    assert [] == [letter.reason for letter in mesh.dead_letters()]
+    assert mesh.is_finished()
+    assert 1 == mesh.ran[FIRST] or (first == STATELESS and mesh.ran[FIRST] > 1)
+    assert int(does != "write") == mesh.ran[BOOKS]
+    assert int(does != "nested") == mesh.ran[PRINTER]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cell", covering_pairs(CELLS), ids="-".join)
+def test_each_state_changes_once_for_every_pair_of_circumstances(cell):
+    check_cell(*cell)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cell", CELLS, ids="-".join)
+def test_each_state_changes_once_in_every_combination(cell):
+    check_cell(*cell)
