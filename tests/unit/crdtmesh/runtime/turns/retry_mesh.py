@@ -60,6 +60,7 @@ class RetryMesh(Mesh):
     Attributes:
         failure: how the work fails now; None if it succeeds.
         books_failure: how `BOOKS` fails before it writes; None if it works.
+        other_failure: how other calls fail after `BOOKS` has applied them; None if they succeed.
         result: what `FIRST` returns for the work.
         ran: how often each actor's handler has succeeded for the work.
         arguments: what `BOOKS` has got from the work.
@@ -80,8 +81,8 @@ class RetryMesh(Mesh):
         self.first = actor(FIRST, first, retries=retries, channels=(Channel("orders", "echo"),), **changes)
         self.books = actor(BOOKS, books)
         self.does, self.books_at = does, books_at
-        self.failure = self.books_failure = self.shop = self.books_host = None
-        self.has_books_host = self.has_hosts = True
+        self.failure = self.books_failure = self.other_failure = self.shop = None
+        self.has_books_host = True
         self.result = WORK
         self.ran, self.arguments = Counter(), []
         self._hosts, self._nested, self._numbers = {}, {}, count(1_000_000)
@@ -91,9 +92,9 @@ class RetryMesh(Mesh):
     def started(self, name):
         self._hosts = {key: host for key, host in self._hosts.items() if key[0] != name}
         self._nested = {}
-        if name == "a" and self.has_hosts:
+        if name == "a":
             self._hosts[name, FIRST] = self[name].connect(self.first, definition(PRINTER), definition(CART))
-        if name == self.books_at and self.has_hosts and self.has_books_host:
+        if name == self.books_at and self.has_books_host:
             self.connect_books()
 
     def connect_books(self):
@@ -132,15 +133,13 @@ class RetryMesh(Mesh):
         self.deliver()
         self.wait(2 * MINUTE_MS - self["a"].wall_ms % MINUTE_MS, step_ms=1_000)
 
-    def others(self, amount, target=CART, *, is_durable=True):
-        """Makes other calls, which `CART` forwards to `BOOKS`."""
+    def others(self, amount, target=CART):
+        """Makes other durable calls, which `CART` forwards to `BOOKS`."""
         node = self["a"]
         for start in range(0, amount, 100):
-            calls = []
-            for number in [next(self._numbers) for _ in range(min(100, amount - start))]:
-                metadata = {} if is_durable else {OPERATION_METADATA: f"other-{number}"}
-                extra = CallExtra(metadata, None, scheduled_ms=node.wall_ms if is_durable else 0)
-                calls.append(Call(number, target, "add", TYPE_URL, b"other", 0, extra))
+            extra = CallExtra({}, None, scheduled_ms=node.wall_ms)
+            numbers = [next(self._numbers) for _ in range(min(100, amount - start))]
+            calls = [Call(number, target, "add", TYPE_URL, b"other", 0, extra) for number in numbers]
             self.runtime("a").invoke(CALLER, calls)
             self.deliver()
             self.wait(50)
@@ -151,7 +150,7 @@ class RetryMesh(Mesh):
         return self["a"] if self.shop is None else self.shop["a"]
 
     def dead_letters(self):
-        return list(self.sender.runtime.dead_letters)
+        return [letter for letter in self.sender.runtime.dead_letters if letter.call.payload == WORK]
 
     def is_finished(self):
         calls = [call for call in self.sender.runtime.pending_work() if OPERATION_METADATA in call.metadata]
@@ -192,7 +191,7 @@ class RetryMesh(Mesh):
         for host, turn in turns:
             host.queue.clear()
             if turn.payload == b"other":
-                self._answer(host, turn, _forward(BOOKS) if turn.actor == CART or turn.action == "remove" else None)
+                self._other(host, turn)
             else:
                 {FIRST: self._first, BOOKS: self._books, PRINTER: self._finish}[turn.actor](host, turn)
         ended = [call for call in self._nested if self["a"].outcome(call) is not None]
@@ -203,6 +202,14 @@ class RetryMesh(Mesh):
             else:
                 self._finish(host, turn)
         return bool(turns or ended)
+
+    def _other(self, host, turn):
+        if turn.actor == PRINTER:
+            host.answer([], [(turn.number, self.other_failure, ErrorCode.HANDLER_ERROR)])
+        elif turn.actor == BOOKS:
+            self._answer(host, turn, _forward(PRINTER) if self.other_failure else None)
+        else:
+            self._answer(host, turn, _forward(BOOKS) if turn.actor == CART or turn.action == "remove" else None)
 
     def _first(self, host, turn):
         if self.does == "nested":

@@ -1,0 +1,282 @@
+"""A pipe or forward waits for its target, and ends as `unknown` if its target may have forgotten it."""
+
+import pytest
+
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state import operation_ids
+from crdtmesh.runtime.durable.call_index import id_of
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.state import held_ids, state_lineage
+from crdtmesh.runtime.turns import task_pins, waiting_routes
+from tests.unit.crdtmesh.runtime.mesh import CALLER
+from tests.unit.crdtmesh.runtime.turns.retry_mesh import (
+    BOOKS,
+    CRDT,
+    DAY_MS,
+    FINAL,
+    FIRST,
+    HOUR_MS,
+    MINUTE_MS,
+    PRINTER,
+    SINGLE_WRITER,
+    STATELESS,
+    WORK,
+    RetryMesh,
+)
+
+WINDOW = 8
+WORK_KINDS = [
+    ("call", SINGLE_WRITER),
+    ("call", CRDT),
+    ("call", STATELESS),
+    ("message", STATELESS),
+    ("job", STATELESS),
+]
+
+
+@pytest.fixture
+def small_windows(monkeypatch):
+    for module in (state_lineage, held_ids):
+        monkeypatch.setattr(module, "OPERATION_IDS_PER_KEY_MAX", WINDOW)
+
+
+def piped_entries(mesh):
+    replica = mesh["a"].replica
+    return [key for key in replica.marked("LWWRegister", "\0piped\0") if replica.peek(key) is not None]
+
+
+def fill_books_with_dead_letters(mesh):
+    """Makes other work that stays open displace all holds of `BOOKS`."""
+    mesh.other_failure = FINAL
+    mesh.others(2 * WINDOW)
+
+
+@pytest.mark.parametrize(("origin", "first"), [*WORK_KINDS, ("remote", STATELESS), ("remote", SINGLE_WRITER)])
+def test_only_the_route_waits_while_its_target_has_no_host(origin, first):
+    mesh = RetryMesh(first, "pipe")
+    mesh.lose_books()
+    mesh.begin(origin)
+    mesh.wait(2 * HOUR_MS if origin == "remote" else 2 * DAY_MS)
+    assert [] == mesh.dead_letters()
+
+    mesh.connect_books()
+    mesh.wait(5 * MINUTE_MS if origin == "remote" else 500)
+
+    assert {FIRST: 1, BOOKS: 1, PRINTER: 1} == mesh.ran
+    assert mesh.is_finished()
+
+
+def test_waiting_job_shows_its_reason_uses_no_attempt_and_gets_the_targets_result():
+    mesh = RetryMesh(STATELESS, "pipe")
+    mesh.lose_books()
+    mesh.begin("job")
+    mesh.wait(MINUTE_MS)
+    assert "no host of actor office/books" in mesh.job("a", "job-1").reason
+
+    mesh.connect_books()
+    mesh.wait(500)
+
+    job = mesh.job("a", "job-1")
+    assert WORK == job.answer[1]
+    assert (1, 0) == (job.attempt, job.failures)
+
+
+def test_cancelled_job_does_not_run_its_waiting_route():
+    mesh = RetryMesh(STATELESS, "pipe")
+    mesh.lose_books()
+    mesh.begin("job")
+    mesh.cancel("a", "job-1")
+    mesh.connect_books()
+    mesh.wait(MINUTE_MS)
+
+    assert {FIRST: 1} == mesh.ran
+
+
+@pytest.mark.parametrize(("origin", "first"), WORK_KINDS)
+def test_route_to_an_undeclared_actor_becomes_a_dead_letter_after_a_day(origin, first):
+    mesh = RetryMesh(first, "forward")
+    mesh.has_books_host = False
+    mesh.crash("a")
+    mesh.begin(origin)
+    mesh.wait(23 * HOUR_MS)
+    assert [] == mesh.dead_letters()
+
+    mesh.wait(2 * HOUR_MS)
+
+    (letter,) = mesh.dead_letters()
+    assert letter.reason.startswith("unknown_actor: actor office/first ran")
+    assert {FIRST: 1} == mesh.ran
+
+
+@pytest.mark.parametrize(("origin", "first"), WORK_KINDS[:4])
+def test_further_work_waits_before_its_handler_when_too_many_routes_wait(origin, first, monkeypatch):
+    monkeypatch.setattr(waiting_routes, "WAITING_MAX", 2)
+    mesh = RetryMesh(first, "forward")
+    mesh.lose_books()
+    for _ in range(3):
+        mesh.begin(origin)
+    mesh.wait(MINUTE_MS)
+    assert 2 == mesh.ran[FIRST]
+
+    mesh.connect_books()
+    mesh.wait(10_000)
+
+    assert {FIRST: 3, BOOKS: 3, PRINTER: 3} == mesh.ran
+
+
+@pytest.mark.parametrize("first", [SINGLE_WRITER, CRDT])
+def test_large_piped_result_survives_a_restart_and_is_removed_after_the_route(first):
+    mesh = RetryMesh(first, "pipe")
+    mesh.result = bytes(100_000)
+    mesh.lose_books()
+    mesh.begin("call")
+    mesh.crash("a")
+    mesh.wait(HOUR_MS)
+    mesh.connect_books()
+    mesh.wait(1_000)
+
+    assert [mesh.result] == mesh.arguments
+    assert 1 == mesh.ran[FIRST]
+    assert [] == piped_entries(mesh)
+
+
+def test_large_piped_result_stays_with_a_dead_letter_and_is_removed_with_it():
+    mesh = RetryMesh(SINGLE_WRITER, "pipe")
+    mesh.result, mesh.failure = bytes(100_000), FINAL
+    mesh.begin("call")
+    mesh.wait(HOUR_MS)
+    assert 1 == len(piped_entries(mesh))
+
+    (letter,) = mesh.dead_letters()
+    mesh.runtime("a").calls.drop(CALLER, 99, id_of(letter.key))
+    mesh.wait(2 * MINUTE_MS)
+
+    assert [] == piped_entries(mesh)
+
+
+@pytest.mark.parametrize("books_at", ["a", pytest.param("b", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(("origin", "first"), WORK_KINDS)
+def test_busy_target_drops_the_ids_of_ended_work_first(origin, first, books_at, monkeypatch):
+    monkeypatch.setattr(state_lineage, "OPERATION_IDS_PER_KEY_MAX", WINDOW)
+    mesh = RetryMesh(first, nodes="a" if books_at == "a" else "abc", books_at=books_at)
+    mesh.failure = FINAL
+    mesh.begin(origin)
+    mesh.others(2 * WINDOW)
+    mesh.failure = None
+    mesh.retry()
+
+    assert 1 == mesh.ran[BOOKS]
+    assert mesh.is_finished()
+
+
+@pytest.mark.parametrize("first", [SINGLE_WRITER, STATELESS])
+def test_route_in_doubt_runs_at_a_busy_target_that_has_not_applied_it(first, small_windows):
+    mesh = RetryMesh(first)
+    mesh.books_failure = ErrorCode.HOST_LOST
+    mesh.begin("call")
+    mesh.pause(True)
+    for _ in range(2 * WINDOW):
+        mesh.others(1)
+    mesh.books_failure = None
+    mesh.pause(False)
+    mesh.wait(5_000)
+
+    assert 1 == mesh.ran[BOOKS]
+    assert mesh.is_finished()
+
+
+@pytest.mark.parametrize(("origin", "first"), [*WORK_KINDS, ("remote", SINGLE_WRITER)])
+def test_displaced_route_becomes_a_dead_letter_that_only_a_forced_retry_runs(origin, first, small_windows):
+    mesh = RetryMesh(first)
+    mesh.failure = FINAL if origin != "remote" else "jam"
+    mesh.begin(origin)
+    fill_books_with_dead_letters(mesh)
+    mesh.failure = None
+    mesh.retry()
+    mesh.wait(2_000)
+
+    (letter,) = mesh.dead_letters()
+    assert "office/books may have applied this call" in letter.reason
+    assert "--force" in letter.reason
+    assert 1 == mesh.ran[BOOKS]
+
+    mesh.retry(is_forced=True)
+
+    assert 2 == mesh.ran[BOOKS]
+    assert first == STATELESS or 1 == mesh.ran[FIRST]
+    assert mesh.is_finished()
+
+
+@pytest.mark.parametrize("is_in_doubt", [True, False])
+def test_clients_retry_at_a_busy_target_is_unknown_only_if_an_attempt_may_have_been_applied(is_in_doubt, small_windows):
+    mesh = RetryMesh(CRDT)
+    node, extra = mesh["a"], CallExtra({OPERATION_METADATA: "order-7"}, None)
+    mesh.failure = "jam"
+    mesh.books_failure = None if is_in_doubt else ErrorCode.HANDLER_ERROR
+    node.call(FIRST, "echo", WORK, extra=extra)
+    mesh.deliver()
+    for number in range(2 * WINDOW):
+        node.call(FIRST, "remove", b"other", extra=CallExtra({OPERATION_METADATA: str(number)}, None))
+    mesh.deliver()
+    mesh.failure = mesh.books_failure = None
+
+    retry = node.call(FIRST, "echo", WORK, extra=extra)
+    mesh.deliver()
+
+    assert 1 == mesh.ran[BOOKS]
+    if is_in_doubt:
+        assert Outcome.UNKNOWN is node.failure(retry).outcome
+    else:
+        assert WORK == node.reply(retry).payload
+
+
+def test_pins_of_dead_letters_do_not_hold_up_new_tasks_and_a_displaced_one_needs_force(monkeypatch):
+    monkeypatch.setattr(task_pins, "PINS_MAX", 4)
+    mesh = RetryMesh(SINGLE_WRITER, "write")
+    mesh.failure = FINAL
+    for _ in range(6):
+        mesh.begin("call")
+    assert 6 == len(mesh.dead_letters())
+    mesh.wait(HOUR_MS)
+    mesh.others(1, FIRST)
+    mesh.failure = None
+
+    mesh.retry()
+    assert 6 == mesh.ran[FIRST]
+    assert ["--force" in letter.reason for letter in mesh.dead_letters()] == [True] * (6 - mesh.ran[PRINTER])
+    assert 0 < mesh.ran[PRINTER] < 6
+
+    mesh.retry(is_forced=True)
+    assert {FIRST: 6, PRINTER: 6} == mesh.ran
+
+
+@pytest.mark.parametrize("books", [SINGLE_WRITER, CRDT])
+@pytest.mark.parametrize(("first", "does"), [(CRDT, "nested"), (SINGLE_WRITER, "forward"), (SINGLE_WRITER, "nested")])
+def test_dead_letter_does_not_keep_a_later_task_with_its_operation_id_from_running(first, does, books):
+    mesh = RetryMesh(first, does, books=books)
+    mesh.failure = FINAL
+    mesh.begin("call", **{OPERATION_METADATA: "daily"})
+    mesh.wait(HOUR_MS)
+    mesh.failure = None
+
+    mesh.begin("call", **{OPERATION_METADATA: "daily"})
+
+    assert 2 == mesh.ran[BOOKS]
+
+
+@pytest.mark.parametrize("origin", ["call", "job"])
+@pytest.mark.parametrize("does", ["nested", "forward"])
+def test_crdt_target_applies_a_dead_letter_once_and_forgets_it_after_it_has_run(origin, does):
+    mesh = RetryMesh(STATELESS, does, books=CRDT)
+    mesh.failure = FINAL
+    mesh.begin(origin)
+    mesh.wait(DAY_MS)
+    mesh.failure = None
+    mesh.retry()
+    mesh.wait(HOUR_MS)
+
+    assert 1 == mesh.ran[BOOKS]
+    assert mesh.is_finished()
+    assert mesh["a"].replica.read(operation_ids.ids_key(EntryKey(BOOKS.system, BOOKS.name, ""))) is None
