@@ -9,7 +9,8 @@ newer ids from the same `IdSource`. Pruning scans all ids, so most updates skip 
 A job may resume after any time, so the ids of jobs' nested calls also outlast every job that is older (`is_held`).
 Other stored work adds a *hold* to its id: a further element (owner, id, expiry time), which version 0.5.0 ignores. The
 id then stays while that work can run again, and counts for its calls alone (`held_since_ms`). A node cannot see the
-work of another mesh, so the id of any task whose pipe or forward has not succeeded stays for a week (`_is_overdue`).
+work of another mesh, and version 0.5.0 wrote no holds. So a task's id without a hold stays for a week if its pipe or
+forward has not succeeded (`_is_overdue`).
 
 A node knows only the ids of the updates that it has applied. A retry must therefore go to the same node, even after a
 restart, or to a node that has reached the update's session token. Two nodes that have not seen each other's update both
@@ -109,10 +110,19 @@ def held_since_ms(kept: EntryView | None, operation_id: str, owner: bytes, now_m
 
 def has_held(kept: EntryView | None, *, wall_ms: int, jobs_ms: int, can_run: CanRun = never_runs) -> bool:
     """Whether an unfinished job or task may still need one of a key's ids."""
-    if any(can_run(hold.owner) for hold in _holds(_encoded(kept))):
+    holds = list(_holds(_encoded(kept)))
+    if any(can_run(hold.owner) for hold in holds):
         return True
-    ids = _ids(_encoded(kept))
-    return any(is_held(until_ms, jobs_ms) or _is_overdue(each, until_ms, wall_ms) for until_ms, _, each in ids)
+    ids = list(_ids(_encoded(kept)))
+    return any(is_held(until_ms, jobs_ms) for until_ms, _, _ in ids) or bool(_overdue(ids, holds, wall_ms))
+
+
+def _overdue(ids: Iterable[tuple[int, str, bytes]], holds: Iterable[_Hold], wall_ms: int) -> list[bytes]:
+    """Returns the ids that `_is_overdue` applies to. An id with a hold lasts as long as its work instead."""
+    owned = {(hold.until_ms, hold.operation_id) for hold in holds}
+    return [
+        each for until_ms, found, each in ids if _is_overdue(each, until_ms, wall_ms) and (until_ms, found) not in owned
+    ]
 
 
 def _is_overdue(encoded: bytes, until_ms: int, wall_ms: int) -> bool:
@@ -234,10 +244,12 @@ def answers_to(kept: EntryView | None, operation_id: str, wall_ms: int, jobs_ms:
     if text not in b"".join(encoded):
         return []
     alike = [each for each in encoded if text in each]
+    ids = list(_ids(alike))
+    overdue = _overdue(ids, _holds(alike), wall_ms)
     live = [
         (found, each)
-        for until_ms, found, each in _ids(alike)
-        if until_ms > wall_ms or is_held(until_ms, jobs_ms) or _is_overdue(each, until_ms, wall_ms)
+        for until_ms, found, each in ids
+        if until_ms > wall_ms or is_held(until_ms, jobs_ms) or each in overdue
     ]
     return [_answer(each) for found, each in live if found == operation_id]
 
@@ -300,7 +312,7 @@ def adding(  # noqa: PLR0913 - options by name
     # If this limit is reached, a multiple of PRUNE_EVERY remains, so that the next update continues the pruning.
     removed_max = _REMOVED_AT_ONCE_MAX - (-len(encoded) - len(added)) % PRUNE_EVERY
     live = {each: expiry_ms for expiry_ms, _, each in ids if expiry_ms > wall_ms or is_held(expiry_ms, jobs_ms)}
-    overdue = [each for expiry_ms, _, each in ids if each not in live and _is_overdue(each, expiry_ms, wall_ms)]
+    overdue = [each for each in _overdue(ids, holds, wall_ms) if each not in live]
     spared = set(overdue[-OPERATION_IDS_PER_KEY_MAX:])
     ended = [hold.encoded for hold in holds if (hold.until_ms, hold.operation_id) not in held]
     removed = [*ended, *[each for _, _, each in ids if each not in live and each not in spared]][:removed_max]
