@@ -20,6 +20,7 @@ A moved offset is therefore stored at a majority, but may be missing at the node
 node does a quorum read of the offset, under its own ballot, before it delivers an event of that source.
 """
 
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from struct import Struct
 from typing import Final, NamedTuple
@@ -37,10 +38,7 @@ They take 2 kB. Beyond this, the oldest move to entries of their own.
 """
 
 MOVED_AT_ONCE: Final = 32
-"""The most offsets that one write copies from a projection's state to entries of their own.
-
-If a majority has still not confirmed the copies after this many further events, they are written again.
-"""
+"""The most offsets that one write copies from a projection's state to entries of their own."""
 
 SOURCE_BYTES: Final = 12
 """The size of the hash that identifies an offset. It covers the source actor and the projection's handler."""
@@ -199,21 +197,23 @@ def _find(places: bytes, source: bytes) -> int:
 class OffsetProgress:
     """One activation's progress in moving a projection's offsets from its state to entries of their own.
 
-    An embedded offset is called a *note*. Notes are numbered in the order of their latest update.
+    An embedded offset is called a *note*. Notes are numbered in the order of their latest update. Each write copies
+    the next notes without waiting for the earlier copies, because many writes may share a round trip to the voters.
 
     Attributes:
         life: the generation of the offsets.
         confirmed: notes up to this number are in a value that a majority has confirmed.
+        copied: notes up to this number have been written to entries of their own.
         kept: notes up to this number are in entries of their own at a majority.
         latest: the note numbers that the activation's latest write covers.
     """
 
-    __slots__ = ("_copied", "_previous", "_tried", "confirmed", "kept", "latest", "life")
+    __slots__ = ("_previous", "confirmed", "copied", "kept", "latest", "life")
 
     def __init__(self, life: int) -> None:
         self.life = life
-        self.confirmed = self.kept = self._copied = self._tried = 0
-        self.latest = self._previous = UnconfirmedOffsets(self, 0, 0)
+        self.confirmed = self.copied = self.kept = 0
+        self.latest = self._previous = UnconfirmedOffsets(self, 0, 0, 0)
 
     def step(self, state: EntryKey, places: bytes) -> tuple[bytes, Sequence[Part]]:
         """Prepares the next write of a projection's state, moving out the oldest offsets if too many are embedded.
@@ -222,14 +222,13 @@ class OffsetProgress:
         """
         (last,) = [number for *_, number in _NOTE.iter_unpack(places[-_NOTE.size :])]
         parts: list[Part] = []
-        copied = 0
+        copied_before = self.copied
         if len(places) > _HEAD.size + INSIDE_MAX * _NOTE.size:
             places = self._without_kept(places)
-            moved = list(self._oldest(places))
-            if moved and (moved[-1][3] > self._copied or last >= self._tried + MOVED_AT_ONCE):
-                parts = [(offset_key(state, places, *note[:2]), [Operation("set", (note[2],))]) for note in moved]
-                self._copied, self._tried, copied = moved[-1][3], last, moved[-1][3]
-        self._previous, self.latest = self.latest, UnconfirmedOffsets(self, last, copied)
+            for source, life, offset, number in self._oldest(places):
+                parts.append((offset_key(state, places, source, life), [Operation("set", (offset,))]))
+                self.copied = number
+        self._previous, self.latest = self.latest, UnconfirmedOffsets(self, last, copied_before, self.copied)
         return places, parts
 
     def undo_step(self) -> None:
@@ -245,11 +244,13 @@ class OffsetProgress:
         return _HEAD.pack(life, left_out) + places[at:]
 
     def _oldest(self, places: bytes) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yields the offsets to move out of the state next, least recently updated first.
+        """Yields the offsets to copy out of the state next, least recently updated first.
 
         It stops at the first offset that no majority has confirmed yet.
         """
-        for at in range(_HEAD.size, len(places) - INSIDE_MAX // 2 * _NOTE.size, _NOTE.size)[:MOVED_AT_ONCE]:
+        positions = range(_HEAD.size, len(places) - INSIDE_MAX // 2 * _NOTE.size, _NOTE.size)
+        first = bisect_right(positions, self.copied, key=lambda at: _NOTE.unpack_from(places, at)[3])
+        for at in positions[first : first + MOVED_AT_ONCE]:
             note = _NOTE.unpack_from(places, at)
             if note[3] > self.confirmed:
                 return
@@ -262,14 +263,21 @@ class UnconfirmedOffsets(NamedTuple):
     Attributes:
         progress: the progress of the activation that wrote.
         last: the number of the latest offset update in the write. A projection numbers all updates of its offsets.
-        copied: the update number of the last offset that the write copied to an entry of its own; 0 for none.
+        copied_before, copied: the write copied the offsets after the first of these numbers and up to the second to
+            entries of their own.
     """
 
     progress: OffsetProgress
     last: int
+    copied_before: int
     copied: int
 
     def confirm(self) -> None:
-        """Records that a majority has confirmed the write."""
-        self.progress.confirmed = max(self.progress.confirmed, self.last)
-        self.progress.kept = max(self.progress.kept, self.copied)
+        """Records that a majority has confirmed the write. That says nothing about the copies of earlier writes."""
+        progress = self.progress
+        progress.confirmed = max(progress.confirmed, self.last)
+        if self.copied_before <= progress.kept:
+            progress.kept = max(progress.kept, self.copied)
+            progress.copied = max(progress.copied, progress.kept)
+        else:  # an earlier copy may be lost, so write it again
+            progress.copied = progress.kept
