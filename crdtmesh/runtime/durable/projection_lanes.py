@@ -14,14 +14,17 @@ from crdtmesh.runtime.registry.event_window import SIZE_MIN, EventWindow
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state.history.events import Event
-from crdtmesh.runtime.state.history.offsets import EventDelivery
+from crdtmesh.runtime.state.history.offsets import INSIDE_MAX, EventDelivery
 from crdtmesh.runtime.state.history.rows import RowLog
 
 # The fewest events in a full page. Each page may cost two requests to a majority.
 _PAGE_MIN: Final = 32
 
-# This many batches may be ready however large they are, so that there are different sources to overlap.
-_READY_MIN: Final = 32
+# This many batches may begin however large they are, so that there are different sources to overlap.
+_BATCHES_MIN: Final = 32
+
+# The most batches with events in flight. Every write of the state embeds their offsets, until they are moved out.
+_SENDING_MAX: Final = INSIDE_MAX
 
 # The size of the view rows that may wait for a majority. Every write of the projection's state repeats them.
 _ROWS_BYTES_MAX: Final = 256 * 1024
@@ -86,13 +89,17 @@ class Lane:
         self._ready: deque[Batch] = deque()
         self._unsent = 0
         self._unanswered = 0
+        self._sending = 0
         self._is_reserved = False
         self._turns: deque[Turn] = deque()
 
-    @property
-    def has_room(self) -> bool:
+    def has_room(self, activation: Activation | None) -> bool:
         """Whether a further batch may begin."""
-        return len(self.batches) < self._limit and (self._unsent < self._limit or len(self._ready) < _READY_MIN)
+        if len(self.batches) < min(_BATCHES_MIN, self._limit):
+            return True
+        # A batch names the ballot under which its offset was read, so it would be refused after the projection's load.
+        has_ballot = activation is not None and activation.claim.has_ballot and not activation.claim.needs_reload
+        return has_ballot and len(self.batches) < self._limit and self._unsent < self._limit
 
     def page_size(self, activation: Activation | None) -> int:
         """Returns how many events the next batch should have."""
@@ -137,6 +144,7 @@ class Lane:
         self._is_reserved = batch.runs_alone
         self._unsent -= 1
         self._unanswered += 1
+        self._sending += not batch.unanswered
         batch.unanswered += 1
         return batch, delivery, event
 
@@ -145,7 +153,10 @@ class Lane:
         if not self._unanswered:
             turns.clear()
             return False
-        if self._is_reserved or self._ready[0].runs_alone or self._unanswered >= self._unanswered_max:
+        batch = self._ready[0]
+        if self._is_reserved or batch.runs_alone or self._unanswered >= self._unanswered_max:
+            return True
+        if self._sending >= _SENDING_MAX and not batch.unanswered:
             return True
         while turns and turns[0].phase not in _WAITING:  # an event that only waits for its commit delays no call
             turns.popleft()
@@ -160,6 +171,7 @@ class Lane:
         """Records that an event of a batch has its outcome."""
         self._unanswered -= 1
         batch.unanswered -= 1
+        self._sending -= not batch.unanswered
 
 
 def _window_size(activation: Activation | None) -> int:

@@ -197,6 +197,11 @@ class Projections:
             for following in self.sources.of(key):
                 self._check(Task(following, key))
 
+    def settle(self) -> None:
+        """Ends a loop iteration: sends events in place of those that hosts have answered, before these commit."""
+        for actor, lane in self._lanes.items():
+            self._send_ready(actor, lane)
+
     def _forget(self, actor: ActorAddress) -> None:
         """Drops what this node remembers about a projection whose state was deleted."""
         self._passed = {task: passed for task, passed in self._passed.items() if task.following.actor != actor}
@@ -212,7 +217,7 @@ class Projections:
         lane = self._lanes.get(actor) or Lane(self._in_flight_max)
         if not self.sources.owns(task.following) or task in lane.batches:
             return
-        if not lane.has_room:
+        if not lane.has_room(self._activations.get(task.following.state)):
             lane.waiting[task] = None
             return
         page = self._page(task, lane)
@@ -479,7 +484,7 @@ class Projections:
     def _advance(self, actor: ActorAddress, lane: Lane) -> None:
         """Sends a projection further events, and begins the batches that have waited for room."""
         self._send_ready(actor, lane)
-        while lane.waiting and lane.has_room:
+        while lane.waiting and lane.has_room(self._activations.get(state_of(actor))):
             waiting, _ = lane.waiting.popitem(last=False)
             self._check(waiting)
         if not (lane.batches or lane.waiting):

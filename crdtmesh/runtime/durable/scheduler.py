@@ -397,7 +397,8 @@ class Scheduler:
         self._update_due_ms()
 
     def settle(self) -> None:
-        """Ends a loop iteration: removes completed calls and messages in batches, and starts further tasks."""
+        """Ends a loop iteration: removes completed calls and messages in batches, and starts further work."""
+        self.projections.settle()
         if self._dispatcher.settle():
             self._arm()
 

@@ -36,6 +36,8 @@ class Claim:
         ballot_bytes: the encoded ballot. A write's *stamp* is this prefix, followed by the number of the write.
         snapshot_ballot: the encoded ballot under which the turns in flight read the state.
         has_ballot: writes use a ballot, so they are totally ordered with the writes of other activations.
+        first_counter: the counter of the ballot since which no other activation has written. An activation takes a
+            new ballot after `WRITES_MAX` writes, which does not outdate what it has read from a majority.
         stamp: identifies the latest write under this ballot; empty if there was none.
         write_count: number of writes under this ballot.
         needs_reload: the activation must reload the state from a majority before its next turn. Either another writer
@@ -56,6 +58,7 @@ class Claim:
         "ballot",
         "ballot_bytes",
         "expired_ns",
+        "first_counter",
         "fresh_until_ns",
         "has_ballot",
         "is_refused",
@@ -74,6 +77,7 @@ class Claim:
         self.ballot, self.has_ballot = NO_BALLOT, False
         self.ballot_bytes = self.snapshot_ballot = b""
         self.stamp = NO_STAMP
+        self.first_counter = 0
         self.write_count = 0
         self.needs_reload = False
         self.preemptions = 0

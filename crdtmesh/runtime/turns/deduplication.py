@@ -260,7 +260,8 @@ class Deduplication:
         offset, is_sure = offset_in(self._replica, activation.key, offsets, delivery.source, delivery.life)
         if offset is None or delivery.place <= offset:
             return Finding(Verdict.APPLIED)
-        if delivery.before != offset or not (is_sure or delivery.ballot == activation.claim.ballot.counter):
+        is_read = activation.claim.first_counter <= delivery.ballot <= activation.claim.ballot.counter
+        if delivery.before != offset or not (is_sure or is_read):
             return _refused(ErrorCode.UNDONE, "an earlier event has not been applied yet")
         is_skipped = SKIP_METADATA in turn.metadata and not turn.is_clients_own
         return Finding(Verdict.SKIP_EVENT) if is_skipped else RUN

@@ -116,6 +116,9 @@ class StateAccess:
         if found > ballot:
             self.load(activation, now_ns=now_ns)
             return False
+        claim = activation.claim
+        if ballot != claim.ballot and not (claim.stamp and claim.stamp == self._lineage(activation.key).stamp):
+            claim.first_counter = ballot.counter
         activation.promised(ballot)
         activation.claim.lists_recent_ballots = not self._kernel.gate.older
         if found == ballot:

@@ -2,9 +2,11 @@
 
 import pytest
 
+from crdtmesh.runtime.registry import claims
 from crdtmesh.runtime.registry.event_window import AHEAD_NS
+from crdtmesh.runtime.state.history.offsets import INSIDE_MAX, embedded_offsets
 from tests.unit.crdtmesh.runtime.durable.projection_host import RAISES, REFUSED, ProjectionHost, applied, emit
-from tests.unit.crdtmesh.runtime.durable.test_projections import SALES, agreeing, carts
+from tests.unit.crdtmesh.runtime.durable.test_projections import SALES, SALES_KEY, agreeing, carts
 from tests.unit.crdtmesh.runtime.mesh import MS_NS, Reply
 
 
@@ -115,9 +117,33 @@ def test_events_that_only_wait_for_their_commit_leave_the_window():
     host = behind({"a": 30})
     work(host, 4, turns=1, ms=100)
     host.node.is_disk_held = True
-    work(host, 1, turns=1, ms=100)
-    first_commit = host.node.unsynced[-1]
-    work(host, 1, turns=1, ms=100)
-    host.node.replica.persisted(first_commit, now_ns=host.node.now_ns)
-    host.node.flush()
+    work(host, 5, turns=1, ms=100)
+    assert 9 == len(host.runs)
     assert 2 == len(host.waiting())
+
+
+@pytest.mark.slow
+def test_offsets_that_were_read_from_a_majority_stay_valid_when_the_ballot_is_used_up(monkeypatch):
+    monkeypatch.setattr(claims, "WRITES_MAX", 4)
+    monkeypatch.setattr("crdtmesh.runtime.turns.state_access.WRITES_MAX", 4)
+    node = agreeing()
+    sources, host = node.connect(carts()), ProjectionHost(node)
+    node.call(SALES, "add")
+    for number in range(2 * INSIDE_MAX):
+        emit(sources, f"c{number}-", 1)
+    work(host, 100)
+    assert 2 * INSIDE_MAX == len(applied(node))
+    assert not node.runtime.action_stats.counts["shop", "sales", "echo"].outcomes["undone"]
+
+
+@pytest.mark.slow
+def test_state_stays_small_while_each_commit_has_the_offsets_of_many_sources():
+    host = behind({f"c{number}-": 1 for number in range(8 * INSIDE_MAX)})
+    node, most = host.node, 0
+    node.is_disk_held = True
+    for _ in range(40):
+        work(host, 3)
+        node.sync()
+        most = max(most, len(embedded_offsets(node.history(SALES_KEY).places)))
+    assert 8 * INSIDE_MAX == len(applied(node))
+    assert most <= 3 * INSIDE_MAX
