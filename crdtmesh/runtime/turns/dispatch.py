@@ -307,13 +307,15 @@ class Turns:
         """Returns True if a turn in flight might be an earlier attempt with this turn's operation id."""
         if activation.definition.state is StateKind.OPAQUE:
             return True
+        if activation.key is None:  # it runs every attempt anyway
+            return False
         return any(each.operation_id == turn.operation_id for each in activation.in_flight)
 
     def _read(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         """Answers a read at once, or defers it until the turns that are now in flight have finished."""
         if turn.action == MIGRATE_ACTION:
             return self._migrate(activation, turn, now_ns)
-        if activation.is_provisional:
+        if activation.is_provisional and not turn.is_query:
             self._kernel.delegate(Need.CREATE, activation, now_ns)
         if is_outdated(self._replica, activation):
             return self._hand_out_built_in(activation, turn, now_ns)

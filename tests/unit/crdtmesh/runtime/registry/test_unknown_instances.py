@@ -228,3 +228,10 @@ def test_raised_status_stores_neither_the_instance_nor_the_operation_id(state):
     assert before == stored(node)
     node.call(ORDER, "echo", extra=extra)
     assert ["echo"] == succeed(host)
+
+
+def test_built_in_read_as_a_query_stores_no_instance():
+    node, _ = shop(is_stateful=True)
+    before = stored(node)
+    assert node.reply(node.call(ORDER, "Get", extra=QUERY))
+    assert before == stored(node)
