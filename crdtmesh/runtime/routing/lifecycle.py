@@ -417,6 +417,7 @@ class Lifecycle:
             )
             self._turns.unblock(host, now_ns=now_ns)
             self._place_again(waiting, now_ns)
+            self.settle_drained(now_ns=now_ns)  # a stop may have waited for the hung call of a concurrent actor
 
     def _place_again(self, turns: Iterable[Turn], now_ns: int) -> None:
         """Asks the router to choose a new host or peer for calls that were not dispatched yet."""

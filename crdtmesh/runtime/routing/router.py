@@ -412,7 +412,7 @@ class Router:
         if turn.actor.parent or not overlapping_calls.overlaps(activation, turn) or STREAM_METADATA in turn.metadata:
             return activation
         host = self._hosts.least_busy(turn.actor)
-        if host is None or host is activation.host:
+        if host is None or host is activation.host or activation.phase is not Phase.ACTIVE:
             return activation
         if activation.is_provisional:
             self._lifecycle.create(activation, now_ns)

@@ -9,6 +9,7 @@ because their backlog is in the host, where the node cannot measure it.
 """
 
 from collections import deque
+from collections.abc import Iterable
 from itertools import islice, takewhile
 from typing import Final
 
@@ -155,12 +156,9 @@ class Backlogs:
         blocked = dict.fromkeys(host.blocked)
         host.blocked = deque([each for each in blocked if each not in backlog.activations])
         host_ns = unstarted_ns = starts.paces.remaining_ns(list(starts.unstarted), now_ns)
-        actors_ns: dict[Activation | CallSlots, int] = {}
-        for activation in backlog.activations:
-            if activation.mailbox and activation.paces is not None and _queue_of(activation) not in actors_ns:
-                running = [each.handler for each in _running(activation)]
-                actors_ns[_queue_of(activation)] = activation.paces.remaining_ns(running, now_ns)
-            activation.mailbox.clear()
+        actors_ns = _running_ns(backlog.activations, now_ns)
+        for emptied in backlog.activations:
+            emptied.mailbox.clear()
         for turn in turns:
             activation = turn.activation
             assert activation is not None
@@ -207,6 +205,16 @@ def _patience_ns(turn: Turn, host: Host) -> int:
 def _queue_of(activation: Activation) -> Activation | CallSlots:
     """Returns what an actor's calls wait for. The instances of a concurrent template wait for the same slots."""
     return activation.slots or activation
+
+
+def _running_ns(activations: Iterable[Activation], now_ns: int) -> dict[Activation | CallSlots, int]:
+    """Returns how long the turns in flight will still occupy each queue in which calls wait."""
+    found: dict[Activation | CallSlots, int] = {}
+    for activation in activations:
+        queue, paces = _queue_of(activation), activation.paces
+        if activation.mailbox and paces is not None and queue not in found:
+            found[queue] = paces.remaining_ns([each.handler for each in _running(activation)], now_ns)
+    return found
 
 
 def _running(activation: Activation) -> list[Turn]:

@@ -6,6 +6,7 @@ from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import ActorDefinition, Kind, StateKind
 from crdtmesh.runtime.events import CallsQueued
 from crdtmesh.runtime.messages import ActorOffer
+from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind
@@ -31,7 +32,7 @@ class QueueAdvice:
     def for_queue(self, activation: Activation) -> str:
         """Returns the end of the error for a call that an activation's queue has failed; empty if no option helps."""
         definition, slots = activation.definition, activation.slots
-        if slots is not None and slots.is_full:
+        if slots is not None and slots.is_full and slots.waiting:
             advice = f"runs {slots.limit} calls at once on this host; raise its option `concurrent`, or add hosts"
         elif slots is None and activation.host.starts is not None and _could_overlap(definition):
             advice = _SERIAL
@@ -46,7 +47,7 @@ class QueueAdvice:
 
     def for_timeout(self, turn: Turn) -> str:
         """Like `for_queue`, for a call whose deadline has passed. A slow call that was alone gets no advice."""
-        if turn.kind is not TurnKind.HANDLER:
+        if turn.kind is not TurnKind.HANDLER or turn.origin is Origin.TASK:  # a task's timeout starts with its turn
             return ""
         if turn.peer is not None:  # only the peer knows whether the call has waited, and it logs that
             offer = self._instances.described(turn.actor)

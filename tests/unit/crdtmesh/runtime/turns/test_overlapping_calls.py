@@ -10,7 +10,19 @@ from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.events import CallsQueued
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
-from tests.unit.crdtmesh.runtime.mesh import ACTIONS, ECHO, STOCK, SYSTEM, Node, Reply, definition, deliver, link
+from tests.unit.crdtmesh.runtime.mesh import (
+    ACTIONS,
+    CALLER,
+    ECHO,
+    STOCK,
+    SYSTEM,
+    Node,
+    Reply,
+    definition,
+    deliver,
+    link,
+    run,
+)
 
 
 def concurrent(limit, **changes):
@@ -85,6 +97,33 @@ def test_hung_one_way_call_is_abandoned_without_failing_the_other_calls():
     assert ["remove"] == [turn.action for turn in host.take()]
     end(host, running)
     assert node.reply(other)
+
+
+def test_stop_waits_for_the_running_calls_and_the_actor_then_starts_again():
+    node = Node(overdue_max_ms=1_000)
+    host = node.connect(concurrent(2))
+    node.call(ECHO, "echo", timeout_ms=100)
+    node.runtime.stop(CALLER, 99, ECHO)
+    node.call(ECHO, "add")
+    assert ["echo"] == [turn.action for turn in host.take()]
+
+    node.advance(100)
+    node.advance(1_000)  # the hung call is abandoned
+
+    assert ["add"] == [turn.action for turn in host.take()]
+    assert [ECHO] == host.released
+
+
+def test_timer_runs_on_one_of_the_nodes_at_which_the_actor_is_active():
+    nodes = Node("a"), Node("b")
+    hosts = [node.connect(concurrent(4, timers=(("add", 1_000),))) for node in nodes]
+    link(*nodes)
+    for node in nodes:
+        node.call(ECHO, "echo")
+
+    run(1_500, *nodes)
+
+    assert [["echo"], ["echo", "add"]] == sorted([turn.action for turn in host.take()] for host in hosts)
 
 
 def test_calls_wait_for_init_and_keep_the_actor_active():
