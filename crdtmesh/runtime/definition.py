@@ -205,6 +205,7 @@ class ActorDefinition:
         limits: (action, turns that one host runs concurrently), for jobs and TASK actors.
         rates: (action, how often its jobs may start in the whole mesh).
         retries: (action, its retry policy as a job, durable call or subscriber).
+        repeating_actions: the actions whose attempt after an exception gives its pipe or forward a new id.
         was: the actor's earlier names; see `registry.renames`.
         actions_were: (action, its earlier names).
         state_format: the host's declaration for `common.state_formats`; empty if it has made none.
@@ -240,6 +241,7 @@ class ActorDefinition:
     events: tuple[str, ...] = ()
     rates: tuple[tuple[str, Rate], ...] = ()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
+    repeating_actions: frozenset[str] = frozenset()
     was: tuple[str, ...] = ()
     actions_were: tuple[tuple[str, tuple[str, ...]], ...] = ()
     state_format: str = ""

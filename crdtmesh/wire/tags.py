@@ -59,6 +59,9 @@ RATES_TAG: Final = "crdtmesh.rates"
 RETRY_TAG: Final = "crdtmesh.retry"
 """Retry policies by action, as JSON: `{"charge": [5, 1000, 300000]}` is attempts, first and longest pause in ms."""
 
+REPEAT_CALLS_TAG: Final = "crdtmesh.repeat-calls"
+"""Actions whose attempt after an exception applies its calls again, including its pipe or forward: `["book"]`."""
+
 LIMIT_MAX: Final = 4_096
 """The largest value in LIMITS_TAG. It equals the number of turns that a host may have in total."""
 

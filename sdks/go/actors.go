@@ -253,6 +253,9 @@ func (a *ActorType[S]) definition(system string) (*definition, error) {
 	if err := a.declareConcurrency(declared); err != nil {
 		return nil, err
 	}
+	if err := a.declareRepeats(declared); err != nil {
+		return nil, err
+	}
 	if a.writeLevel != "" {
 		setTag(declared, "crdtmesh.write", a.writeLevel)
 	}

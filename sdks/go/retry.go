@@ -1,9 +1,13 @@
 package crdtmesh
 
 import (
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
+
+	"example.com/crdtmesh/internal/wire"
 )
 
 const (
@@ -53,6 +57,19 @@ func (a *ActorType[S]) RepeatCalls(action string) *ActorType[S] {
 		a.refuse("actor %s has no action %q for RepeatCalls; call Handle first", a.name, action)
 	}
 	return a
+}
+
+// declareRepeats names the actions that have [ActorType.RepeatCalls], which the node needs for their pipes and forwards.
+func (a *ActorType[S]) declareRepeats(declared *wire.Actor) error {
+	actions := slices.DeleteFunc(sortedKeys(a.handlers), func(action string) bool { return !a.handlers[action].repeatsCalls })
+	if len(actions) == 0 {
+		return nil
+	}
+	text, err := json.Marshal(actions)
+	if err == nil {
+		setTag(declared, "crdtmesh.repeat-calls", string(text))
+	}
+	return err
 }
 
 func (r Retry) check() error {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import datetime as dt
+import functools
 import itertools
 import json
 from collections.abc import Awaitable, Callable, Sequence
@@ -93,13 +94,16 @@ def _row(call: KeptCall, *, has_parent: bool) -> tuple[str, ...]:
 
 @command.command(name="retry")
 @selection_options
+@click.option(
+    "--force", is_flag=True, help="Also run work that an actor may already have applied. It may be applied twice."
+)
 @client_command
-async def retry(client: Client, *, output: str, **selected: Any) -> None:
+async def retry(client: Client, *, force: bool, output: str, **selected: Any) -> None:
     """Retry dead letters, or the event at which a projection is stuck.
 
     Name them by their ids, or select dead letters with the options.
     """
-    await _change(client, "retried", client.retry_calls, Selection(**selected), output)
+    await _change(client, "retried", functools.partial(client.retry_calls, force=force), Selection(**selected), output)
 
 
 @command.command(name="drop")

@@ -92,7 +92,7 @@ class KeptCallsServicer:
         self, request: kept_calls_pb2.KeptCallIds, context: Context
     ) -> kept_calls_pb2.KeptCallsChanged:
         """Retries dead letters."""
-        return await self._change(request, CallCommands.retry)
+        return await self._change(request, partial(CallCommands.retry, is_forced=request.force))
 
     async def DropCalls(  # noqa: N802
         self, request: kept_calls_pb2.KeptCallIds, context: Context

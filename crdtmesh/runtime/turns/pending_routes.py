@@ -133,7 +133,7 @@ class PendingRoutes:
         """Derives a route's id as for a nested call, because a job may resume with another target or argument."""
         metadata, aliases = turn.metadata, self._instances.aliases
         target = aliases.actor(call.actor)
-        repeats_calls = False
+        repeats_calls = turn.activation is not None and turn.action in turn.activation.definition.repeating_actions
         parts = (
             turn.operation_id,
             metadata.get(SCOPE_METADATA, ""),

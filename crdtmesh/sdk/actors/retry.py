@@ -33,8 +33,9 @@ class Retry:
         max_backoff: the longest pause; by default five minutes, or `backoff` if that is longer.
         on: the exception classes to retry; any other exception makes a dead letter at once.
         repeat_calls: if True, the attempt after an exception makes its `ctx.actor` calls again, which suits a handler
-            that undoes its calls. After a crash they are still deduplicated. If False, an identical write is applied
-            once across all attempts. None is like False, but logs a warning when a write is skipped.
+            that undoes its calls. So does a stateless actor's pipe or forward. After a crash they are still
+            deduplicated. If False, an identical write is applied once across all attempts. None is like False, but logs
+            a warning when a write is skipped.
 
     Raises:
         DefinitionError: `attempts` is not from 1 to 1,000,000, a pause is negative or above 30 days, `max_backoff` is

@@ -103,8 +103,11 @@ class KeptCallMethods(OfBoth[Mode]):
         return (await kept_calls_of(self.unary, limit, timeout)).calls
 
     @method
-    async def retry_calls(self: Any, *ids: str, timeout: Duration | None = None) -> list[bool]:
+    async def retry_calls(self: Any, *ids: str, force: bool = False, timeout: Duration | None = None) -> list[bool]:
         """Retries dead letters with their original operation ids. Needs the role `operator`.
+
+        With `force`, work also runs if an actor may have applied it and no longer has its record, so it may be applied
+        twice. Without it, such work becomes a dead letter again.
 
         Returns:
             For each id, whether such a call existed.
@@ -112,7 +115,7 @@ class KeptCallMethods(OfBoth[Mode]):
         Raises:
             CallError: one of its subclasses.
         """
-        return list((await self.unary("Actors.RetryCalls", pb.KeptCallIds(ids=ids), timeout)).found)
+        return list((await self.unary("Actors.RetryCalls", pb.KeptCallIds(ids=ids, force=force), timeout)).found)
 
     @method
     async def drop_calls(self: Any, *ids: str, timeout: Duration | None = None) -> list[bool]:

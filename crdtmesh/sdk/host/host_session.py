@@ -49,6 +49,7 @@ from crdtmesh.wire.tags import (
     NODE_PID_VARIABLE,
     PREFETCH_TAG,
     RATES_TAG,
+    REPEAT_CALLS_TAG,
     RETRY_TAG,
     WAS_TAG,
 )
@@ -391,6 +392,8 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
     retries = {item.name: item.retry.policy for item in spec.actions.values() if item.retry is not None}
     if retries:
         actor.metadata.tags[RETRY_TAG] = policies_text(retries)
+    if repeating := [item.name for item in spec.actions.values() if item.retry is not None and item.retry.repeat_calls]:
+        actor.metadata.tags[REPEAT_CALLS_TAG] = json.dumps(repeating)
     renamed = {item.name: item.was for item in spec.actions.values() if item.was}
     if spec.was or renamed:
         actor.metadata.tags[WAS_TAG] = json.dumps({"actor": spec.was, "actions": renamed})

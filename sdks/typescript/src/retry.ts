@@ -49,3 +49,9 @@ export function isExcluded(policy: Retry | undefined, error: unknown): boolean {
     return false
   }
 }
+
+/** Returns the tag that names the actions with `repeatCalls`, which the node needs for their pipes and forwards. */
+export function repeatCallsTags(policies: Record<string, Retry>): Record<string, string> {
+  const actions = Object.keys(policies).filter((action) => policies[action]?.repeatCalls)
+  return actions.length > 0 ? { 'crdtmesh.repeat-calls': JSON.stringify(actions) } : {}
+}

@@ -280,3 +280,15 @@ def test_crdt_target_applies_a_dead_letter_once_and_forgets_it_after_it_has_run(
     assert 1 == mesh.ran[BOOKS]
     assert mesh.is_finished()
     assert mesh["a"].replica.read(operation_ids.ids_key(EntryKey(BOOKS.system, BOOKS.name, ""))) is None
+
+
+@pytest.mark.parametrize(("repeating", "count"), [((), 1), (("echo",), 2)])
+def test_route_after_a_stateless_actor_is_applied_again_only_with_repeat_calls(repeating, count):
+    mesh = RetryMesh(STATELESS, repeating_actions=frozenset(repeating))
+    mesh.failure = "jam"
+    mesh.begin("job")
+    mesh.failure = None
+    mesh.wait(2_000)
+
+    assert count == mesh.ran[BOOKS]
+    assert mesh.is_finished()
