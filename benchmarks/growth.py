@@ -8,6 +8,9 @@ nodes in turn, and checks every result. Job results and keys expire after a minu
 entry count of each node at intervals, and reports how much their peaks grew from the middle third of the run to the
 last third. Peaks are compared because the sizes rise and fall: the log is replaced by checkpoints, and a removed entry
 is counted until its shard trims its index, which waits for 1,024 dot ranges. Use `--minutes 90` for a result.
+
+`visitors` reports the same figures for short-lived clients. Each connects, writes two instances that expire after a
+minute, runs a job whose result is kept for a minute, and leaves. Use `--minutes 30` for a result.
 """
 
 from __future__ import annotations
@@ -30,17 +33,18 @@ from benchmarks.local_call import host_ready
 from benchmarks.measures import Line
 from benchmarks.nodes import start_node
 from benchmarks.processes import Children, Server
-from crdtmesh.sdk import Client, Context, System, action
+from crdtmesh.sdk import Client, Context, ORSet, System, action
 
-CASES: Final = ("waiting_jobs", "steady")
+CASES: Final = ("waiting_jobs", "steady", "visitors")
 
 NODES: Final = 3
 RATE_PER_S: Final = 1.5
-"""Jobs per second in the steady run, and as many messages and keys. Low enough to run beside other work."""
+"""Jobs per second in the steady run, and as many messages, keys or visitors. Low enough to run beside other work."""
 TTL_S: Final = 60
 
 _SYSTEM: Final = "growth"
 _WORKER: Final = "worker"
+_TEMPLATES: Final = ("cart", "session")
 _TOPIC: Final = "work"
 _IN_FLIGHT: Final = 64
 _READINGS: Final = 90
@@ -69,6 +73,28 @@ class Worker:
         """Occupies the only slot of its host until the host stops."""
         del ctx, text
         await asyncio.Event().wait()
+
+
+@system.actor("cart", unnamed=True, state=ORSet, ttl=TTL_S)
+class Cart:
+    """A visitor's CRDT state."""
+
+    @action
+    def put(self, ctx: Context[ORSet[str]], item: str) -> int:
+        """Adds an item, and returns the number of items."""
+        ctx.state.add(item)
+        return len(ctx.state)
+
+
+@system.actor("session", unnamed=True, state=dict[str, bool], ttl=TTL_S)
+class Session:
+    """A visitor's single-writer state."""
+
+    @action
+    def put(self, ctx: Context[dict[str, bool]], item: str) -> int:
+        """Adds an item, and returns the number of items."""
+        ctx.state[item] = True
+        return len(ctx.state)
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,8 +143,10 @@ def run(_children: Children, options: Options) -> Iterator[Line]:
             nodes = _start(children)
             if case == "waiting_jobs":
                 yield from run_loop(_waiting_jobs(nodes, options.jobs, _IDLE_SAMPLES * options.seconds))
-            else:
+            elif case == "steady":
                 yield from run_loop(_steady(nodes, 60 * options.minutes))
+            else:
+                yield from run_loop(_visitors(nodes, 60 * options.minutes))
 
 
 def _start(children: Children) -> list[_Node]:
@@ -228,13 +256,34 @@ async def _steady(nodes: Sequence[_Node], duration_s: float) -> list[Line]:
             readings = await observer
             for consumer in consumers:
                 consumer.cancel()
+    return _growth("steady", nodes, readings)
+
+
+async def _visitors(nodes: Sequence[_Node], duration_s: float) -> list[Line]:
+    async def visit(number: int) -> None:
+        text = payload(number).decode()
+        async with Client(str(nodes[number % NODES].server.ready["grpc"]), timeout=_TIMEOUT_S) as client:
+            for template in _TEMPLATES:
+                verify(1, await client.invoke(_SYSTEM, f"{template}-{number}", "put", text, parent=template))
+            job = await client.submit(_SYSTEM, _WORKER, "echo", text, result_ttl=TTL_S)
+            verify(text, await job.result())
+
+    async with _connected(nodes) as clients:
+        readings, _ = await asyncio.gather(_observe(nodes, duration_s), _paced(visit, duration_s))
+        left = sum([len(await clients[0].instances(_SYSTEM, parent=template)) for template in _TEMPLATES])
+    created = len(_TEMPLATES) * round(duration_s * RATE_PER_S)
+    return [*_growth("visitors", nodes, readings), _line("visitors", left, f"instances left of {created:,}")]
+
+
+def _growth(case: str, nodes: Sequence[_Node], readings: Sequence[Sequence[dict[str, float]]]) -> list[Line]:
+    """Returns the peak of each size in the last third of a run, and its growth since the middle third."""
     third = max(1, len(readings) // 3)
     lines = []
     for index, node in enumerate(nodes):
         for unit in readings[0][index]:
             values = [reading[index][unit] for reading in readings]
             middle, last = max(values[-2 * third : -third]), max(values[-third:])
-            lines.append(_line("steady", last, f"{unit} at {node.name}, {last - middle:+,.1f} in the last third"))
+            lines.append(_line(case, last, f"{unit} at {node.name}, {last - middle:+,.1f} in the last third"))
     return lines
 
 
