@@ -6,11 +6,13 @@ from typing import Any
 
 from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import ReplicationOptions
+from simulations.messages.instances import TTL_S
 from simulations.messages.listeners import BILLS, MessageWork
 from simulations.runs.plan import MessagePlan, RunPlan, WorkloadPlan
 from simulations.runs.run import Run
 from simulations.world.node import SimulatedNode
 from simulations.world.partitions import around
+from simulations.world.scheduler import MILLISECOND_NS
 
 
 @contextlib.contextmanager
@@ -20,6 +22,28 @@ def _losing_repairs(node: SimulatedNode) -> Iterator[None]:
     original, handlers[Kind.REPAIR] = handlers[Kind.REPAIR], lambda *_: None
     yield
     handlers[Kind.REPAIR] = original
+
+
+def instance_is_used_behind_a_partition(seed: int) -> list[str]:
+    """The only node that changes an instance is partitioned for longer than the ttl, while the others are called."""
+    plan = RunPlan(
+        seed=seed,
+        nodes=3,
+        faulty_ns=0,
+        workload=WorkloadPlan(clients=0),
+        messages=MessagePlan(think_ns_mean=100 * MILLISECOND_NS, stickiness=0.0, parts=("instances",)),
+        replication=ReplicationOptions(expected_nodes=3),
+    )
+    with contextlib.closing(Run(plan)) as run:
+        run.start()
+        run.advance(8)
+        paths = around(run.cluster.names[0], run.cluster.names)
+        run.cluster.network.cut(paths)
+        run.advance(TTL_S + 4)
+        run.cluster.network.heal(paths)
+        run.advance(2)
+        run.heal()
+        return run.verdict(run.settle()).failures
 
 
 def publisher_restarts_before_its_push(seed: int) -> list[str]:

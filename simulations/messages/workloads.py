@@ -4,6 +4,7 @@ from typing import Any
 
 from simulations.flows.endpoint import Nodes
 from simulations.messages.conditions import Conditions
+from simulations.messages.instances import InstanceWork
 from simulations.messages.listeners import MessageWork
 from simulations.messages.outbox import OutboxWork
 from simulations.messages.schedules import ScheduleWork
@@ -19,5 +20,11 @@ def message_workloads(run: RunPlan, plan: MessagePlan, mesh: Nodes, **shared: An
     found: list[Workload] = []
     if "listeners" in plan.parts:
         found.append(MessageWork(plan, mesh, is_concurrent=run.has_concurrent, **shared))
-    kinds = {"outbox": OutboxWork, "subscriptions": SubscriptionWork, "schedules": ScheduleWork, "stock": StockWork}
+    kinds = {
+        "outbox": OutboxWork,
+        "subscriptions": SubscriptionWork,
+        "schedules": ScheduleWork,
+        "stock": StockWork,
+        "instances": InstanceWork,
+    }
     return found + [kind(conditions) for name, kind in kinds.items() if name in plan.parts]

@@ -20,6 +20,7 @@ from simulations.planted.failovers import PLANTED as PLANTED_FAILOVERS
 from simulations.planted.flows import PLANTED as PLANTED_FLOWS
 from simulations.planted.handovers import PLANTED as PLANTED_HANDOVERS
 from simulations.planted.histories import PLANTED as PLANTED_HISTORIES
+from simulations.planted.instances import PLANTED as PLANTED_INSTANCES
 from simulations.planted.jobs import PLANTED as PLANTED_JOBS
 from simulations.planted.messages import PLANTED as PLANTED_MESSAGES
 from simulations.planted.outages import PLANTED as PLANTED_OUTAGES
@@ -60,6 +61,7 @@ BUGS: Final = (
     *PLANTED_STOCK,
     *PLANTED_FLOWS,
     *PLANTED_MESSAGES,
+    *PLANTED_INSTANCES,
     *PLANTED_JOBS,
     *PLANTED_QUEUES,
     *PLANTED_FAILOVERS,

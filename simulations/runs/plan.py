@@ -331,7 +331,7 @@ class MessagePlan:
         think_ns_mean: mean pause between two messages of a client.
         stickiness: probability that a client stays with its node.
         rejections: how often each node rejects a message that is selected for rejection.
-        parts: which workloads run: "listeners", "outbox", "subscriptions", "schedules", "stock".
+        parts: which workloads run: "listeners", "outbox", "subscriptions", "schedules", "stock", "instances".
         backlog_max: the limit of each backlog, in runs with subscriptions.
         has_stuck_reader: one reader of the shared group never acknowledges.
         nights: how often all nodes are stopped, in runs with stock.

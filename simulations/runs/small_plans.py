@@ -22,6 +22,9 @@ FULL_EVERY: Final = 101
 WORKLOADS: Final = ("crdts", "state", "blackbox", "flows", "messages", "jobs", "stock")
 ACTOR_WORKLOADS: Final = ("actors", "tasks")
 
+# Expiring instances take this share of the runs of messages. They run alone, because their releases restart the hosts.
+INSTANCES_EVERY: Final = 4
+
 # Long enough for a failover, and short enough that the node returns while faults are still happening.
 OUTAGE_NS_MAX: Final = 12 * SECOND_NS
 # Short enough that jobs end during the faulty phase.
@@ -61,6 +64,8 @@ def reduce_to(workload: str, plan: RunPlan, rng: random.Random) -> RunPlan:
             return replace(small, state=draw_state(rng))
         case "flows":
             return replace(small, flows=replace(draw_flows(rng), think_ns_mean=THINK_NS))
+        case "messages" if plan.seed % INSTANCES_EVERY == 0:
+            return replace(small, messages=replace(draw_messages(rng), think_ns_mean=THINK_NS, parts=("instances",)))
         case "messages":
             return replace(small, messages=replace(draw_messages(rng), think_ns_mean=THINK_NS))
         case "stock":
