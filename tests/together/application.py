@@ -240,6 +240,9 @@ def shop_of(release: Release) -> System:
     concurrent = {"concurrent": 2} if has_option else {}
     system.actor("worker", **concurrent)(Worker)
     system.actor("front", **concurrent)(Front)
+    has_ttl = "ttl" in inspect.signature(system.actor).parameters
+    for name, ttl_s in {"guest": 1, "regular": 86_400}.items():
+        system.actor(name, unnamed=True, state=Ids, **({"ttl": ttl_s} if has_ttl else {}))(Ledger)
     system.actor("takings", state=PNCounter)(Takings)
     system.actor("prices", state=LWWMap[Product])(Prices)
     was = [f"account{number}" for number in range(release.actor_name)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import time
 
 from crdtmesh.sdk import SoldOut
 from tests.e2e.disks import is_ready
@@ -12,6 +13,8 @@ from tests.together.readers import States, call_all, compare
 from tests.together.world import World
 
 RESTOCK = 10
+# Younger guests are left to the next step's check, so that a step need not wait for them.
+GUEST_AGE_S = 8
 
 
 async def work_is_done(world: World) -> None:
@@ -71,6 +74,18 @@ async def expiry(world: World) -> None:
         assert not (found := [*world.model.books["members"].differences(entry.value for entry in members)]), found
     for entry in members[:DELETED_MEMBERS] + members[-1:]:
         assert (await machine.client.state.get("shop", entry.key)).expires_at, f"{entry.key} never expires"
+
+
+async def instance_ttl(world: World) -> None:
+    regular = await world.first.client.invoke("shop", "rita", "read", parent="regular")
+    assert not (found := [*world.model.books["rita"].differences(regular["ids"])]), found
+    for machine in world.machines:
+        guests = [each.name for each in await machine.client.instances("shop", parent="guest")]
+        guests += [
+            entry.key.removeprefix("guest\x1f") async for entry in machine.client.state.list("shop", "guest\x1f")
+        ]
+        old = [name for name in guests if int(name.partition("-")[0]) < time.monotonic() - GUEST_AGE_S]
+        assert not old, f"{machine.name} still has {old}"
 
 
 async def cron(world: World) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from decimal import Decimal
@@ -157,6 +158,13 @@ async def expiry(clients: Clients, name: str) -> Outcome:
     return clients.record(name, await clients.attempt(write), "members")
 
 
+async def instance_ttl(clients: Clients, name: str) -> Outcome:
+    """Writes an instance that must vanish, named after the time, and one that must stay."""
+    if clients.began_upgraded:
+        await clients.call(f"{time.monotonic():.0f}-{name}", "record", name, name, "guest")
+    return clients.record(name, await clients.call("rita", "record", name, name, "regular"), "rita")
+
+
 async def outbox(clients: Clients, name: str) -> Outcome:
     return clients.record(name, await clients.call("replies", "order", name, name), "outbox")
 
@@ -228,7 +236,7 @@ async def remote_call(clients: Clients, name: str) -> Outcome:
 FEATURES: dict[str, Callable[[Clients, str], Awaitable[Outcome]]] = {
     feature.__name__: feature
     for feature in (
-        *(crdt_actor, single_writer, template, typed_map, document, stock, expiry),
+        *(crdt_actor, single_writer, template, typed_map, document, stock, expiry, instance_ttl),
         *(outbox, route, delayed_call, job, topic, concurrent_calls, lock, remote_call),
     )
 }
