@@ -76,11 +76,7 @@ class JobHandlers:
         done: asyncio.Future[tuple[Any, Exception | None]] = loop.create_future()
 
         def work(variables: contextvars.Context) -> None:
-            outcome: tuple[Any, Exception | None]
-            try:
-                outcome = variables.run(call), None
-            except BaseException as error:
-                outcome = None, as_exception(error)
+            outcome = run_caught(variables, call)
             with contextlib.suppress(RuntimeError):  # the host has ended
                 loop.call_soon_threadsafe(self._release, kind)
                 loop.call_soon_threadsafe(done.set_result, outcome)
@@ -118,7 +114,15 @@ class JobHandlers:
         self._on_count(self._count)
 
 
-def as_exception(error: BaseException) -> Exception:
+def run_caught(variables: contextvars.Context, call: Callable[[], Any]) -> tuple[Any, Exception | None]:
+    """Runs a handler in the current thread. Returns its result and None, or None and its error."""
+    try:
+        return variables.run(call), None
+    except BaseException as error:
+        return None, _as_exception(error)
+
+
+def _as_exception(error: BaseException) -> Exception:
     """Returns a job's error in a form that is safe to raise on the event loop.
 
     `SystemExit` and the like would end the host, and `StopIteration` cannot pass through `await`, so these are wrapped

@@ -19,7 +19,7 @@ from typing import Any, Final, TypeAlias
 
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.specs import ActorSpec
-from crdtmesh.sdk.host.job_turns import as_exception, outcome_of
+from crdtmesh.sdk.host.job_turns import outcome_of, run_caught
 
 _IDLE_S_MAX: Final = 60.0
 _END: Final = object()
@@ -91,11 +91,7 @@ def _submit(worker: _Worker, variables: contextvars.Context, call: Callable[[], 
     done: asyncio.Future[_Outcome] = loop.create_future()
 
     def work() -> None:
-        outcome: _Outcome
-        try:
-            outcome = variables.run(call), None
-        except BaseException as error:
-            outcome = None, as_exception(error)
+        outcome = run_caught(variables, call)
         with contextlib.suppress(RuntimeError):  # the host has ended
             loop.call_soon_threadsafe(done.set_result, outcome)
 
