@@ -32,6 +32,7 @@ BENCHMARKS: Final = (
     "sdks",
     "shared_state",
     "kept_work",
+    "drain",
     "checkpoints",
     "growth",
     "ageing",
@@ -143,7 +144,9 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--pairs", type=int, default=PAIRS_MIN, help="counted rounds after the warm-up (default: 5)")
     parser.add_argument("--seconds", type=float, default=2.0, help="length of one sample (default: 2)")
     parser.add_argument("--keys", type=int, default=1_000_000, help="keys of `scale` (default: 1,000,000)")
-    parser.add_argument("--jobs", type=int, default=100_000, help="waiting jobs of `growth` (default: 100,000)")
+    parser.add_argument(
+        "--jobs", type=int, default=100_000, help="waiting jobs of `growth`, and messages of `drain` (default: 100,000)"
+    )
     parser.add_argument("--nodes", type=int, default=30, help="nodes of `large_mesh` (default: 30)")
     parser.add_argument("--minutes", type=float, default=5.0, help="length of the steady run of `growth` (default: 5)")
     parser.add_argument(

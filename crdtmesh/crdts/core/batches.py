@@ -86,6 +86,13 @@ def mutate_all(
     own: Any = getattr(data_type, "mutate_all", None)
     if own is not None:
         return cast("Delta[S] | None", own(store, operations, mutation))
+    return mutate_each(data_type, store, operations, mutation)
+
+
+def mutate_each(
+    data_type: DataType[S], store: S, operations: Sequence[Operation], mutation: Mutation
+) -> Delta[S] | None:
+    """Like `mutate_all`, but always applies the operations one by one."""
     changes = Changes(data_type, store, operations, mutation)
     for operation in operations:
         changes.add(data_type.mutate(changes.store(), operation, mutation))

@@ -12,13 +12,17 @@ A removal leaves only the dots in the context. Size: one dot for each element in
 Source: Bieniusa et al. 2012, "An optimized conflict-free replicated set"; Almeida, Shoker, Baquero 2018.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import ClassVar, Final
 
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import Delta, Mutation
+from crdtmesh.crdts.core.batches import mutate_each
 from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dots import Dot
+from crdtmesh.crdts.core.gil_yield import pause
 from crdtmesh.crdts.core.keyed_dots import UNMARKED, KeyedDotsType
+from crdtmesh.crdts.core.operations import Operation, require_operation
 from crdtmesh.crdts.core.stores import KeyedDots, dots_of
 from crdtmesh.crdts.core.values import PlainValue
 
@@ -59,6 +63,26 @@ class ORSet(KeyedDotsType):
         dot = mutation.next_dot()
         added = KeyedDots({element: dot} if name == "add" else None)
         return Delta(added, CausalContext.of_write(mutation.table, dot, dots_of(observed)))
+
+    def mutate_all(
+        self, store: KeyedDots, operations: Sequence[Operation], mutation: Mutation
+    ) -> Delta[KeyedDots] | None:
+        """The joined delta of several operations; see `batches.mutate_all`.
+
+        A batch of removals, such as those of delivered messages, needs neither a delta for each nor a copy of the set.
+        """
+        if any(operation.name != "remove" for operation in operations):
+            return mutate_each(self, store, operations, mutation)
+        removed: set[bytes] = set()
+        dots: list[Dot] = []
+        for operation in operations:
+            pause()
+            require_operation(self.name, operation, self.operations)
+            element = values.encode(operation.arguments[0])
+            if element in store.keys and element not in removed:
+                removed.add(element)
+                dots += (mutation.next_dot(), *dots_of(store.keys[element]))
+        return Delta(KeyedDots(), CausalContext(mutation.table, dots)) if dots else None
 
     def contains(self, store: KeyedDots, element: PlainValue) -> bool:
         """Returns whether an element is in the set, without decoding the set."""

@@ -32,7 +32,8 @@ from typing import Final, NamedTuple
 from crdtmesh.common.call_metadata import TRACEPARENT, TRACESTATE
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
-from crdtmesh.crdts.core.values import PlainValue, decode, first_items_of
+from crdtmesh.crdts.core.values import PlainValue, first_items_of, items_of, plain
+from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress, address_in
@@ -52,6 +53,7 @@ _SEPARATOR: Final = "\x1f"
 # this is much faster than building a decoder.
 _HEAD: Final = re.compile(rb"(?:\xc7.|\xc8..|\xc9....)\x01\xcf(.{8})\xc4[\x14\x2d](.{20})", re.DOTALL)
 
+_FIELDS: Final = 6
 _NAME_BYTES: Final = 20
 _TRACEPARENT_BYTES: Final = 25
 _TRACEPARENT: Final = re.compile("00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})")
@@ -114,11 +116,14 @@ def packed_trace(traceparent: str, tracestate: str = "") -> bytes:
 
 def message_in(element: bytes) -> Message | None:
     """Decodes a stored message. Returns None if the bytes are not a message."""
-    match decode(element):
+    try:
+        items = items_of(element, _FIELDS)  # three times as fast as `decode`
+    except CodecError:  # a list of another length
+        return None
+    match items:
         case (int(place), bytes(name), str(type_url), bytes(payload), publisher, str(answers)):
-            return Message(
-                place, name[:_NAME_BYTES], type_url, payload, address_in(publisher), answers, name[_NAME_BYTES:]
-            )
+            address = None if publisher is None else address_in(plain(publisher))
+            return Message(place, name[:_NAME_BYTES], type_url, payload, address, answers, name[_NAME_BYTES:])
     return None
 
 
