@@ -12,8 +12,9 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.core.divisible import Divisible
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.json.json_parts import Keys, name_of, place_at, visible_paths
-from crdtmesh.crdts.json.json_tree import Facts, plain, weight_of
+from crdtmesh.crdts.json.json_changes import Edit, ListOrders, edits_of
+from crdtmesh.crdts.json.json_parts import Keys, facts_of, name_of, place_at, visible_paths
+from crdtmesh.crdts.json.json_tree import Facts, Path, plain, weight_of
 
 SETS: Final = frozenset({"GSet", "ORSet", "RWSet", "TwoPhaseSet"})
 KEYED: Final = frozenset({"JsonDocument", "LWWMap", "ORMap", "ORMultiMap", "PNCounterMap", "RWMap", "UWMap"})
@@ -50,6 +51,58 @@ class ChangedKeys(NamedTuple):
     path: Keys
     changed: dict[str, PlainValue]
     removed: list[str]
+
+
+class ListSplice(NamedTuple):
+    """Replaces `removed_count` elements of a list, from `start` on, by the `inserted` values."""
+
+    start: int
+    removed_count: int
+    inserted: list[PlainValue]
+
+
+class DocumentEdit(NamedTuple):
+    """The splices of one list of a document, or the changed keys of one object. `path` has keys and list indices."""
+
+    path: tuple[str | int, ...]
+    changed: dict[str, PlainValue]
+    removed: list[str]
+    splices: list[ListSplice]
+
+
+class DocumentExcerpt:
+    """Like `Excerpt`, for a reader of a document that takes the changed elements of lists instead of whole lists.
+
+    Attributes:
+        store: a store with only the parts that the reader needs.
+    """
+
+    __slots__ = ("_edits", "store")
+
+    def __init__(self, store: Facts, names: Collection[bytes], orders: ListOrders) -> None:
+        self._edits = edits_of(store, sorted(names), orders)
+        paths: list[Path] = []
+        for edit in self._edits:
+            paths += [(*edit.path, key) for key in edit.keys]
+            paths += [(*edit.path, uid) for splice in edit.splices for uid in splice.inserted]
+        self.store: Final = Facts(facts_of(store, [name_of(path) for path in paths]))
+
+    def edits(self) -> list[DocumentEdit]:
+        """Reads the parts. The reader applies the result in order."""
+        return [self._read(edit) for edit in self._edits]
+
+    def _read(self, edit: Edit) -> DocumentEdit:
+        found = DocumentEdit(edit.steps, {}, [], [])
+        for key in edit.keys:
+            place = place_at(self.store, (*edit.path, key))
+            if place is not None and weight_of(place):
+                found.changed[key] = plain(place)
+            else:
+                found.removed.append(key)
+        for splice in edit.splices:
+            places: list[Any] = [place_at(self.store, (*edit.path, uid)) for uid in splice.inserted]
+            found.splices.append(ListSplice(splice.start, splice.removed_count, [plain(place) for place in places]))
+        return found
 
 
 class Excerpt:

@@ -14,7 +14,7 @@ from crdtmesh.common.work_tags import NO_WORK, WorkTag
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.crdts.parts import Excerpt
+from crdtmesh.crdts.parts import DocumentExcerpt, Excerpt
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind, StateKind
@@ -230,7 +230,7 @@ class StateUpdate(NamedTuple):
     type_name: str
     is_whole: bool
     value: PlainValue
-    parts: Excerpt | None = None
+    parts: Excerpt | DocumentExcerpt | None = None
     has_large_parts: bool = False
     opaque: OpaqueState | None = None
     copy: EntryView | None = None

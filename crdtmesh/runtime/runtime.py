@@ -297,10 +297,11 @@ class Runtime:
         if (record := self._hosts.get(host)) is not None:
             record.starts = StartWindow()
 
-    def host_applies_parts(self, host: HostId) -> None:
+    def host_applies_parts(self, host: HostId, *, applies_edits: bool = False) -> None:
         """Lets a host that has just connected receive only the changed parts of states; see `host_copies`."""
         if (record := self._hosts.get(host)) is not None:
             record.applies_parts = True
+            record.applies_edits = applies_edits
 
     def host_chains_turns(self, host: HostId) -> None:
         """Lets a host that has just connected receive many events of one source at once; see `event_pipeline`."""

@@ -16,6 +16,7 @@ _INTERNAL: Final = {
 }
 _INTERNAL_IN_STATES: Final = {
     "apply_change",
+    "apply_edits",
     "apply_parts",
     "apply_parts_at",
     "commit",

@@ -77,6 +77,35 @@ def _edit_json(view: Any, rng: random.Random, key: str) -> None:
         view[step] = value
 
 
+def edit_lists(state: Any, rng: random.Random) -> None:
+    """Makes one random change in a list of rows, each of which has a list of its own."""
+
+    def row() -> Any:
+        return rng.choice([rng.randrange(99), [1, 2], *[{"a": rng.randrange(99), "b": [1, {"a": 2}, 3]}] * 4])
+
+    if not hasattr(state.get("a"), "insert"):
+        state["a"] = [row() for _ in range(8)]
+    view = state["a"]
+    while view and rng.random() < 0.4:
+        inner = view[rng.randrange(min(len(view), 3))]
+        inner = inner.get("b") if hasattr(inner, "keys") else inner
+        view = inner if hasattr(inner, "insert") else view
+    verb = rng.choice(["insert", "extend", "replace", "delete", "move", "within", "within"]) if view else "insert"
+    index = rng.randrange(max(1, len(view)))
+    if verb == "insert":
+        view.insert(index, row())
+    elif verb == "extend":
+        view.extend([row(), row()])
+    elif verb == "delete":
+        del view[index]
+    elif verb == "move":
+        view.move(index, rng.randrange(len(view)))
+    elif verb == "replace" or isinstance(view[index], int):
+        view[index] = row()
+    else:
+        _edit_json(view[index], rng, rng.choice(KEYS[:2]))
+
+
 def comparable(type_name: str, value: Any) -> Any:
     """Returns a value without the order of its sets, in which a host's own additions come last."""
     if type_name in SETS:
@@ -96,14 +125,14 @@ class Site:
         received: the state updates that the host got, as messages.
     """
 
-    def __init__(self, name: str, type_name: str, *, applies_parts: bool = True) -> None:
+    def __init__(self, name: str, type_name: str, *, applies_parts: bool = True, applies_edits: bool = True) -> None:
         self.node = mesh.Node(name, is_new=name != "a")
         self.key = EntryKey(ACTOR.system, ACTOR.name, type_name)
         self.state = live_type(type_name)()
         self.received: list[Any] = []
         self._host = self.node.connect(mesh.definition(ACTOR, type_name))
         if applies_parts:
-            self.node.runtime.host_applies_parts(self._host.id)
+            self.node.runtime.host_applies_parts(self._host.id, applies_edits=applies_edits)
 
     def call(self) -> int:
         return self.node.call(ACTOR, "add")
@@ -148,9 +177,9 @@ class Site:
 class History:
     """Turns, failed turns, direct updates, partitions with their repairs, deletions and expiry, in a random order."""
 
-    def __init__(self, type_name: str, seed: int, *, applies_parts: bool = True) -> None:
+    def __init__(self, type_name: str, seed: int, **abilities: bool) -> None:
         self._rng = random.Random(seed)
-        self._sites = [Site(name, type_name, applies_parts=applies_parts) for name in "ab"]
+        self._sites = [Site(name, type_name, **abilities) for name in "ab"]
         self._nodes = [site.node for site in self._sites]
         mesh.link_voters(*self._nodes)
 
@@ -172,7 +201,12 @@ class History:
             step(self._rng.choice(self._sites))
         for site in self._sites:
             site.check()
-        return Counter(update.WhichOneof("update") for site in self._sites for update in site.received)
+        return Counter(update.WhichOneof("update") for update in self.received)
+
+    @property
+    def received(self) -> list[Any]:
+        """The state updates that the hosts got, as messages."""
+        return [update for site in self._sites for update in site.received]
 
     def _handle(self, state: Any) -> None:
         for key in self._rng.choices(KEYS, k=self._rng.randint(1, 3)):
@@ -205,3 +239,14 @@ class History:
     def _expire(self, site: Site) -> None:
         self._update(site, ttl_ms=1_000)
         mesh.run(1_500, *self._nodes)
+
+
+class ListHistory(History):
+    """A history of a document in which most changes are in nested lists."""
+
+    def __init__(self, seed: int, **abilities: bool) -> None:
+        super().__init__("JsonDocument", seed, **abilities)
+
+    def _handle(self, state: Any) -> None:
+        for _ in range(self._rng.randint(1, 3)):
+            edit_lists(state, self._rng) if self._rng.random() < 0.95 else edit(state, self._rng, "a")

@@ -1,7 +1,7 @@
 """The interface of sets, maps and documents, whose stores consist of parts that change independently.
 
-A *part* is an element of a set, a key of a map, or a key of an object in a document, with all the dots under it. Its
-*name* is the bytes that `DataType.absorb` reports when the part changes.
+A *part* is an element of a set, a key of a map, or a key or list element in a document, with all the dots under it.
+Its *name* is the bytes that `DataType.absorb` reports when the part changes.
 """
 
 import abc

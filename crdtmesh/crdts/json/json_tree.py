@@ -54,6 +54,8 @@ class Uid(NamedTuple):
 
 Step: TypeAlias = str | Uid
 Path: TypeAlias = tuple[Step, ...]
+Order: TypeAlias = list[tuple[bytes, Uid]]
+"""The position and identity of each visible element of a list, sorted."""
 
 
 class Fact(NamedTuple):
@@ -113,14 +115,15 @@ class Node:
         weight: number of facts here and below, excluding moves. The location is visible if this is not 0.
     """
 
-    __slots__ = ("_order", "elements", "facts", "keys", "weight")
+    __slots__ = ("_is_order_shared", "_order", "elements", "facts", "keys", "weight")
 
     def __init__(self) -> None:
         self.facts: dict[Dot, Fact] = _NO_FACTS
         self.keys: dict[str, Node | Leaf] = _NO_KEYS
         self.elements: dict[Uid, Node | Leaf] = _NO_ELEMENTS
         self.weight = 0
-        self._order: list[tuple[bytes, Uid]] | None = None
+        self._order: Order | None = None
+        self._is_order_shared = False
 
     @property
     def is_object(self) -> bool:
@@ -157,6 +160,11 @@ class Node:
                 ]
             )
         return self._order
+
+    def frozen_order(self) -> Order:
+        """Like `order`, but later changes do not affect the result. The first of them copies the order."""
+        self._is_order_shared = True
+        return self.order
 
     @property
     def scalar(self) -> bytes | None:
@@ -215,15 +223,23 @@ class Node:
         """Inserts an element into the cached list order, if that was built."""
         if self._order is None:
             return
-        if self._order and self._order[-1] < (place, uid):
-            self._order.append((place, uid))
+        order = self._own_order()
+        if order and order[-1] < (place, uid):
+            order.append((place, uid))
         else:
-            insort(self._order, (place, uid))
+            insort(order, (place, uid))
 
     def hide(self, uid: Uid, place: bytes) -> None:
         """Removes an element from the cached list order, if that was built."""
         if self._order is not None:
-            del self._order[bisect_left(self._order, (place, uid))]
+            order = self._own_order()
+            del order[bisect_left(order, (place, uid))]
+
+    def _own_order(self) -> Order:
+        assert self._order is not None
+        if self._is_order_shared:
+            self._order, self._is_order_shared = self._order.copy(), False
+        return self._order
 
 
 _ENTERED_MAX: Final = 1024

@@ -221,7 +221,7 @@ class HostStream:
         if first.reports_starts:
             self._engine.runtime.host_reports_starts(host)
         if first.applies_parts:
-            self._engine.runtime.host_applies_parts(host)
+            self._engine.runtime.host_applies_parts(host, applies_edits=first.applies_edits)
         if first.chains_turns:
             self._engine.runtime.host_chains_turns(host)
         if self._is_own:

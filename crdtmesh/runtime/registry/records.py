@@ -16,6 +16,7 @@ from crdtmesh.common.levels import OPERATION_METADATA, level_in
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.common.work_tags import NO_WORK, WorkTag
 from crdtmesh.crdts.core.base import WHOLE, Touched
+from crdtmesh.crdts.json.json_changes import ListOrders
 from crdtmesh.crdts.parts import DIVISIBLE
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.registers import is_still_base
@@ -276,6 +277,7 @@ class Activation:
         seen_version: the entry version up to which all changes are in the host's copy or listed in `touched`.
         touched: the parts in which the host's copy may differ from the state, up to `touched_max`. None means that the
             whole state must be sent.
+        list_orders: the order of some lists in the host's copy of a document; None until it has needed edits.
         spare: lends each view its own store; None unless the state is a set, map or document.
         is_blocked: it waits because its host has `host_turns_max` turns in flight, or too many unstarted turns.
         window_max: the most turns that it may have in flight. It is below its host's limit if its turns are slow.
@@ -325,6 +327,7 @@ class Activation:
         "key",
         "late_answers",
         "latest",
+        "list_orders",
         "mailbox",
         "memory",
         "needs_init",
@@ -366,6 +369,7 @@ class Activation:
         self.seen_version = STALE
         self.touched: set[bytes] | None = None
         self.touched_max = TOUCHED_MAX
+        self.list_orders: ListOrders | None = None
         self.spare = SpareStore(type_name) if type_name is not None and type_name in DIVISIBLE else None
         self.is_blocked = False
         self.window_max = host.window_max
@@ -535,6 +539,7 @@ class Host:
         keeps_state: it caches a copy of each actor's state. Otherwise it gets the whole state with each turn, and only
             one turn per actor at a time.
         applies_parts: it can update its copy of any set, map or document with only the changed parts.
+        applies_edits: it also takes the changed elements of a document's lists, instead of whole lists.
         chains_turns: it gives a turn back if the turn's predecessor has not succeeded.
         window_max: the most turns of one actor that it may have in flight.
         is_finishing: the host or its node is shutting down, so the host gets no new jobs.
@@ -543,6 +548,7 @@ class Host:
 
     __slots__ = (
         "activations",
+        "applies_edits",
         "applies_parts",
         "blocked",
         "call_slots",
@@ -565,6 +571,7 @@ class Host:
         self.takes_tasks = True
         self.keeps_state = keeps_state
         self.applies_parts = False
+        self.applies_edits = False
         self.chains_turns = False
         self.window_max = window_max if keeps_state else 1
         self.definitions: dict[ActorAddress, ActorDefinition] = {}

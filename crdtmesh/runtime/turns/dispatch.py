@@ -606,6 +606,8 @@ class Turns:
                 activation.latest = None
             if activation.copy_version != STALE:
                 activation.copy_version = STALE if view.is_detached else view.version
+            if activation.list_orders is not None:
+                activation.list_orders.record(view.store)
             view.close()
             if not activation.host.keeps_state:
                 activation.forget_copy()

@@ -4,7 +4,10 @@ Sets, maps and documents have parts (`crdts.parts`). Other states are sent whole
 are not all known.
 """
 
-from crdtmesh.crdts.parts import DIVISIBLE, Excerpt, divisible
+from crdtmesh.crdts.json.json_changes import ListOrders
+from crdtmesh.crdts.json.json_parts import with_whole_lists
+from crdtmesh.crdts.json.json_tree import Facts
+from crdtmesh.crdts.parts import DIVISIBLE, DocumentExcerpt, Excerpt, divisible
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entry import EntryView, Snapshot
 from crdtmesh.replication.state.entry_sizes import length_of_parts
@@ -36,14 +39,29 @@ def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -
     if touched is not None and is_accounted:
         if not touched:
             return None
-        # Every host applies the changes of an ORSet.
-        if len(touched) < part_count and (activation.host.applies_parts or key.type_name == "ORSet"):
-            parts = Excerpt(key.type_name, view.store, touched)
+        parts = _changed_parts(activation, view, touched, part_count)
+        if parts is not None:
             is_large = replica.options.is_large(length_of_parts(view, parts.store))
             return StateUpdate(address, key.type_name, False, None, parts=parts, has_large_parts=is_large)
     if replica.is_large(view):
         return StateUpdate(address, key.type_name, True, None, copy=view.copied())
     return StateUpdate(address, key.type_name, True, view.value())
+
+
+def _changed_parts(
+    activation: Activation, view: Snapshot, touched: set[bytes], part_count: int
+) -> Excerpt | DocumentExcerpt | None:
+    """Copies the changed parts of a state. Returns None if the host cannot apply them, or the state is no larger."""
+    host, type_name, store = activation.host, view.key.type_name, view.store
+    if isinstance(store, Facts) and not host.applies_edits:
+        touched = {with_whole_lists(name) for name in touched}
+    if len(touched) >= part_count or not (host.applies_parts or type_name == "ORSet"):  # every host applies an ORSet's
+        return None
+    if isinstance(store, Facts) and host.applies_edits:
+        if activation.list_orders is None:
+            activation.list_orders = ListOrders()
+        return DocumentExcerpt(store, touched, activation.list_orders)
+    return Excerpt(type_name, store, touched)
 
 
 def _opaque(activation: Activation, view: Snapshot) -> StateUpdate:

@@ -178,6 +178,7 @@ class HostSession:
                 returns_turns=True,
                 reports_starts=True,
                 applies_parts=True,
+                applies_edits=True,
                 chains_turns=True,
                 node_pid=node_pid,
             )

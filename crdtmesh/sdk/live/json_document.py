@@ -6,7 +6,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, ClassVar, cast
 
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.errors import shorten
 from crdtmesh.crdts.json.json_edits import SCALARS
+from crdtmesh.crdts.parts import DocumentEdit, ListSplice
 from crdtmesh.sdk.live import pitfalls
 from crdtmesh.sdk.live.base import normal
 from crdtmesh.sdk.live.entries import KeyedEntries
@@ -70,16 +72,47 @@ class JsonDocument(KeyedEntries[Any], Keyed[Item]):
 
     def apply_parts_at(self, path: Sequence[str], changed: Mapping[str, PlainValue], removed: Iterable[str]) -> None:
         """Like `apply_parts`, for the object at a path of keys. A step that has no object gets an empty one."""
+        self.apply_edits([DocumentEdit(tuple(path), dict(changed), list(removed), [])])
+
+    def apply_edits(self, edits: Iterable[DocumentEdit]) -> None:
+        """Applies other writers' changes of objects and lists, between turns.
+
+        Raises:
+            ValueError: the copy lacks a list or an element that an edit refers to.
+        """
         self.roll_back()  # the node never gets changes that were made outside of a turn
-        held = self._value
-        for key in path:
-            if not isinstance(held.get(key), UndoDict):
-                held[key] = self._editable({})
-            held.sort()
-            held = held[key]
-        held.merge(self._parse(changed), removed)
-        held.sort()
+        for edit in edits:
+            held = self._container_of(edit)
+            if edit.splices:
+                self._splice(held, edit.splices)
+            else:
+                held.merge(self._parse(edit.changed), edit.removed)
+                held.sort()
         self.commit()
+
+    def _container_of(self, edit: DocumentEdit) -> Any:
+        """Returns the list or object that an edit changes. Missing objects are created, but missing lists are not."""
+        held: Any = self._value
+        for depth, step in enumerate(edit.path):
+            is_key = isinstance(step, str)
+            if not is_key and not (type(held) is list and 0 <= cast("int", step) < len(held)):
+                raise ValueError(f"expected a list element at {shorten(edit.path[: depth + 1])}")
+            inner = held.get(step) if is_key else held[step]
+            is_last = depth == len(edit.path) - 1
+            needs_object = not edit.splices if is_last else isinstance(edit.path[depth + 1], str)
+            if needs_object and type(inner) is not UndoDict:
+                inner = held[step] = self._editable({})
+            if is_key:
+                held.sort()
+            held = inner
+        return held
+
+    def _splice(self, held: Any, splices: Iterable[ListSplice]) -> None:
+        for splice in splices:
+            stop = splice.start + splice.removed_count
+            if type(held) is not list or stop > len(held):
+                raise ValueError(f"expected a list of at least {stop} elements, got {shorten(held)}")
+            held[splice.start : stop] = map(self._editable, splice.inserted)
 
     def commit(self) -> None:
         """Makes this turn's changes the state."""
