@@ -18,7 +18,7 @@ PARSED_MAX: Final = 32_768
 """The limit of a stream's parsed heads. A node keeps as many entries decoded, and decoding costs more than parsing."""
 
 PERIOD_S: Final = 30.0
-"""A head stays parsed from its second use in such a period, until the period ends."""
+"""A head stays parsed from its second use in such a period, until it has not been used for a whole period."""
 
 Parse = Callable[[str, bytes], Take | None]
 
@@ -48,7 +48,9 @@ class Heads:
         self._requests: list[bytes | None] = [b""]
         self._was_used = bytearray(1)
         self._size_chars = 0
+        # The parsed heads that were used in this period, and those that were last used in the previous one.
         self._parsed: dict[int, Head] = {}
+        self._older: dict[int, Head] = {}
         self._period: asyncio.TimerHandle | None = None
 
     def bind(self, head: pb.Head) -> None:
@@ -68,6 +70,7 @@ class Heads:
         self._methods[handle], self._requests[handle] = method, request
         self._was_used[handle] = False
         self._parsed.pop(handle, None)
+        self._older.pop(handle, None)
 
     def of(self, handles: Sequence[int]) -> list[Head]:
         """Returns the heads for a column of handles.
@@ -79,22 +82,27 @@ class Heads:
         return [parsed.get(handle) or self._unpack(handle) for handle in handles]
 
     def _unpack(self, handle: int) -> Head:
+        if (older := self._older.pop(handle, None)) is not None:
+            self._parsed[handle] = older
+            return older
         request = self._requests[handle] if handle < len(self._requests) else None
         if request is None:
             raise MalformedBatch(f"head handle {handle} is not bound on this stream")
         method = self._methods[handle]
         head = Head(method, request, None if self._parse is None else self._parse(method, request))
-        if self._was_used[handle] and len(self._parsed) < PARSED_MAX:
+        if self._was_used[handle] and len(self._parsed) + len(self._older) < PARSED_MAX:
             self._parsed[handle] = head
         self._was_used[handle] = True
         if self._period is None:
-            self._period = asyncio.get_running_loop().call_later(PERIOD_S, self.end_period)
+            self._period = asyncio.get_running_loop().call_later(PERIOD_S, self._end_period)
         return head
 
-    def end_period(self) -> None:
-        """Frees the parsed heads. Call it also when the stream ends, because the timer refers to this object."""
+    def _end_period(self) -> None:
+        self._older, self._parsed = self._parsed, {}
+        self._was_used = bytearray(len(self._was_used))
+        self._period = asyncio.get_running_loop().call_later(PERIOD_S, self._end_period) if self._older else None
+
+    def close(self) -> None:
+        """Stops the timer, which refers to this object. Call it when the stream has ended."""
         if self._period is not None:
             self._period.cancel()
-            self._period = None
-        self._parsed = {}
-        self._was_used = bytearray(len(self._was_used))

@@ -112,7 +112,7 @@ class _UnaryStream:
                 task.cancel()
             if self._states is not None:
                 self._states.close()
-            self._heads.end_period()
+            self._heads.close()
 
     @property
     def _count(self) -> int:

@@ -7,6 +7,7 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import CHANGES_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state import decoded_entries
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, connected, increment
@@ -33,6 +34,36 @@ def test_written_received_and_read_entries_stay_within_the_budget():
         assert decoded(mesh, node) <= BUDGET
         assert {1} == {mesh.value(node, key) for key in KEYS}
         assert decoded(mesh, node) <= BUDGET + 1
+
+
+@pytest.fixture
+def growing(monkeypatch):
+    """A node whose budget can grow from BUDGET to 256 entries."""
+    monkeypatch.setattr(decoded_entries, "DECODED_ENTRIES_MIN", BUDGET)
+    return Mesh("a", options=ReplicationOptions(decoded_entries_max=256))
+
+
+@pytest.mark.stand_in
+def test_budget_grows_only_for_entries_that_are_used_again_and_falls_when_memory_is_short(growing):
+    increment_all(growing)
+    assert decoded(growing, "a") <= BUDGET + 2
+    for _ in range(3):
+        increment_all(growing)
+    assert len(KEYS) == decoded(growing, "a")
+    growing["a"].replica.relieve()
+    growing.drain()
+    assert decoded(growing, "a") <= BUDGET
+
+
+@pytest.mark.slow
+@pytest.mark.stand_in
+def test_budget_shrinks_while_entries_are_used_only_once(growing):
+    for _ in range(4):
+        increment_all(growing)
+    for number in range(400):
+        growing.update("a", STOCK._replace(key=f"new-{number}"), increment())
+        growing.drain()
+    assert len(growing["a"].replica._systems.decoded.queue) <= BUDGET + 2
 
 
 def test_hot_entry_stays_decoded():
