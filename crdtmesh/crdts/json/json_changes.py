@@ -124,7 +124,7 @@ class _Planner:
     ) -> bool:
         """Adds the edits within a location. Returns False, and adds nothing, if it must be replaced as a whole.
 
-        That is so if a changed part belongs to another shape than the visible one, because the copy may show that shape.
+        That is so if a changed part belongs to a shape that is not visible, because the copy may show that shape.
         """
         if changed is None or not isinstance(place, Node):
             return False

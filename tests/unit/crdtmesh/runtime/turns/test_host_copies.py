@@ -5,8 +5,11 @@ import pytest
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import INTEGER_MAX, VALUE_DEPTH_MAX
+from crdtmesh.crdts.json.json_changes import LISTS_MAX
+from crdtmesh.crdts.parts import DocumentEdit, ListSplice
 from crdtmesh.replication.update import Update
-from crdtmesh.sdk import ExactCounter, ORSet
+from crdtmesh.sdk import ExactCounter, JsonDocument, ORSet
+from crdtmesh.sdk.host.state_changes import decode_change
 from tests.property.host_copies import Site
 from tests.unit.crdtmesh.runtime import mesh
 
@@ -24,9 +27,9 @@ def writing(*keys):
     return lambda state: [WRITES[state.type_name](state, key) for key in keys]
 
 
-def pair(type_name, keys="klmn"):
+def pair(type_name, keys="klmn", **abilities):
     """Returns two sites whose hosts both have a state with these keys."""
-    a, b = Site("a", type_name), Site("b", type_name)
+    a, b = Site("a", type_name, **abilities), Site("b", type_name, **abilities)
     mesh.link_voters(a.node, b.node)
     a.run(writing(*keys))
     sync(a, b)
@@ -40,7 +43,8 @@ def sync(a, b):
 
 
 def last_change(site):
-    (keys,) = site.received[-1].parts.objects
+    change = decode_change(site.received[-1])
+    (keys,) = change.edits or change.objects
     return list(keys.path), sorted(keys.changed), list(keys.removed)
 
 
@@ -63,8 +67,9 @@ def test_two_changes_in_one_push_are_not_taken_for_a_gap():
     assert ([], ["x", "y"], []) == last_change(a)
 
 
-def test_change_within_a_document_sends_only_its_field():
-    a, b = pair("JsonDocument")
+@pytest.mark.parametrize("applies_edits", [True, False])
+def test_change_within_a_document_sends_only_its_field(applies_edits):
+    a, b = pair("JsonDocument", applies_edits=applies_edits)
     b.run(lambda state: state["k"].update({"stock": 5}))
     sync(a, b)
 
@@ -80,6 +85,92 @@ def test_object_that_survived_by_a_concurrent_write_leaves_the_copy_when_emptied
     a.check()
 
     assert ([], [], ["k"]) == last_change(a)
+
+
+def pair_with_list(items, **abilities):
+    """Returns two sites with a list. The first has had a change of it, so its node knows the order in its host."""
+    a, b = pair("JsonDocument", **abilities)
+    b.run(lambda state: state.update({"lines": items[:-1]}))
+    sync(a, b)
+    b.run(lambda state: state["lines"].append(items[-1]))
+    sync(a, b)
+    return a, b
+
+
+def last_edits(site):
+    return list(decode_change(site.received[-1]).edits)
+
+
+@pytest.mark.parametrize(
+    ("change", "splices"),
+    [
+        (lambda lines: lines.append("x"), [(40, 0, ["x"])]),
+        (lambda lines: [lines.insert(30, "y"), lines.insert(1, "x")], [(1, 0, ["x"]), (31, 0, ["y"])]),
+        (lambda lines: [lines.pop(5), lines.pop(5), lines.pop()], [(5, 2, []), (37, 1, [])]),
+        (lambda lines: lines.__setitem__(7, "x"), [(7, 1, ["x"])]),
+        (lambda lines: lines.move(2, 20), [(2, 1, []), (20, 0, [2])]),
+    ],
+    ids=["append", "distant inserts", "deletions", "replacement", "move"],
+)
+def test_change_of_a_list_sends_only_its_changed_elements(change, splices):
+    a, b = pair_with_list(list(range(40)))
+    b.run(lambda state: change(state["lines"]))
+    sync(a, b)
+
+    assert [DocumentEdit(("lines",), {}, [], splices)] == last_edits(a)
+
+
+def test_indices_follow_the_hosts_own_concurrent_changes():
+    a, b = pair_with_list([{"cents": number} for number in range(20)])
+    a.call()
+    b.run(lambda state: state["lines"][10].update({"cents": 99}))
+    mesh.deliver(a.node, b.node)
+    a.answer(lambda state: state["lines"].pop(0))
+    a.check()
+
+    assert [DocumentEdit(("lines", 9), {"cents": 99}, [], [])] == last_edits(a)
+
+
+def test_list_within_an_element_is_not_sent_whole():
+    a, b = pair_with_list([{"cards": list(range(40))}, {"cards": []}])
+    for card in "xy":
+        b.run(lambda state, card=card: state["lines"][0]["cards"].insert(3, card))
+        sync(a, b)
+
+    assert [DocumentEdit(("lines", 0, "cards"), {}, [], [(3, 0, ["y"])])] == last_edits(a)
+
+
+@pytest.mark.slow
+def test_outer_list_stays_known_while_more_inner_lists_change_than_are_remembered():
+    a, b = pair_with_list([{"cards": list(range(32))} for _ in range(LISTS_MAX + 2)])
+    b.run(lambda state: [line["cards"].append("x") for line in state["lines"]])
+    sync(a, b)
+    b.run(lambda state: state["lines"].pop())
+    sync(a, b)
+
+    assert [DocumentEdit(("lines",), {}, [], [(LISTS_MAX + 1, 1, [])])] == last_edits(a)
+
+
+def test_host_that_does_not_apply_edits_gets_the_whole_list():
+    a, b = pair_with_list(list(range(40)), applies_edits=False)
+    b.run(lambda state: [state["lines"].pop(0) for _ in range(30)])
+    sync(a, b)
+
+    assert ([], ["lines"], []) == last_change(a)
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [
+        DocumentEdit(("lines",), {}, [], [ListSplice(2, 1, [])]),
+        DocumentEdit(("absent",), {}, [], [ListSplice(0, 0, [1])]),
+        DocumentEdit(("lines", 2), {"cents": 1}, [], []),
+        DocumentEdit(("absent", 0), {"cents": 1}, [], []),
+    ],
+)
+def test_edit_that_does_not_fit_the_copy_is_refused(edit):
+    with pytest.raises(ValueError, match="expected a list"):
+        JsonDocument({"lines": [1, 2]}).apply_edits([edit])
 
 
 def test_removal_within_a_nested_map_resends_only_its_key():
