@@ -100,7 +100,6 @@ class Side:
         address: the address that the client calls; None for the first server's.
         case: selects the client's work; see `Job.case`.
         concurrency: the number of operations in flight on this side; None to use the comparison's number.
-        with_half_load: see `Job.with_half_load`.
         with_fixed_rate: whether the side runs once more after the rounds, at FIXED_RATE.
     """
 
@@ -109,7 +108,6 @@ class Side:
     address: str | None = None
     case: str = ""
     concurrency: int | None = None
-    with_half_load: bool = False
     with_fixed_rate: bool = False
 
 
@@ -140,7 +138,6 @@ def compare_sides(
             case=side.case,
             server_pids=tuple(server.pid for server in side.servers),
             cpus=cpus,
-            with_half_load=side.with_half_load,
         )
 
     def fixed_rate_p99_ms(side: Side) -> float | None:
@@ -149,7 +146,7 @@ def compare_sides(
 
     def measure(side: Side) -> Measure:
         job = job_of(side)
-        warm_up = replace(job, seconds=min(job.seconds, _WARMUP_ROUND_S), with_half_load=False)
+        warm_up = replace(job, seconds=min(job.seconds, _WARMUP_ROUND_S))
         jobs = itertools.chain([warm_up], itertools.repeat(job))
         return lambda: children.client(side.command, next(jobs))
 

@@ -45,7 +45,6 @@ class Job:
         case: selects the work, if the client supports several kinds.
         server_pids: the processes whose CPU time, including their children's, counts as the server's.
         cpus: the CPUs to pin to, or empty for all.
-        with_half_load: whether a second phase measures the latency at half of the rate that the first reached.
         rate: the operations per second that are started at fixed times, or None for as many as possible.
     """
 
@@ -56,7 +55,6 @@ class Job:
     case: str = ""
     server_pids: tuple[int, ...] = ()
     cpus: tuple[int, ...] = ()
-    with_half_load: bool = False
     rate: float | None = None
 
     def to_json(self) -> str:
@@ -151,11 +149,7 @@ async def drive(call: Callable[[int], Awaitable[None]], job: Job) -> Sample:
     for seconds in (WARMUP_S, job.seconds):
         phase = _Phase(job, seconds)
         await asyncio.gather(*(worker(phase) for _ in range(job.concurrency)))
-    sample = phase.sample()
-    if not job.with_half_load:
-        return sample
-    latencies_s = await paced(lambda: call(next(numbers)), sample.rate / 2, job)
-    return dataclasses.replace(sample, half_load_p99_ms=1e3 * percentile(sorted(latencies_s), 0.99))
+    return phase.sample()
 
 
 async def paced(call: Callable[[], Awaitable[None]], rate: float, job: Job) -> list[float]:

@@ -28,7 +28,6 @@ class Sample:
         cpu_us: CPU time per operation in microseconds, over all processes including the client. Unlike the rate, it
             stays meaningful on a loaded machine. None without a server.
         p50_ms, p99_ms, max_ms: latency percentiles, or None if operations are not timed individually.
-        half_load_p99_ms: the 99th percentile of the latency at half of `rate`, or None if it was not measured.
     """
 
     rate: float
@@ -37,7 +36,6 @@ class Sample:
     p50_ms: float | None = None
     p99_ms: float | None = None
     max_ms: float | None = None
-    half_load_p99_ms: float | None = None
 
     def __post_init__(self) -> None:
         """Rejects a rate from which no ratio can be computed."""
@@ -96,7 +94,7 @@ class Line:
         cores: the machine's number of CPUs.
         base_cpu_us, subject_cpu_us: the median CPU times; see `Sample.cpu_us`.
         base_p50_ms: the baseline's median latency.
-        base_max_ms, max_ms, base_half_load_p99_ms, half_load_p99_ms: both sides' medians over the rounds; see `Sample`.
+        base_max_ms, max_ms: both sides' medians over the rounds; see `Sample`.
         base_fixed_rate_p99_ms, fixed_rate_p99_ms: both sides' 99th percentiles of the latency at `harness.FIXED_RATE`.
         unit: the unit of the rates. None means bytes for a case named `..._bytes`, and otherwise operations per second.
         compiled: whether the subject had compiled cores.
@@ -120,8 +118,6 @@ class Line:
     base_p50_ms: float | None = None
     base_max_ms: float | None = None
     max_ms: float | None = None
-    base_half_load_p99_ms: float | None = None
-    half_load_p99_ms: float | None = None
     base_fixed_rate_p99_ms: float | None = None
     fixed_rate_p99_ms: float | None = None
     unit: str | None = None
@@ -141,8 +137,6 @@ class Line:
             parts.append(f"{self.subject_rate:,.4g} {unit}")
         if self.p50_ms is not None and self.p99_ms is not None:
             parts.append(f"p50 {self.p50_ms:.3g} ms, p99 {self.p99_ms:.3g} ms")
-        if self.half_load_p99_ms is not None:
-            parts.append(f"p99 at half load {self.half_load_p99_ms:.3g} ms")
         if self.fixed_rate_p99_ms is not None and self.base_fixed_rate_p99_ms is not None:
             ours, theirs = self.fixed_rate_p99_ms, self.base_fixed_rate_p99_ms
             parts.append(f"p99 at a fixed rate {ours:.3g} ms, {theirs:.3g} ms of the base")
@@ -184,8 +178,6 @@ def compare(
         base_p50_ms=median_of([sample.p50_ms for sample in base[1]]),
         base_max_ms=median_of([sample.max_ms for sample in base[1]]),
         max_ms=median_of([sample.max_ms for sample in ours]),
-        base_half_load_p99_ms=median_of([sample.half_load_p99_ms for sample in base[1]]),
-        half_load_p99_ms=median_of([sample.half_load_p99_ms for sample in ours]),
         server_cpu=median_of([sample.server_cpu for sample in ours]),
         p50_ms=median_of([sample.p50_ms for sample in ours]),
         p99_ms=median_of([sample.p99_ms for sample in ours]),

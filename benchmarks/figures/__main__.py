@@ -71,48 +71,56 @@ def _quick_copy() -> Path:
 
 
 class Due(NamedTuple):
-    """A step that has to run, with its kind of cores and the versions of its peers."""
+    """A step that has to run, with its kind of cores, the number of the run, and the versions of its peers."""
 
     step: Step
     cores: str
+    number: int
     versions: dict[str, str]
 
 
 def _due(given: argparse.Namespace, path: Path, commit: str, machine: str) -> tuple[list[Due], list[str]]:
-    """Returns the runs to do, those with plain cores last, and the reasons why other steps cannot run."""
-    done = {(run.step, run.cores) for run in results.load(path) if (run.commit, run.machine) == (commit, machine)}
+    """Returns the runs to do, and the reasons why other steps cannot run. Repeats and plain cores come last."""
+    current = [run for run in results.load(path) if (run.commit, run.machine) == (commit, machine)]
+    done = {(run.step, run.cores, run.number) for run in current}
     if given.steps or given.again or commit.endswith(results.MODIFIED):
         done.clear()
     problems: list[str] = []
     due: list[Due] = []
     for step in STEPS:
-        kinds = [cores for cores in ([given.cores] if given.cores else step.cores) if (step.name, cores) not in done]
-        if kinds and (not given.steps or step.name in given.steps):
+        wanted = [
+            (cores, number)
+            for cores in ([given.cores] if given.cores else step.cores)
+            for number in range(1, 1 + (step.runs if cores == COMPILED else 1))
+            if (step.name, cores, number) not in done
+        ]
+        if wanted and (not given.steps or step.name in given.steps):
             try:
-                due += [Due(step, cores, {peer.name: peer.version() for peer in step.needs}) for cores in kinds]
+                versions = {peer.name: peer.version() for peer in step.needs}
+                due += [Due(step, cores, number, versions) for cores, number in wanted]
             except Missing as missing:
                 problems.append(f"{step.name}: {missing}")
                 progress(f"skipping {problems[-1]}")
-    return sorted(due, key=lambda each: each.cores != COMPILED), problems
+    return sorted(due, key=lambda each: (each.cores != COMPILED, each.number)), problems
 
 
 def _measure(given: argparse.Namespace, path: Path) -> list[str]:
     """Runs the steps that are due, and returns the reasons why some have no result."""
     commit, machine = results.commit(), results.machine(given.scratch)
     due, problems = _due(given, path, commit, machine)
-    if any(cores == COMPILED for _, cores, _ in due) and subprocess.call([sys.executable, LAUNCHER, "-c", ""]):
+    if any(each.cores == COMPILED for each in due) and subprocess.call([sys.executable, LAUNCHER, "-c", ""]):
         return [*problems, "the cores cannot be compiled; install a C compiler, or pass --cores plain"]
     progress(f"commit {commit}: {len(due)} runs to do, with details in {LOG.relative_to(ROOT)}")
     WORK.mkdir(parents=True, exist_ok=True)
     began_s = time.monotonic()
     with LOG.open("a", encoding="utf-8") as log:
-        for number, (step, cores, versions) in enumerate(due, 1):
+        for position, (step, cores, number, versions) in enumerate(due, 1):
             step_began_s = time.monotonic()
             left_s = began_s + given.budget - step_began_s
             if left_s <= 0:
                 problems.append(f"{step.name}, {cores} cores: the budget is used up; the same command resumes")
                 continue
-            progress(f"[{number}/{len(due)}, {_clock(step_began_s - began_s)}] {step.name}, {cores} cores")
+            progress(f"[{position}/{len(due)}, {_clock(step_began_s - began_s)}] {step.name}, {cores} cores")
             try:
                 lines = _run(step, cores, given, log, min(STEP_TIMEOUT_S, left_s))
             except StepFailed as failure:
@@ -120,7 +128,7 @@ def _measure(given: argparse.Namespace, path: Path) -> list[str]:
                 progress(f"failed: {problems[-1]}")
                 continue
             took_s = round(time.monotonic() - step_began_s, 1)
-            results.store(path, results.Run(step.name, cores, commit, machine, versions, took_s, lines))
+            results.store(path, results.Run(step.name, cores, commit, machine, versions, took_s, lines, number))
     progress(f"measured in {_clock(time.monotonic() - began_s)}")
     return problems
 

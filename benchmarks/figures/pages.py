@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -36,7 +36,6 @@ class Measure(NamedTuple):
 RATE: Final = Measure("Operations per second", "base_rate", "subject_rate", "/s", is_more_better=True)
 CPU: Final = Measure("CPU time, µs", "base_cpu_us", "subject_cpu_us", " µs")
 LATENCY: Final = Measure("Median latency, ms", "base_p50_ms", "p50_ms", " ms")
-HALF_LOAD: Final = Measure("p99 at half load, ms", "base_half_load_p99_ms", "half_load_p99_ms", " ms")
 FIXED_RATE_P99: Final = Measure(f"p99 at {FIXED_RATE}/s, ms", "base_fixed_rate_p99_ms", "fixed_rate_p99_ms", " ms")
 LONGEST: Final = Measure("Longest wait, ms", "base_max_ms", "max_ms", " ms")
 PAUSE: Final = Measure("Pause, s", "base_rate", "subject_rate", " s")
@@ -65,7 +64,7 @@ TABLES: Final = {
         (LATENCY, CPU), {"single_actor_increment": "Single-writer increment", "single_actor_echo": "Echo"}
     ),
     "throughput": Table(
-        (RATE, CPU, HALF_LOAD),
+        (RATE, CPU, FIXED_RATE_P99),
         {
             "increments": "Increments",
             "reads": "Reads",
@@ -88,13 +87,17 @@ TABLES: Final = {
 }
 # Chosen by what users compare, and not by who is ahead. Each row shows the peer or client with the best figure.
 HEADLINES: Final = (
-    ("Actor calls that change a CRDT map of 10,000 products, on three nodes", "shared_map_calls", RATE),
-    ("Calls that change a single-writer actor, on one node", "actor_increments", RATE),
-    ("Increments on three nodes", "increments", RATE),
-    ("Compare-and-set on three nodes", "compare_and_set", RATE),
-    ("Jobs", "dramatiq_jobs", RATE),
+    (
+        "Latency of a lone call that changes a CRDT map of 10,000 products",
+        "single_shared_map_call",
+        LATENCY,
+    ),
+    ("The same calls with 64 in flight", "shared_map_calls", RATE),
+    ("Increments with 64 in flight", "increments", RATE),
+    ("Jobs with 64 in flight", "dramatiq_jobs", RATE),
     ("Pause of single-writer actors after a node falls silent", "writer_silence", PAUSE),
 )
+_HEADLINE_KEYS: Final = "50,000 keys"
 
 _LEVEL_BELOW: Final = 1.1
 """Figures that differ by a smaller factor are called level, because runs of the same code differ by more."""
@@ -118,7 +121,7 @@ def write(root: Path, runs: Sequence[Run]) -> list[Path]:
 
 def rendered(text: str, runs: Sequence[Run]) -> str:
     """Returns the text of a page with its blocks filled in."""
-    headlines = _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is"), _headlines(runs))
+    headlines = _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is", "Runs"), _headlines(runs))
     blocks = {
         "setup": _setup(runs),
         **{name: _comparisons(runs, table) for name, table in TABLES.items()},
@@ -126,7 +129,7 @@ def rendered(text: str, runs: Sequence[Run]) -> str:
         "large_states": _table(
             ("State", "Calls per second, 64 in flight", "Median latency, ms, one in flight"), _large_states(runs)
         ),
-        "headlines": f"{headlines}\n\n{_costs(runs)}",
+        "headlines": headlines,
     }
     return _BLOCK.sub(lambda found: f"{found[1]}\n{blocks[found[2]]}\n\n", text)
 
@@ -155,7 +158,16 @@ def _setup(runs: Sequence[Run]) -> str:
 
 
 def _lines(runs: Sequence[Run], case: str, cores: str = COMPILED) -> list[Fields]:
-    return [line for run in runs if run.cores == cores for line in run.lines if line["case"] == case]
+    """Returns the lines of a case in the first run of its step."""
+    first = [run for run in runs if run.cores == cores and run.number == 1]
+    return [line for run in first for line in run.lines if line["case"] == case]
+
+
+def _lines_by_run(runs: Sequence[Run], case: str) -> list[list[Fields]]:
+    """Returns the lines of a case for each run with compiled cores on the code of its first run."""
+    having = [run for run in runs if run.cores == COMPILED and any(line["case"] == case for line in run.lines)]
+    commit = next((run.commit for run in having if run.number == 1), "")
+    return [[line for line in run.lines if line["case"] == case] for run in having if run.commit == commit]
 
 
 def _peer(line: Fields) -> str:
@@ -213,35 +225,40 @@ def _large_states(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
 
 def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
     for title, case, measure in HEADLINES:
-        best = min(_lines(runs, case), key=partial(_advantage, measure=measure), default=None)
-        if best is None:
-            yield title, ABSENT, "", ""
+        best = [min(lines, key=partial(_advantage, measure=measure)) for lines in _lines_by_run(runs, case)]
+        if not best:
+            yield title, ABSENT, "", "", ""
             continue
-        ours = number(best[measure.subject_field]) + measure.unit
-        theirs = number(best[measure.base_field]) + measure.unit
-        yield title, ours, f"{_peer(best)}: {theirs}", _verdict(_advantage(best, measure))
+        peers = " or ".join(sorted({_peer(line) for line in best}))
+        ours = _span([line[measure.subject_field] for line in best]) + measure.unit
+        theirs = _span([line[measure.base_field] for line in best]) + measure.unit
+        verdict = _verdict([_advantage(line, measure) for line in best])
+        yield title, ours, f"{peers}: {theirs}", verdict, str(len(best))
+    memory = [line for lines in _lines_by_run(runs, "node_memory_bytes") for line in lines]
+    sizes_mb = [line["subject_rate"] / 1e6 for line in memory if line["subject"] == _HEADLINE_KEYS]
+    size = f"{_span(sizes_mb)} MB" if sizes_mb else ABSENT
+    yield f"A node's resident memory with {_HEADLINE_KEYS}", size, "", "", str(len(sizes_mb) or "")
 
 
-def _verdict(advantage: float) -> str:
-    factor = max(advantage, 1 / advantage)
-    if factor < _LEVEL_BELOW:
-        return "level"
-    return f"{'ahead' if advantage > 1 else 'behind'} by a factor of {factor:.1f}"
+def _span(figures: Sequence[float], text_of: Callable[[float], str] = number) -> str:
+    """Formats the range of several runs."""
+    low, high = text_of(min(figures)), text_of(max(figures))
+    return low if low == high else f"{low} to {high}"
+
+
+def _verdict(advantages: Sequence[float]) -> str:
+    """Says who is ahead, if every run agrees on that."""
+    if min(advantages) >= _LEVEL_BELOW:
+        return f"ahead by a factor of {_span(advantages, '{:.1f}'.format)}"
+    factors = [1 / advantage for advantage in advantages]
+    if min(factors) >= _LEVEL_BELOW:
+        return f"behind by a factor of {_span(factors, '{:.1f}'.format)}"
+    return "level"
 
 
 def _memory(runs: Sequence[Run]) -> str:
-    lines = _lines(runs, "node_memory_bytes")
+    lines = _lines([run for run in runs if run.step == "memory"], "node_memory_bytes")
     return " and ".join(f"{number(line['subject_rate'] / 1e6)} MB with {line['subject']}" for line in lines) or ABSENT
-
-
-def _costs(runs: Sequence[Run]) -> str:
-    """Returns the sentences on the CPU time of plain cores and on a node's memory."""
-    text = f"A node's resident memory is {_memory(runs)}."
-    plain, compiled = _lines(runs, "increments", PLAIN), _lines(runs, "increments")
-    if not plain or not compiled:
-        return text
-    factor = plain[0][CPU.subject_field] / compiled[0][CPU.subject_field]
-    return f"With plain instead of compiled cores, an increment takes {factor:.1f} times the CPU time. {text}"
 
 
 def _table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

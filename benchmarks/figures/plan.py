@@ -1,14 +1,17 @@
-"""The benchmarks that `make figures` runs, in order. Together they take about 25 minutes on two cores."""
+"""The benchmarks that `make figures` runs, in order. Together they take about 40 minutes on two cores."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from benchmarks import actor_calls, key_value, peers, shared_state
 
 COMPILED: Final = "compiled"
 PLAIN: Final = "plain"
+
+HEADLINE_RUNS: Final = 3
+"""How often the steps of the README's figures run, because rounds on the same processes hide most of the variation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +28,7 @@ class Step:
         seconds: the length of a sample.
         keys: the number of keys, for the benchmark `scale`.
         is_offline: whether the step runs without a network (`benchmarks.offline`).
+        runs: how many separate runs it has with compiled cores.
     """
 
     name: str
@@ -36,6 +40,7 @@ class Step:
     seconds: float = 1.5
     keys: int = 200_000
     is_offline: bool = False
+    runs: int = 1
 
     def arguments(self, *, is_quick: bool) -> list[str]:
         """Returns the arguments of `python -m benchmarks`. A quick run only shows that the step works."""
@@ -57,16 +62,21 @@ def _failover(case: str, needs: tuple[peers.Peer, ...] = ()) -> Step:
     return Step(case, "failover", (case,), needs)
 
 
+def _headline(step: Step) -> Step:
+    return replace(step, runs=HEADLINE_RUNS)
+
+
 # The most important come first, because a run with a budget may not reach the last steps.
 STEPS: Final = (
-    _actor_calls("shared_actors", "three_nodes"),
+    _headline(_actor_calls("shared_actors", "three_nodes")),
     _actor_calls("actors", actor_calls.OURS),
-    _key_value("increments", (COMPILED, PLAIN)),
+    _headline(_key_value("increments", (COMPILED, PLAIN))),
     _key_value("reads"),
     _key_value("compare_and_set"),
-    Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ),
+    _headline(Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ)),
     _failover("writer_crash", peers.ETCD),
-    _failover("writer_silence", peers.ETCD),
+    _headline(_failover("writer_silence", peers.ETCD)),
+    _headline(Step("small_memory", "scale", ("node_memory_bytes",), keys=50_000)),
     Step("memory", "scale", ("node_memory_bytes",), keys=500_000),
     Step("large_states", "shared_state", shared_state.CASES, pairs=5, seconds=2.0),
     _failover("job_crash"),

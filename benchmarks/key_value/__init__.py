@@ -9,6 +9,7 @@ process of one library.
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 from collections.abc import Iterator
 from typing import Final, NamedTuple
@@ -74,8 +75,10 @@ def _compare(children: Children, options: Options, name: str, case: Case) -> Ite
     start_peer = start_etcd if case.needs is peers.ETCD else start_redis
     servers = start_peer(children, NODES)
     nodes = start_cluster(children, NODES, actors=case.actors)
-    side = functools.partial(Side, case=name, with_half_load=case.in_flight == IN_FLIGHT)
+    side = functools.partial(Side, case=name, with_fixed_rate=case.in_flight == IN_FLIGHT)
     bases = {client: side(command=(f"{__name__}.{_MODULES[client]}",), servers=servers) for client in case.clients}
+    if PIPELINED in bases:  # at a fixed rate, it would send whole batches
+        bases[PIPELINED] = dataclasses.replace(bases[PIPELINED], with_fixed_rate=False)
     ours = side(command=(f"{__name__}.crdtmesh",), servers=nodes, address=str(nodes[0].ready["grpc"]))
     yield from compare_sides(
         children,

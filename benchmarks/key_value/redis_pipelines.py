@@ -28,7 +28,7 @@ async def client(job: Job) -> Sample:
                 counts[key] += step
                 verify(counts[key], int(count))
 
-        batches = await drive(call, dataclasses.replace(job, concurrency=1, with_half_load=False))
+        batches = await drive(call, dataclasses.replace(job, concurrency=1))
     assert batches.cpu_us is not None
     return dataclasses.replace(batches, rate=batches.rate * size, cpu_us=batches.cpu_us / size)
 

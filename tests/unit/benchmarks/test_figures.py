@@ -54,13 +54,30 @@ def test_headline_shows_the_best_peer_and_says_who_is_ahead(rate, verdict):
     assert f"| 12,300/s | fast: {rate:,}/s | {verdict} |" in block("headlines", [run])
 
 
-def test_headlines_end_with_the_cost_of_plain_cores_and_the_memory():
-    plain = run_of("increments", {"subject_cpu_us": 1200}, cores="plain")
+@pytest.mark.parametrize(
+    ("rates", "cells"),
+    [
+        ((4100, 6150, 5000), "4,100 to 6,150/s | ahead by a factor of 2.0 to 3.0 | 3 |"),
+        ((4100, 24600, 4100), "4,100 to 24,600/s | level | 3 |"),
+    ],
+)
+def test_headline_gives_the_range_of_its_runs_and_is_level_if_they_disagree(rates, cells):
+    runs = [run_of("increments", {"base_rate": rate}) for rate in rates]
+    runs = [dataclasses.replace(run, number=number) for number, run in enumerate(runs, 1)]
+
+    assert cells in block("headlines", runs)
+
+
+def test_headline_ignores_repeats_of_other_code():
+    outdated = dataclasses.replace(run_of("increments", {"base_rate": 99}), commit="old", number=2)
+
+    assert "2,000/s | ahead by a factor of 6.2 | 1 |" in block("headlines", [run_of("increments", {}), outdated])
+
+
+def test_headlines_end_with_the_memory():
     memory = run_of("node_memory_bytes", {"subject": "50,000 keys", "subject_rate": 1.8e8})
 
-    text = block("headlines", [run_of("increments", {}), plain, memory])
-
-    assert "takes 1.5 times the CPU time. A node's resident memory is 180 MB with 50,000 keys." in text
+    assert "| A node's resident memory with 50,000 keys | 180 MB |" in block("headlines", [memory])
 
 
 def test_large_state_is_shown_as_a_multiple_of_the_small_one():
@@ -148,3 +165,14 @@ def test_second_run_measures_only_what_is_missing_or_named(checkout, monkeypatch
 
     assert ["first", "second", "second", "first", "first", "second"] == ran
     assert "at commit def" in (checkout / pages.PAGES[0]).read_text()
+
+
+def test_headline_step_runs_three_times_after_the_first_runs(checkout, monkeypatch):
+    ran = []
+    monkeypatch.setattr(figures, "STEPS", [Step("headline", "", (), runs=3), Step("other", "", ())])
+    monkeypatch.setattr(figures, "_run", lambda step, *_: ran.append(step.name) or RUN.lines)
+    monkeypatch.setattr(figures.subprocess, "call", lambda _: 0)
+
+    assert 0 == figures.main([])
+    assert ["headline", "other", "headline", "headline"] == ran
+    assert [1, 1, 2, 3] == [run.number for run in results.load(checkout / figures.RESULTS)]
