@@ -24,14 +24,17 @@ from reference.http import http  # noqa: E402
 from reference.membership import membership  # noqa: E402
 from reference.metrics import metrics  # noqa: E402
 from reference.overload import overload  # noqa: E402
+from reference.platforms import platforms  # noqa: E402
 from reference.python_sdk import python_sdk, python_states  # noqa: E402
 from reference.rules import rules  # noqa: E402
 from reference.services import services  # noqa: E402
 from reference.simulator import simulator  # noqa: E402
 from reference.sites import sites  # noqa: E402
+from reference.spawn_on_kubernetes import spawn_on_kubernetes  # noqa: E402
 from reference.storage import storage  # noqa: E402
 from reference.value_rules import value_rules  # noqa: E402
 from reference.views import views  # noqa: E402
+from reference.voters import voters  # noqa: E402
 from reference.warnings import warnings  # noqa: E402
 
 TARGET: Final = ROOT / "docs" / "reference"
@@ -56,6 +59,9 @@ def pages() -> dict[str, str]:
         "overload.md": ("Overload", overload),
         "storage.md": ("Rare cases of storage", storage),
         "sites.md": ("Calls between clusters", sites),
+        "platforms.md": ("Platforms", platforms),
+        "voters.md": ("Rare cases of voters", voters),
+        "spawn-on-kubernetes.md": ("Spawn on Kubernetes", spawn_on_kubernetes),
         "rules.md": ("Protocol rules", rules),
         "../internals/simulator.md": ("Simulator faults and checks", simulator),
         "evidence.md": ("Simulation record, attacks and anomalies", evidence),

@@ -4,6 +4,15 @@
 _TEXT = """
 The guides to [durable calls](../guides/durable-calls.md), [jobs](../guides/jobs.md) and [topics](../guides/topics.md) have the usual cases. A *task* is a durable call, a job or a durable message.
 
+## Tasks and majorities
+
+- A node that starts or returns catches up with a majority before it runs any task. Without a majority it first waits ten seconds.
+- A single-writer actor moves to that node only between two tasks, so no running task is repeated ([`test_handoffs.py`](../../tests/unit/crdtmesh/runtime/durable/test_handoffs.py)).
+- The outbox calls of single-writer actors and cron occurrences belong to no node, so they wait for a majority.
+- A cluster with [exactly two voters](../concepts/majorities.md#two-nodes) has its own rule for work without a majority.
+- A node that starts or wakes without a majority does not run delayed calls and jobs that came due before then and had replicated, because the majority may have run or cancelled them. Sleep is a suspend, ten seconds in which the process did not run, or a forward step of the clock by as much, as when a virtual machine resumes. This does not apply with two voters.
+- If a node reaches some peers but no majority for ten seconds, the majority takes over its work, and also runs the calls and messages that are submitted there.
+
 ## Tasks that crash their host
 
 If a host dies while it runs several calls, messages or jobs, that attempt counts against none of them. A task that was interrupted in this way twice becomes a suspect. A host runs one suspect at a time, however long that takes, and a crash then counts against that task. So only the task that crashes the host becomes a dead letter.

@@ -139,48 +139,48 @@ def rate_bound(seeds: int, failures: int) -> float:
 
 
 def readme_sentence(record: Record) -> str:
-    """Returns the README's summary."""
-    return (
-        f"Of the {sum(each.seeds for each in record):,} [simulated runs with injected faults]{README_LINK} for this "
-        f"release, {sum(len(each.failures) for each in record):,} failed, and {sum(each.fixed for each in record):,} "
-        "of those failures are fixed."
-    )
+    """Returns the README's summary. It gives the first planned range, because later ranges have seen its fixes."""
+    link = f"[simulated runs with injected faults]{README_LINK}"
+    planned = first_attempts(record)
+    if not planned:
+        return f"The planned range of {link} for this release is not complete."
+    return f"In a range of {planned[0].seeds:,} {link}, planned in advance, {len(planned[0].failures):,} failed."
 
 
 def as_markdown(record: Record) -> str:
     """Returns the record's section of the reference, which `make reference` writes."""
     bounds = [
-        f"- The first attempt with {each.size} plans, seeds {_seeds(each)}, bounds the rate of failing runs at its "
-        f"commit by {100 * rate_bound(each.seeds, len(each.failures)):.2g} %, with {100 * CONFIDENCE:g} % confidence."
+        f"- The planned range with {each.size} plans, seeds {_seeds(each)} at commit `{each.commit[:8]}`, had "
+        f"{len(each.failures)} failing. That bounds the rate of failing runs at its commit by "
+        f"{100 * rate_bound(each.seeds, len(each.failures)):.2g} %, with {100 * CONFIDENCE:g} % confidence."
         for each in first_attempts(record)
     ]
-    failures = [f"| {seed} | {fix or '**Open**'} |" for each in record for seed, fix in each.failures.items()]
+    unfixed = [seed for each in record for seed, fix in each.failures.items() if not fix]
+    totals = {
+        "runs": f"{sum(each.seeds for each in record):,}",
+        "failed, by a fault of the product or of a checker": f"{sum(len(each.failures) for each in record):,}",
+        "failing seeds that are not fixed": ", ".join(unfixed) or "none",
+        **_totals([each for each in record if each.faults]),
+    }
     parts = [
         "## Record of the simulator\n",
-        "These are all fresh seeds that [the simulator](../../simulations/README.md) has run for this release.\n",
-        "| Seeds | Plans | Commit | Planned | Run | Failed | Fixed |\n|---|---|---|---|---|---|---|",
-        *map(_row, record),
         (
-            "\nA bound is claimed only for the first range of each plan size whose length was planned. It holds for "
+            "This sums up the fresh seeds that [the simulator](../../simulations/README.md) has run for this release. "
+            f"[`{RECORD.name}`](../../{RECORD.as_posix()}) lists each range, and the cause of each failure.\n"
+        ),
+        (
+            "A bound is claimed only for the first range of each plan size whose length was planned. It holds for "
             "these [faults and checks](../internals/simulator.md), not for other faults or for production.\n"
         ),
         *(bounds or ["- No such range is complete."]),
-        *(["\n| Failed seed | Cause and fix |\n|---|---|", *failures] if failures else []),
-        "\n| Ranges with detailed results | |\n|---|---|",
-        *(f"| {name} | {value} |" for name, value in _totals([each for each in record if each.faults]).items()),
+        "\n| All ranges, at several commits | |\n|---|---|",
+        *(f"| {name} | {value} |" for name, value in totals.items()),
     ]
     return "\n".join(parts) + "\n"
 
 
 def _seeds(each: RecordedRange) -> str:
     return f"{each.span[0]} to {each.span[-1]}" if each.span else each.note
-
-
-def _row(each: RecordedRange) -> str:
-    plans = each.size + (", with actors" if each.actors else "")
-    commit = f"`{each.commit[:8]}`" if each.commit else "uncommitted"
-    planned = f"{each.planned:,}" if each.planned else "no"
-    return f"| {_seeds(each)} | {plans} | {commit} | {planned} | {each.seeds:,} | {len(each.failures)} | {each.fixed} |"
 
 
 def _totals(record: Record) -> dict[str, str]:

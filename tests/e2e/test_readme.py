@@ -10,6 +10,7 @@ import pytest
 
 from tests.e2e.cli import eventually
 from tests.e2e.machine import Machine
+from tests.e2e.test_guide import check
 from tests.preconditions import require_multicast
 
 ROOT = Path(__file__).parents[2]
@@ -31,24 +32,35 @@ async def _running(machine: Machine, up: str) -> AsyncIterator[None]:
     assert 0 == process.returncode
 
 
-async def test_two_nodes_of_one_machine_converge_without_certificates(tmp_path: Path) -> None:
+async def _check(machine: Machine, line: str) -> None:
+    """Runs a command of the README, and compares its output with its comment."""
+    command, _, expected = line.replace("9980", machine.environment["CRDTMESH_GRPC_PORT"]).partition(" # ")
+    await check(machine, command, [expected])
+
+
+async def test_two_nodes_of_one_machine_print_what_the_readme_says(tmp_path: Path) -> None:
+    require_multicast()
     here = Machine.make(tmp_path / "kitchen", cluster=tmp_path.name)
     (python,) = _blocks("python")
     (here.folder / "home.py").write_text(python)
-    lines = [line.replace("9980", here.environment["CRDTMESH_GRPC_PORT"]) for line in _commands("")]
-    first_up, add_milk, get, second_up, get_there, add_tea, get_again, *_ = lines
+    first, laptop, add_milk, get_there, add_tea, refused, add_jam, booked, merged, taken, *_ = _commands("")
 
-    async def has_both() -> bool:
-        return '["milk", "tea"]\n' == await here.run(get_again)
-
-    async with _running(here, first_up):
-        assert await eventually(lambda: _hosted(here))
-        assert ['["milk"]\n'] * 2 == [await here.run(add_milk), await here.run(get)]
-        require_multicast()
-        async with _running(here, second_up):
-            assert '["milk"]\n' == await here.run(get_there)
-            await here.run(add_tea)
-            assert await eventually(has_both)
+    async with contextlib.AsyncExitStack() as laptop_runs:
+        async with _running(here, first):
+            assert await eventually(lambda: _hosted(here))
+            await _check(here, add_milk)
+            await laptop_runs.enter_async_context(_running(here, laptop))
+            await _check(here, get_there)
+        await _check(here, add_tea)
+        await _check(here, refused)
+    async with _running(here, first):
+        await _check(here, add_jam)
+        await _check(here, booked)
+        async with _running(here, laptop):
+            await _check(here, merged)
+            await _check(here, taken)
+        # The guides go on with the first node alone, and need a majority.
+        await here.run("crdtmesh state compare-and-set shops/seat-7 null anna")
 
 
 @pytest.fixture
@@ -92,8 +104,8 @@ async def _hosted(machine: Machine) -> bool:
 
 async def test_two_machine_example_runs_as_written(machines: list[Machine]) -> None:
     here, there = machines
-    invoke, _ = _commands("invoke")
-    get, *_ = _commands("state")
+    invoke = _commands("invoke")[0].partition(" # ")[0]
+    get = "crdtmesh state get home/shopping"
 
     async def both() -> bool:
         return 2 == (await here.run("crdtmesh members")).count(" alive ")
@@ -111,10 +123,10 @@ async def test_two_machine_example_runs_as_written(machines: list[Machine]) -> N
     assert '["milk"]\n' == await there.run(get)
 
 
-def test_the_users_code_is_at_most_fifteen_lines() -> None:
+def test_the_users_code_is_at_most_twenty_lines() -> None:
     (python,) = _blocks("python")
 
-    assert 15 >= len([line for line in python.splitlines() if line.strip()])
+    assert 20 >= len(python.splitlines())
 
 
 def _blocks(language: str) -> list[str]:

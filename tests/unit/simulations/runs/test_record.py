@@ -59,8 +59,9 @@ def test_clean_range_hides_no_earlier_failure_and_gets_no_bound(root: Path) -> N
 
     before, sentence, after = (root / "README.md").read_text().splitlines()
     assert ("before", "after") == (before, after)
-    assert sentence.startswith("Of the 10 ")
-    assert "1 failed, and 0 of those" in sentence
+    assert sentence.startswith("In a range of 4 ")
+    assert sentence.endswith(" 1 failed.")
+    assert "| runs | 10 |" in as_markdown(read_record(root))
     assert [1, 0] == [each.lost for each in read_record(root)]
     [bound] = bounds(root)
     assert "seeds 1 to 4" in bound
@@ -68,10 +69,11 @@ def test_clean_range_hides_no_earlier_failure_and_gets_no_bound(root: Path) -> N
 
 def test_fixed_failure_is_still_counted(root: Path) -> None:
     record("1:4")
-    assert "| 3 | **Open** |" in as_markdown(read_record(root))
+    assert "not fixed | 3 |" in as_markdown(read_record(root))
     assert 2 == CliRunner().invoke(recording.fixed_command, ["2", "a cause"]).exit_code
     assert 0 == CliRunner().invoke(recording.fixed_command, ["3", "a cause"]).exit_code
-    assert "1 failed, and 1 of those" in (root / "README.md").read_text()
+    assert "not fixed | none |" in as_markdown(read_record(root))
+    assert " 1 failed." in (root / "README.md").read_text()
 
 
 def test_interrupted_range_is_counted_and_gets_its_bound_only_at_its_planned_end(root: Path) -> None:
