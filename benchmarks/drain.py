@@ -1,8 +1,8 @@
 """CPU time to drain a backlog of durable messages, against the CPU time to publish it.
 
 Three nodes, each with a host, store `--jobs` messages of 100 bytes for one consumer group. In the case `reader`, a
-program then reads them. In the case `actor`, a stateless actor is resumed. The CPU time is that of the nodes and their
-hosts. A second line compares the first fifth of the drain with the last, which shows any cost of the backlog's size.
+program then reads them. In the other cases, the actor of that name is resumed. The CPU time is that of the nodes and
+their hosts. A second line compares the first fifth of the drain with the last, to show any cost of the backlog's size.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from benchmarks.load import run_loop
 from benchmarks.measures import Line
 from benchmarks.nodes import start_cluster
 from benchmarks.processes import Children, Server
-from crdtmesh.sdk import Client, Context, System, action, listens
+from crdtmesh.sdk import Client, Context, PNCounter, System, action, listens
 
-CASES: Final = ("reader", "actor")
+CASES: Final = ("reader", "stateless", "counter")
 
 IN_FLIGHT: Final = 64
 MESSAGE_BYTES: Final = 100
@@ -35,11 +35,21 @@ _TIMEOUT_S: Final = 900.0
 system: Final = System("drain")
 
 
-@system.actor("sink")
-class Sink:
-    """The subscriber of the case `actor`, whose name is also the topic's."""
+@system.actor("counter", state=PNCounter)
+class Counter:
+    """A subscriber that writes its state, and with it the operation id, for each message."""
 
-    @listens("actor")
+    @listens("counter")
+    def take(self, ctx: Context[PNCounter], text: str) -> None:
+        """Counts a message."""
+        ctx.state.increment()
+
+
+@system.actor("stateless")
+class Stateless:
+    """A subscriber that does nothing."""
+
+    @listens("stateless")
     def take(self, ctx: Context[None], text: str) -> None:
         """Acknowledges a message."""
 
@@ -68,16 +78,16 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 
 async def _measure(servers: Sequence[Server], case: str, count: int) -> list[Line]:
     async with Client(str(servers[0].ready["grpc"])) as mesh, asyncio.timeout(_TIMEOUT_S):
-        await local_call.host_ready(functools.partial(mesh.invoke, system.name, "sink", "ping"))
+        await local_call.host_ready(functools.partial(mesh.invoke, system.name, "stateless", "ping"))
         if case == "reader":
             await mesh.create_subscription(system.name, case, name=case)
         else:
-            await mesh.pause_calls(system.name, "sink")
+            await mesh.pause_calls(system.name, case)
         await asyncio.sleep(3)  # the other hosts are still starting
         began_s = _cpu_s(servers)
         await _publish(mesh, case, count)
         readings = [Reading(_cpu_s(servers), 0)]
-        async for drained in _read(mesh, count) if case == "reader" else _resume(mesh, count):
+        async for drained in _read(mesh, count) if case == "reader" else _resume(mesh, case, count):
             if drained == count or drained - readings[-1].drained >= count // _PARTS:
                 readings.append(Reading(_cpu_s(servers), drained))
                 progress(f"drain {case}: {drained:,} of {count:,}")
@@ -113,9 +123,9 @@ async def _read(mesh: Client, count: int) -> AsyncIterator[int]:
             yield len(seen)
 
 
-async def _resume(mesh: Client, count: int) -> AsyncIterator[int]:
+async def _resume(mesh: Client, actor: str, count: int) -> AsyncIterator[int]:
     """Lets the actor take all messages, and yields how many it has taken."""
-    await mesh.resume_calls(system.name, "sink")
+    await mesh.resume_calls(system.name, actor)
     pending = count
     while pending:
         await asyncio.sleep(_POLL_S)

@@ -56,6 +56,11 @@ SEQUENCES: Final = (list, tuple)
 _TEXT_HEADS: Final = frozenset((*range(0xA0, 0xC0), 0xD9, 0xDA, 0xDB))
 """The possible first bytes of a msgpack string."""
 
+_FIXED_TEXT: Final = 0xA0
+_TEXT_8: Final = 0xD9
+_UNSIGNED_64: Final = 0xCF
+"""The first bytes of an empty string, of a string with a one-byte length, and of an integer of eight bytes."""
+
 _LIST: Final = 1
 _DICT: Final = 2
 """Ext codes of the two containers."""
@@ -136,6 +141,26 @@ def first_items_of(canonical: bytes, count: int) -> list[Scalar]:
     """Returns the first `count` items of an encoded list without decoding the rest, or [] if it is not a list."""
     start = _EXT_HEADS.get(canonical[0])
     return [] if start is None or canonical[start - 1] != _LIST else unpack_first(canonical[start:], count)
+
+
+def text_and_integer_of(canonical: bytes) -> tuple[str, int] | None:
+    """Returns the first two items of an encoded list if they are a text and an integer, or else None.
+
+    A short text and an integer above 32 bits, such as a time, are read without building a decoder.
+    """
+    start = _EXT_HEADS.get(canonical[0])
+    if start is None or start == len(canonical) or canonical[start - 1] != _LIST or canonical[start] not in _TEXT_HEADS:
+        return None
+    head = canonical[start]
+    if head <= _TEXT_8:
+        first = start + 2 if head == _TEXT_8 else start + 1
+        end = first + (canonical[start + 1] if head == _TEXT_8 else head - _FIXED_TEXT)
+        if end < len(canonical) and canonical[end] == _UNSIGNED_64:
+            return canonical[first:end].decode(), int.from_bytes(canonical[end + 1 : end + 9], "big")
+    items = first_items_of(canonical, 2)
+    if len(items) == 2 and isinstance(items[0], str) and isinstance(items[1], int):
+        return items[0], items[1]
+    return None
 
 
 def is_text(canonical: bytes) -> bool:

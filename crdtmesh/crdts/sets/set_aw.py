@@ -23,7 +23,7 @@ from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.crdts.core.gil_yield import pause
 from crdtmesh.crdts.core.keyed_dots import UNMARKED, KeyedDotsType
 from crdtmesh.crdts.core.operations import Operation, require_operation
-from crdtmesh.crdts.core.stores import KeyedDots, dots_of
+from crdtmesh.crdts.core.stores import DotSet, KeyedDots, dots_of
 from crdtmesh.crdts.core.values import PlainValue
 
 
@@ -69,20 +69,27 @@ class ORSet(KeyedDotsType):
     ) -> Delta[KeyedDots] | None:
         """The joined delta of several operations; see `batches.mutate_all`.
 
-        A batch of removals, such as those of delivered messages, needs neither a delta for each nor a copy of the set.
+        Adds and removals need neither a delta each nor a copy of the set.
         """
-        if any(operation.name != "remove" for operation in operations):
+        if any(operation.name == self.emptied_by for operation in operations):
             return mutate_each(self, store, operations, mutation)
-        removed: set[bytes] = set()
+        added: dict[bytes, DotSet] = {}
+        superseded: set[bytes] = set()
         dots: list[Dot] = []
         for operation in operations:
             pause()
             require_operation(self.name, operation, self.operations)
             element = values.encode(operation.arguments[0])
-            if element in store.keys and element not in removed:
-                removed.add(element)
-                dots += (mutation.next_dot(), *dots_of(store.keys[element]))
-        return Delta(KeyedDots(), CausalContext(mutation.table, dots)) if dots else None
+            is_present = added.pop(element, None) is not None
+            if element in store.keys and element not in superseded:
+                is_present = True
+                superseded.add(element)
+                dots.extend(dots_of(store.keys[element]))
+            if operation.name == "add" or is_present:
+                dots.append(mutation.next_dot())
+            if operation.name == "add":
+                added[element] = dots[-1]
+        return Delta(KeyedDots(added), CausalContext(mutation.table, dots)) if dots else None
 
     def contains(self, store: KeyedDots, element: PlainValue) -> bool:
         """Returns whether an element is in the set, without decoding the set."""

@@ -25,7 +25,7 @@ from typing import Final, NamedTuple, cast
 from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.stores import KeyedDots
-from crdtmesh.crdts.core.values import decode, encode, first_items_of
+from crdtmesh.crdts.core.values import decode, encode, text_and_integer_of
 from crdtmesh.replication.errors import LimitExceeded, shown
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
@@ -400,6 +400,7 @@ def _holds(encoded: Iterable[bytes]) -> Iterator[_Hold]:
 def _ids(encoded: Iterable[bytes]) -> Iterator[tuple[int, str, bytes]]:
     """Yields the expiry time, the id and the encoded element of each id."""
     for each in encoded:
-        items = first_items_of(each, 2)
-        if len(items) == 2 and isinstance(items[0], str) and isinstance(items[1], int):
-            yield items[1], items[0], each
+        head = text_and_integer_of(each)
+        if head is not None:
+            operation_id, until_ms = head
+            yield until_ms, operation_id, each

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable
 from typing import Any
 
@@ -22,6 +23,7 @@ from crdtmesh.crdts.core.batches import mutate_all, mutate_each
 from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.crdts.core.mutation import LocalMutation
 from crdtmesh.crdts.core.stores import KeyedDots
+from crdtmesh.crdts.core.values import encode
 from crdtmesh.crdts.json import json_codec, json_tree
 from crdtmesh.crdts.maps import map_or, map_uw
 from crdtmesh.replication.state.events import EntryName
@@ -179,14 +181,14 @@ def test_decomposition_does_not_scan_the_state_for_each_part(monkeypatch: pytest
     assert sum(looked) < 256 * 20
 
 
-@pytest.mark.parametrize("elements", [(0, 2), (1, 1, 0), (7, 8), (True, 7, 1.0, 1)], ids=str)
-def test_batch_of_removals_has_the_delta_of_single_removals(elements: tuple[Any, ...]) -> None:
-    table, store = ReplicaTable(), KeyedDots({b"\0": 1, b"\1": 2, b"\2": 3})
-    removals = [Operation("remove", (element,)) for element in elements]
+def test_batch_of_a_set_has_the_delta_of_its_single_operations() -> None:
+    table, store = ReplicaTable(), KeyedDots({encode(0): 1, encode(1): 2})
+    choices = [Operation(name, (element,)) for name in ("add", "remove") for element in (0, 1, True)]
 
-    def outcome(mutate: Callable[..., Any]) -> Any:
-        mutation = LocalMutation(table, 0, last_n=3, clock=HybridClock(bytes(16)), now_ms=0)
-        delta = mutate(OR_SET, store, removals, mutation)
+    def outcome(mutate: Callable[..., Any], operations: tuple[Operation, ...]) -> Any:
+        mutation = LocalMutation(table, 0, last_n=2, clock=HybridClock(bytes(16)), now_ms=0)
+        delta = mutate(OR_SET, store, operations, mutation)
         return mutation.next_dot(), delta and (delta.store.keys, list(delta.context))
 
-    assert outcome(mutate_each) == outcome(mutate_all)
+    for operations in itertools.product([*choices, Operation("clear")], repeat=3):
+        assert outcome(mutate_each, operations) == outcome(mutate_all, operations), operations

@@ -81,3 +81,15 @@ def test_value_that_contains_itself_is_refused() -> None:
 def test_bytes_that_are_not_one_value_are_refused(data: bytes) -> None:
     with pytest.raises(CodecError):
         values.decode(data)
+
+
+@pytest.mark.parametrize("text", ["", "é", "k" * 31, "k" * 32, "é" * 127, "k" * 256])
+@pytest.mark.parametrize("number", [-1, 7, 1 << 32, (1 << 63) - 1])
+def test_text_and_integer_are_read_from_the_start_of_a_list(text: str, number: int) -> None:
+    for rest in ([], [b"x" * 300], [b"x" * 70_000]):
+        assert (text, number) == values.text_and_integer_of(values.encode([text, number, *rest]))
+
+
+@pytest.mark.parametrize("value", ["text", [], ["a"], ["a", "b"], [b"a", 1 << 40], {"a": 1 << 40}], ids=str)
+def test_other_value_has_no_text_and_integer(value: values.PlainValue) -> None:
+    assert values.text_and_integer_of(values.encode(value)) is None
