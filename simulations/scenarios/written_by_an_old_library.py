@@ -54,8 +54,8 @@ def _write_with_the_old_library(mesh: Run) -> list[bytes]:
     """Writes the text with the old library's behaviour, and returns the merged updates."""
     updates: list[bytes] = []
 
-    def own_history(self: Sequence, after: list[bytes]) -> bytes:
-        updates.append(as_released(original(self, after)))
+    def own_history(self: Sequence, start: int = 0) -> bytes:
+        updates.append(as_released(original(self, start)))
         return updates[-1]
 
     original, library = Sequence.own_history, Patch()
