@@ -22,6 +22,7 @@ from crdtmesh.identity.keys import encode_keys, parse_keys
 from crdtmesh.identity.names import parse as parse_name
 from crdtmesh.persistence.sql.spawn_table import UnreadableSnapshot, decrypt, parse_tags
 from crdtmesh.runtime.state import receipts
+from crdtmesh.sdk import RetryAfter
 from tests.fuzz.engine import Target
 
 
@@ -92,6 +93,11 @@ def _rates(data):
         parse_rates(data.decode("utf-8", "replace"))
 
 
+def _retry_after(data):
+    with suppress(ValueError):
+        assert RetryAfter(data).values["delay_ms"] >= 0
+
+
 def _retry_policies(data):
     with suppress(ValueError):
         parse_policies(data.decode("utf-8", "replace"))
@@ -142,6 +148,12 @@ TARGETS: Final = (
     Target("nested_call", ("crdtmesh.common.nested_calls",), lambda: [b"a,b,2,1"], _nested_call),
     Target("receipts", ("crdtmesh.runtime.state.receipts",), _receipt_seeds, _receipts),
     Target("rates", ("crdtmesh.common.rates",), lambda: [b'{"a":"5/s","b":"1 / 10 minutes"}'], _rates),
+    Target(
+        "retry_after",
+        ("crdtmesh.sdk.actors.retry", "crdtmesh.common.durations"),
+        lambda: [b"60, 1.5", b"1h30m", b"Wed, 21 Oct 2015 07:28:00 GMT", b"2015-10-21T07:28:00+02:00"],
+        _retry_after,
+    ),
     Target("retry_policies", ("crdtmesh.common.retry_policy",), lambda: [b'{"a":[5,1000,9000]}'], _retry_policies),
     Target("kubernetes_resources", ("crdtmesh.controller.",), lambda: [_RESOURCES], _resources),
     Target("invitation", ("crdtmesh.identity.invitations",), _token_seeds, _token),
