@@ -37,10 +37,12 @@ These arguments mean the same everywhere, unless a method describes them:
 | `argument` | A [value](../guides/values.md). A dict is passed as keyword arguments, and None means no argument. |
 | `parent` | The template, if the actor or entry is one of its instances. A call creates a missing instance. |
 | `metadata` | Strings that are passed on to the handler. |
-| `at`, `delay` | When to start: a time with a time zone, or seconds from now. |
+| `at`, `delay` | When to start: a time with a time zone, or a duration from now. |
 | `type_name` | The data type. It may be left out if the key has only one. |
 | `patience` | The reconnect timeout, as for `client.watch`. |
-| `timeout` | In seconds. None means the client's default. |
+| `timeout` | None means the client's default. |
+
+A `Duration` is a number of seconds, a `timedelta`, or a text such as "90s" or "1h30m".
 
 Every request can raise a [`CallError`](#errors), whose `outcome` says whether it may have taken effect. Before anything
 is sent, a value that cannot be serialized raises `PayloadError`, and an invalid consistency level raises `ValueError`.
