@@ -231,9 +231,8 @@ class TurnCalls:
             self._advise(mark, f"{target} {action}")
         if mark == nested_calls.NOT_STORED and action not in commands:
             raise payloads.UnreadableAnswer(
-                f"{action}: an earlier attempt applied this call, but its result was not stored, because it was too "
-                f"large (the limit is {nested_calls.RESULT_BYTES_MAX} bytes) or came from a pipe or forward; "
-                "read it with another call"
+                f"{action}: an earlier attempt applied this call, but its result was not stored (the limit is "
+                f"{nested_calls.RESULT_BYTES_MAX} bytes); read it with another call"
             )
         return answer_as(type_url, payload, returns, action, may_repeat=OPERATION_METADATA in metadata)
 

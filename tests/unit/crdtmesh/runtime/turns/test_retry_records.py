@@ -7,6 +7,7 @@ from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import NESTED_METADATA, REPLAYED, RESULT_BYTES_MAX, NestedCall
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import LOCAL
+from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.operation_ids import IDS_BYTES_SOFT, OPERATION_ID_MS, Answer, ids_key
 from crdtmesh.replication.update import Update
@@ -18,6 +19,7 @@ from crdtmesh.runtime.registry.aliases import Alias
 from crdtmesh.runtime.state.state_lineage import stamp
 from crdtmesh.runtime.turns.retry_records import actions_key, results_key
 from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
+from tests.unit.crdtmesh.runtime import mesh
 from tests.unit.crdtmesh.runtime.durable.helpers import later
 from tests.unit.crdtmesh.runtime.mesh import (
     ECHO,
@@ -186,6 +188,7 @@ def test_empty_result_of_an_opaque_state_is_missing_only_without_its_records(nod
     assert STATE_REPEATED == node.reply(call(node, DESK)).type_url
 
 
+@pytest.mark.slow
 def test_oldest_results_are_dropped_first_and_leave_actions_and_nested_results_alone(node, host):
     count = IDS_BYTES_SOFT // RESULT_BYTES_MAX + 5
     for number in range(count):
@@ -204,6 +207,7 @@ def test_oldest_results_are_dropped_first_and_leave_actions_and_nested_results_a
     assert Reply(REPLAYED + TYPE_URL, LARGEST) == node.reply(node.call(STOCK, "echo", extra=nested))
 
 
+@pytest.mark.slow
 def test_results_that_partitions_have_merged_shrink_and_fail_no_call(node, host):
     for part in range(3):
         elements = [(f"{part}-{number}", node.wall_ms + 60_000, TYPE_URL, LARGEST, b"") for number in range(120)]
@@ -278,3 +282,17 @@ def test_invalid_argument_is_reported_through_a_peer_unless_that_is_older(node, 
     host.answer([], [(host.take()[0].number, as_invalid_argument(as_unreadable("no int")), ErrorCode.HANDLER_ERROR)])
     deliver(node, peer)
     assert ("no int" if older else as_invalid_argument("no int")) == node.failure(failed).message
+
+
+def test_records_of_a_large_update_stay_as_the_worker_thread_got_them(monkeypatch):
+    monkeypatch.setattr(mesh, "ReplicationOptions", lambda: ReplicationOptions(offload_bytes_min=1 << 20))
+    node = Node()
+    host = node.connect(definition(DESK, "ORSet"))
+    call(node, DESK)
+    answer = (host.take()[0].number, TYPE_URL, LARGEST, [Operation("add", (number,)) for number in range(100)])
+    captured = node.runtime.large_update(answer)
+    node.advance(50)
+    host.answer([answer], [])
+    for key, (added,) in captured.companions:
+        assert added.arguments == node.value(key)
+    assert LARGEST == node.reply(call(node, DESK)).payload
