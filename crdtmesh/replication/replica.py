@@ -683,11 +683,6 @@ class Replica:
         kept = self.read(operation_ids.ids_key(key))
         return operation_ids.is_repeated(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms), jobs_ms=self.jobs_ms())
 
-    def answer_to(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> operation_ids.Answer:
-        """Returns the reply that is stored for a retry with this operation id, or NO_ANSWER."""
-        kept = self.read(operation_ids.ids_key(key))
-        return operation_ids.answer_to(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms), jobs_ms=self.jobs_ms())
-
     def hold_ids(self, jobs_ms: Callable[[], int], can_run: operation_ids.CanRun) -> None:
         """Sets the functions that say which stored work still needs its ids (`operation_ids.is_held`, `adding`)."""
         self._updates.jobs_ms = jobs_ms

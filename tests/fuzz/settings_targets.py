@@ -11,6 +11,7 @@ from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.common.nested_calls import parse_nested
 from crdtmesh.common.rates import parse_rates
 from crdtmesh.common.retry_policy import parse_policies
+from crdtmesh.common.work_tags import parse_tag
 from crdtmesh.config.remotes import parse_remotes
 from crdtmesh.controller import render
 from crdtmesh.controller.fields import Rejected
@@ -106,6 +107,8 @@ def _retry_policies(data):
 def _nested_call(data):
     call = parse_nested(data.decode("utf-8", "replace"), "a")
     assert call is None or call == parse_nested(call.encoded(), "a")
+    tag = parse_tag(data.decode("utf-8", "replace"))
+    assert tag == parse_tag(tag.encoded())
 
 
 def _database_url(data):

@@ -53,8 +53,8 @@ class OpenWork:
         self._blocks: dict[EntryKey, set[bytes]] = {}
         self._dead: set[bytes] = set()
         self._dead_jobs: KeyedHeap[EntryKey] = KeyedHeap()
-        # The owners that a peer has named and this node may not have received yet: those that wait for a catch-up to
-        # begin, and those of the catch-up `_round`.
+        # The owners that have records here, but that this node may not have received yet: those that wait for a
+        # catch-up to begin, and those of the catch-up `_round`.
         self._expected: set[bytes] = set()
         self._fetching: set[bytes] = set()
         self._round = 0
@@ -62,11 +62,7 @@ class OpenWork:
 
     def can_run(self, owner: bytes) -> bool:
         """Whether work is stored or is a dead letter. Also True while this node cannot tell."""
-        if not self._is_started:
-            self._is_started = True
-            self._unread.update(dict.fromkeys([*self._stored_calls(), *self._replica.message_blocks()]))
-            self._read_some()
-        if not self._is_informed() or self._is_stored(owner):
+        if self._is_stored(owner) or not self._is_informed():
             return True
         if self._expected or self._fetching:
             self._fetch_expected()
@@ -83,7 +79,7 @@ class OpenWork:
         return min(unfinished.first_asked_ms or NO_JOBS_MS, self._dead_jobs.next_due() or NO_JOBS_MS)
 
     def expect(self, owner: bytes) -> None:
-        """Records that a peer has named this work. Its call or message may reach this node later than its route."""
+        """Records that a state holds an id for this work, which may reach this node later than its route does."""
         if not self._is_stored(owner) and len(self._expected) < _EXPECTED_MAX:
             self._expected.add(owner)
             self._fetch_expected()
@@ -111,6 +107,10 @@ class OpenWork:
         return self._kernel.now_ns if self._unread else None
 
     def _is_stored(self, owner: bytes) -> bool:
+        if not self._is_started:
+            self._is_started = True
+            self._unread.update(dict.fromkeys([*self._stored_calls(), *self._replica.message_blocks()]))
+            self._read_some()
         return owner in self._calls or owner in self._messages or owner in self._dead
 
     def _is_informed(self) -> bool:

@@ -7,7 +7,7 @@ retry repeats it.
 
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import ROUTED_METADATA, inherited
+from crdtmesh.common.call_metadata import JOB_METADATA, ROUTED_METADATA, SCOPE_METADATA, inherited
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
 from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, Answer
 from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
@@ -27,6 +27,9 @@ HOPS_MAX: Final = 32
 """The longest chain of actors that pass a call on (by pipe or forward). A cycle would otherwise run until timeout."""
 
 MS_NS: Final = 1_000_000
+
+# Any text serves, because the id of a job's route already includes the scope of that job.
+_ROUTE_SCOPE: Final = "route"
 
 _ROUTE_FAILED: Final = " ran, and the call that it routed to failed: "
 
@@ -99,6 +102,9 @@ class RouteRunner:
             self._retries.setdefault(call.operation_id, [])
         if call.first_ms:
             metadata[ROUTED_METADATA] = str(call.first_ms)
+        if JOB_METADATA in metadata and turn.work.owner and not self._pending.has_state(call.actor):
+            # Hosts take the turn for a job's, and do not name it in its nested calls. The scope marks those as a job's.
+            metadata[SCOPE_METADATA] = _ROUTE_SCOPE
         if call.node:
             metadata[NODE_METADATA] = call.node
         timeout_ms = max(1, (turn.deadline_ns - now_ns) // MS_NS)

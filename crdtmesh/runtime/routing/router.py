@@ -153,8 +153,6 @@ class Router:
         if extra is not None and (with_tag := tagged(self._kernel, caller, extra)) is not extra:
             extra = with_tag
             call = (call_id, actor, action, type_url, payload, timeout_ms, extra)
-            if caller.peer is not None and extra.work.owner:
-                self._turns.results.deduplication.work.expect(extra.work.owner)
         terms = None if extra is None or TERMS.isdisjoint(extra.metadata) else extra
         if terms is not None and (problem := terms_problem(terms)) is not None:
             self._replies.refuse(caller, call_id, ErrorCode.INVALID_REQUEST, problem)

@@ -99,14 +99,13 @@ class Deduplication:
 
     Attributes:
         pins: the records of durable calls and messages in opaque states.
-        work: says which stored work can still run.
     """
 
     def __init__(self, kernel: Kernel, routes: PendingRoutes) -> None:
         self._kernel = kernel
         self._replica = kernel.replica
         self._routes = routes
-        self.work = routes.work
+        self._work = routes.work
         self.pins = TaskPins(kernel, routes.work)
 
     def find(self, activation: Activation, turn: Turn) -> Finding:
@@ -161,7 +160,7 @@ class Deduplication:
                 turn.operation_id,
                 turn.work.owner if extra.guard is None else b"",
                 now_ms=self._kernel.agreed_ms,
-                can_run=self.work.can_run,
+                can_run=self._work.can_run,
                 evicted=self._replica.evicted_ids,
             )
         if extra.guard is None:

@@ -52,7 +52,7 @@ from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.turns import replays, retry_records
 from crdtmesh.runtime.turns.host_copies import opaque_state
-from crdtmesh.runtime.turns.pending_routes import PendingRoutes
+from crdtmesh.runtime.turns.pending_routes import PendingRoutes, is_stateful
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 
@@ -217,6 +217,8 @@ class OutboxCalls:
         """
         if not turn.operation_id:
             return
+        if turn.work.owner and (is_stateful(turn) or turn.outbox_calls):
+            self.pending_routes.work.expect(turn.work.owner)
         if delivery_in(turn.operation_id) is not None:
             self._take_route(turn, type_url, payload, changes)
             return

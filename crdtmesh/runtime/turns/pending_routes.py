@@ -217,6 +217,10 @@ class PendingRoutes:
             return call._replace(node=record.node)
         return _failure(turn, ErrorCode.INVALID_REQUEST, f"{actor} might then run {record.action[:64]!r} twice")
 
+    def has_state(self, target: ActorAddress) -> bool:
+        """Whether the target of a route is known to have a state."""
+        return self._instances.has_state(self._resolved(target))
+
     def stored_type(self, turn: Turn) -> str:
         """Returns `PENDING_ROUTE` if this node has the route of a turn's earlier attempt; empty if it has nothing."""
         return self._stored(turn).type_url

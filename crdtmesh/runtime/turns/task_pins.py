@@ -52,7 +52,10 @@ _NO_MARK: Final = bytes(_MARK_BYTES)
 _DISPLACED: Final = b"<displ.>"
 
 # How often a state's old pins are checked for orphans. The pins of dead letters stay old for a week.
-_SWEEP_S: Final = 60
+_SWEEP_NS: Final = 60_000_000_000
+
+# How long a state counts as full after a search, which takes milliseconds, has found no pin to displace.
+_FULL_NS: Final = 1_000_000_000
 
 
 class StoredWork(Protocol):
@@ -65,7 +68,7 @@ class StoredWork(Protocol):
         """Whether the work is known to be a dead letter."""
 
     def expect(self, owner: bytes) -> None:
-        """Records that a peer has named this work, which may not have reached this node yet."""
+        """Records that this work has a record here, although the work may not have reached this node yet."""
 
 
 class Admission(enum.Enum):
@@ -93,15 +96,17 @@ class _Known:
             or if this node wrote the mark.
         released: the pins that may be dropped, because a majority has the removal of their tasks.
         swept_ns: when the pins were last checked for orphans; None if never.
+        full_until_ns: until when the state is taken to have no pin that may be displaced.
     """
 
-    __slots__ = ("catch_up", "mark", "released", "swept_ns")
+    __slots__ = ("catch_up", "full_until_ns", "mark", "released", "swept_ns")
 
     def __init__(self) -> None:
         self.mark = _NO_MARK
         self.catch_up = 0
         self.released: set[bytes] = set()
         self.swept_ns: int | None = None
+        self.full_until_ns = 0
 
 
 class TaskPins:
@@ -123,8 +128,7 @@ class TaskPins:
             return Admission.SKIP
         if _contains(pins, routed_pin(guard.pin)):
             return Admission.RESUME if guard.is_open() else Admission.DROP
-        is_full = len(pins) > PINS_MAX * _PIN_BYTES and not self._of(activation.key).released
-        if is_full and self._displaceable(_split(pins)) is None:
+        if len(pins) > PINS_MAX * _PIN_BYTES and not self._has_room(self._of(activation.key), pins):
             return Admission.FULL
         if not self._has_removals(activation.key, pins[:_MARK_BYTES] or _NO_MARK):
             self._waiting[activation] = None
@@ -159,7 +163,7 @@ class TaskPins:
         kept = [pin for pin in before if pin[_SECOND_BYTES:] not in known.released] if known.released else before
         known.released.clear()
         now_ns = self._kernel.now_ns
-        is_due = known.swept_ns is None or now_ns >= known.swept_ns + _SWEEP_S * 10**9
+        is_due = known.swept_ns is None or now_ns >= known.swept_ns + _SWEEP_NS
         if kept and is_due and self._is_old(kept[0]) and self._kernel.lease.is_whole_for(ORPHAN_S * 10**9):
             known.swept_ns = now_ns
             kept = [pin for pin in kept if not self._is_orphan(pin)]
@@ -168,6 +172,15 @@ class TaskPins:
         if len(kept) < len(before):
             known.mark = mark = blake2b(stamp, digest_size=_MARK_BYTES).digest()
         return b"".join([mark, *kept, now_s.to_bytes(_SECOND_BYTES + 1, "big")[1:], guard.pin])
+
+    def _has_room(self, known: _Known, pins: bytes) -> bool:
+        """Whether a state with `PINS_MAX` pins can drop one. A search that fails is repeated only after a while."""
+        if known.released:
+            return True
+        now_ns = self._kernel.now_ns
+        if now_ns >= known.full_until_ns and self._displaceable(_split(pins)) is None:
+            known.full_until_ns = now_ns + _FULL_NS
+        return now_ns >= known.full_until_ns
 
     def _with_room(self, pins: list[bytes]) -> list[bytes]:
         """Displaces pins until one more fits. The pseudo-pin takes the place of the first that was not an orphan."""

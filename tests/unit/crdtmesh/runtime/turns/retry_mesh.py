@@ -63,7 +63,7 @@ class RetryMesh(Mesh):
         other_failure: how other calls fail after `BOOKS` has applied them; None if they succeed.
         result: what `FIRST` returns for the work.
         ran: how often each actor's handler has succeeded for the work.
-        arguments: what `BOOKS` has got from the work.
+        arguments, extras: what `BOOKS` has got from the work.
     """
 
     def __init__(
@@ -84,7 +84,7 @@ class RetryMesh(Mesh):
         self.failure = self.books_failure = self.other_failure = self.shop = None
         self.has_books_host = True
         self.result = WORK
-        self.ran, self.arguments = Counter(), []
+        self.ran, self.arguments, self.extras = Counter(), [], []
         self._hosts, self._nested, self._numbers = {}, {}, count(1_000_000)
         self._is_job = False
         super().__init__(OFFICE, nodes)
@@ -229,6 +229,7 @@ class RetryMesh(Mesh):
             host.answer([], [(turn.number, "it broke", self.books_failure)])
             return
         self.arguments.append(turn.payload)
+        self.extras.append(turn.extra)
         self._answer(host, turn, _forward(PRINTER) if turn.action == "echo" else None)
 
     def _finish(self, host, turn):

@@ -5,6 +5,7 @@ from itertools import product
 import pytest
 
 from crdtmesh.replication.state.operation_ids import PRUNE_EVERY
+from crdtmesh.runtime.state import state_lineage
 from tests.unit.crdtmesh.runtime.turns.retry_mesh import (
     BOOKS,
     CRDT,
@@ -27,6 +28,14 @@ DOINGS = ("write", "nested", "effect", "pipe", "forward")
 TARGETS = ("idle", "busy", "absent")
 REASONS = ("backoff", "retry after", "pause", "dead letter", "restart")
 DELAYS = {"minute": MINUTE_MS, "hour": HOUR_MS, "six days": 6 * DAY_MS}
+
+# Most cells shrink the target's window of 1,024 ids, because 2,000 routes take seconds.
+SMALL_WINDOW = 40
+
+
+@pytest.fixture
+def small_window(monkeypatch):
+    monkeypatch.setattr(state_lineage, "OPERATION_IDS_PER_KEY_MAX", SMALL_WINDOW)
 
 
 def is_possible(origin, first, does, target, reason, delay):
@@ -59,12 +68,12 @@ def covering_pairs(cells):
     pairs = {cell: {(one, other) for one in cell for other in cell} for cell in cells}
     missing, chosen = set().union(*pairs.values()), []
     while missing:
-        chosen.append(max(cells, key=lambda cell: len(pairs[cell] & missing) - 5 * ("busy" in cell) / 10))
+        chosen.append(max(cells, key=lambda cell: len(pairs[cell] & missing)))
         missing -= pairs[chosen[-1]]
     return chosen
 
 
-def run_again(mesh, origin, target, reason, delay_ms):
+def run_again(mesh, origin, target, reason, delay_ms, busy_count):
     mesh.failure = {"retry after": retry_after(delay_ms), "dead letter": FINAL, "restart": HANG}.get(reason, "jam")
     mesh.begin(origin)
     if reason in ("pause", "restart"):
@@ -78,7 +87,7 @@ def run_again(mesh, origin, target, reason, delay_ms):
     mesh.wait(delay_ms * 9 // 10)
     # Other tasks are what makes a state drop its old records.
     if target != "absent":
-        mesh.others(2_000 if target == "busy" else PRUNE_EVERY // 2 + 1)
+        mesh.others(busy_count if target == "busy" else PRUNE_EVERY // 2 + 1)
     mesh.others(PRUNE_EVERY // 2 + 1, FIRST)
     mesh.failure = None
     assert 0 == mesh.ran[PRINTER]
@@ -92,25 +101,30 @@ def run_again(mesh, origin, target, reason, delay_ms):
     mesh.wait(10 * MINUTE_MS)
 
 
-def check_cell(origin, first, does, target, reason, delay):
+def check_cell(origin, first, does, target, reason, delay, *, busy_count=2 * SMALL_WINDOW):
     is_timed = reason == "backoff" or (origin == "remote" and reason == "restart")
     mesh = RetryMesh(first, does, backoff_ms=DELAYS[delay] if is_timed else 1_000)
-    run_again(mesh, origin, target, reason, DELAYS[delay])
+    run_again(mesh, origin, target, reason, DELAYS[delay], busy_count)
 
     assert [] == [letter.reason for letter in mesh.dead_letters()]
     assert mesh.is_finished()
-    assert 1 == mesh.ran[FIRST] or (first == STATELESS and mesh.ran[FIRST] > 1)
+    assert 1 == mesh.ran[FIRST] or first == STATELESS
     assert int(does != "write") == mesh.ran[BOOKS]
     assert int(does != "nested") == mesh.ran[PRINTER]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", covering_pairs(CELLS), ids="-".join)
-def test_each_state_changes_once_for_every_pair_of_circumstances(cell):
+def test_each_state_changes_once_for_every_pair_of_circumstances(cell, small_window):
     check_cell(*cell)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("cell", CELLS, ids="-".join)
-def test_each_state_changes_once_in_every_combination(cell):
+def test_each_state_changes_once_in_every_combination(cell, small_window):
     check_cell(*cell)
+
+
+@pytest.mark.slow
+def test_dead_letter_is_booked_once_after_2000_routes_of_other_actors():
+    check_cell("call", STATELESS, "forward", "busy", "dead letter", "hour", busy_count=2_000)

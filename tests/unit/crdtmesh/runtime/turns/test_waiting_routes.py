@@ -2,7 +2,9 @@
 
 import pytest
 
+from crdtmesh.common.call_metadata import SCOPE_METADATA, WORK_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.work_tags import NO_WORK, WorkTag
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.runtime.durable.call_index import id_of
@@ -292,3 +294,27 @@ def test_route_after_a_stateless_actor_is_applied_again_only_with_repeat_calls(r
 
     assert count == mesh.ran[BOOKS]
     assert mesh.is_finished()
+
+
+@pytest.mark.parametrize("books", [STATELESS, SINGLE_WRITER])
+def test_only_a_stateless_target_of_a_jobs_route_gets_a_scope_for_its_nested_calls(books):
+    mesh = RetryMesh(STATELESS, books=books)
+    mesh.begin("job")
+
+    (extra,) = mesh.extras
+    assert (books == STATELESS) == bool(extra.metadata.get(SCOPE_METADATA))
+
+
+@pytest.mark.slow
+def test_peer_gets_the_tag_of_the_work_and_not_one_that_a_client_has_sent():
+    mesh = RetryMesh(STATELESS, nodes="ab", books_at="b")
+    forged = WorkTag(b"12345678", is_forced=True)
+    mesh.begin("call", **{WORK_METADATA: forged.encoded()})
+    mesh["a"].call(BOOKS, "add", WORK, extra=CallExtra({WORK_METADATA: forged.encoded()}, None))
+    mesh.deliver()
+
+    of_task, of_client = mesh.extras
+    assert of_task.work.owner not in (b"", forged.owner)
+    assert not of_task.work.is_forced
+    assert NO_WORK == of_client.work
+    assert WORK_METADATA not in {*of_task.metadata, *of_client.metadata}
