@@ -22,6 +22,7 @@ from simulations.planted.handovers import PLANTED as PLANTED_HANDOVERS
 from simulations.planted.histories import PLANTED as PLANTED_HISTORIES
 from simulations.planted.instances import PLANTED as PLANTED_INSTANCES
 from simulations.planted.jobs import PLANTED as PLANTED_JOBS
+from simulations.planted.late_retries import PLANTED as PLANTED_LATE_RETRIES
 from simulations.planted.messages import PLANTED as PLANTED_MESSAGES
 from simulations.planted.outages import PLANTED as PLANTED_OUTAGES
 from simulations.planted.outbox_calls import PLANTED as PLANTED_OUTBOX_CALLS
@@ -56,6 +57,7 @@ BUGS: Final = (
     *PLANTED_ACTORS,
     *PLANTED_OUTBOX_CALLS,
     *PLANTED_TASKS,
+    *PLANTED_LATE_RETRIES,
     *PLANTED_HISTORIES,
     *PLANTED_PROJECTIONS,
     *PLANTED_STOCK,

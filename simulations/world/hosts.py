@@ -17,15 +17,19 @@ import grpc.aio
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.host_stream import HostStream
-from crdtmesh.runtime.messages import TurnColumns
+from crdtmesh.edge.unary_calls import PendingCalls, Reply
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.messages import CallExtra, CallFailure, TurnColumns
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.sdk.errors import error_for
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.host_session import HostSession
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.live.mixed_maps import MixedMap
 from crdtmesh.sdk.live.registry import live_type
+from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1.shortcuts_pb2 import OpenShortcutResponse
@@ -186,6 +190,50 @@ class RecordedHostStream(HostStream):
         super().deliver_turns(columns)
 
 
+class _NestedCalls(HostCalls):
+    """Carries the calls that handlers make through `ctx.actor` to the host's node, and their replies back."""
+
+    def __init__(self, loop: VirtualLoop, node_loop: VirtualLoop, engine: Any) -> None:
+        super().__init__("127.0.0.1:1")
+        self._loop = loop
+        self._node_loop = node_loop
+        self._engine = engine
+        self._calls: PendingCalls | None = None
+
+    @property
+    def stream(self) -> Any:
+        return self
+
+    async def call(
+        self,
+        target: ActorRef,
+        action: str,
+        *,
+        deadline: float,
+        metadata: dict[str, str],
+        caller: ActorRef,
+        **argument: Any,
+    ) -> tuple[str, bytes]:
+        """Stands in for `NodeStream.call`."""
+        timeout_ms = max(1, int((deadline - self._loop.time()) * 1_000))
+        extra = CallExtra(metadata, ActorAddress(*caller))
+        replies: asyncio.Queue[Reply | CallFailure] = asyncio.Queue()
+
+        async def invoke() -> None:
+            self._calls = self._calls or PendingCalls(self._engine)
+            reply = await self._calls.invoke(
+                ActorAddress(*target), action, timeout_ms=timeout_ms, extra=extra, **argument
+            )
+            self._loop.call_soon(replies.put_nowait, reply)
+
+        self._node_loop.call_soon(lambda: self._node_loop.create_task(invoke()))
+        reply = await replies.get()
+        if isinstance(reply, CallFailure):
+            outcome: Any = reply.outcome.name.lower()
+            raise error_for(reply.code.name.lower(), reply.message, outcome, reply.refusal)
+        return reply
+
+
 class HostProcess:
     """One actor host process.
 
@@ -238,4 +286,5 @@ class HostProcess:
 
     def _connect(self) -> None:
         end = _HostEnd(self._requests, self._responses)
-        self.loop.create_task(HostSession(end, self._system, self._users, calls=HostCalls("127.0.0.1:1")).run())
+        calls = _NestedCalls(self.loop, self._node_loop, self._engine)
+        self.loop.create_task(HostSession(end, self._system, self._users, calls=calls).run())

@@ -23,6 +23,7 @@ from crdtmesh.sdk import (
     listens,
     timer,
 )
+from simulations.tasks import late_actors
 from tests.together.model import EXTRA_DEFAULT, Release
 
 
@@ -248,9 +249,12 @@ def shop_of(release: Release) -> System:
     was = [f"account{number}" for number in range(release.actor_name)]
     template = system.actor(release.template, unnamed=True, state=account_class(release), history="90d", was=was)
     template(account_actor(release))
+    late_actors.declare(system)
     return system
 
 
 shop = shop_of(Release(**json.loads(os.environ.get("TOGETHER_RELEASE", "{}"))))
 office = System("office")
 office.actor("office", state=Ids)(Ledger)
+annex = System("shop")
+late_actors.declare_annex(annex)

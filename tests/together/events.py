@@ -14,6 +14,7 @@ from crdtmesh.sdk import CallError, RightsUnreachable
 from tests.e2e.disks import HANGS_MS, is_ready
 from tests.together.features import OUTAGE, SLOWNESS, TIMEOUT_S, Clients
 from tests.together.findings import Finding, until
+from tests.together.late_retries import late_retries
 from tests.together.machines import Machine, variables_of
 from tests.together.model import ACCOUNTS, DELETED_MEMBERS, DORMANT, LEDGERS, Release
 from tests.together.nursery import REPLACE_AFTER_S
@@ -377,6 +378,7 @@ EVENTS: dict[str, Event] = {
     "keep_stock": Event(keep_stock, OUTAGE, lambda world: world.has_new_commands),
     "partition": Event(partition),
     "runaway_queue": Event(runaway_queue, OUTAGE, lambda world: world.has_new_commands),
+    "late_retries": Event(late_retries, SLOWNESS, lambda world: world.has_new_commands),
     "burst": Event(burst, SLOWNESS),
     "hanging_disk": Event(hanging_disk, OUTAGE, lambda world: world.versions.can_hang_disks and not world.is_old),
     "backup": Event(backup, SLOWNESS, holds_restored=True),

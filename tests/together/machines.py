@@ -10,7 +10,7 @@ import os
 import shutil
 import signal
 import tempfile
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -78,6 +78,16 @@ class Machine:
 
         await until("host", has_registered)
         await _end(old, signal.SIGTERM)
+
+    @contextlib.asynccontextmanager
+    async def hosting(self, system: str) -> AsyncIterator[None]:
+        """Runs a further host, of another system of `application`."""
+        with (self.folder / "host.log").open("ab") as log:
+            host = await self._fork(log, "host", f"tests.together.application:{system}")
+        try:
+            yield
+        finally:
+            await _end(host, signal.SIGTERM)
 
     async def stop(self) -> None:
         """Shuts the machine down in order."""

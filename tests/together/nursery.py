@@ -23,7 +23,7 @@ PRELOADED = ("crdtmesh.cli", "crdtmesh.identity", "crdtmesh.mirror", "crdtmesh.s
 
 # Replaces the minutes after which `voters_max` replaces an unreachable voter.
 REPLACE_AFTER_S = 10.0
-# The variable that names a bug of `simulations.planted.voters` or `queues`, to plant in every node.
+# The variable that names a bug of `simulations.planted.voters`, `queues` or `late_retries`, to plant in every node.
 PLANTED = "TOGETHER_PLANTED"
 
 
@@ -61,10 +61,11 @@ def _adapt_voters_max() -> None:
     if chooser := sys.modules.get("crdtmesh.node.voting.chooser"):  # the previous release has none
         chooser.Chooser.__init__.__kwdefaults__["replace_after_s"] = REPLACE_AFTER_S
         # The planted bugs import modules that the previous release lacks.
-        if "crdtmesh.runtime.registry.pauses" in sys.modules and (bug := os.environ.get(PLANTED)):
-            from simulations.planted import patching, queues, voters
+        if "crdtmesh.runtime.durable.open_work" in sys.modules and (bug := os.environ.get(PLANTED)):
+            from simulations.planted import late_retries, patching, queues, voters
 
-            getattr(queues if hasattr(queues, bug) else voters, bug)(patching.Patch())
+            module = next((each for each in (queues, late_retries) if hasattr(each, bug)), voters)
+            getattr(module, bug)(patching.Patch())
 
 
 def main() -> None:
