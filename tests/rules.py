@@ -174,6 +174,12 @@ ROWS: Final = (
         "tests/unit/crdtmesh/runtime/turns/test_backlogs.py::test_bystander_passes_a_backlog",
     ),
     Row(
+        "How long does a state remember stored work?",
+        "For as long as that work can run again, also as a dead letter.",
+        "crdtmesh/runtime/turns/deduplication.py",
+        "tests/unit/crdtmesh/runtime/turns/test_deduplication.py::test_each_state_changes_once_in_every_combination",
+    ),
+    Row(
         "What if an actor is busy?",
         "The call waits in its mailbox. A full mailbox refuses it.",
         "crdtmesh/runtime/routing/router.py",

@@ -53,6 +53,39 @@ If two nodes accept and run the same job id, its nested calls and effects are us
 A node that has just started, or was out of contact, catches up before it stores a durable message. After its start it waits five seconds for a majority, or about 15 if gossip shows that a majority is alive, and then uses the subscriptions that it knows.
 
 For an ordered subscriber, if an earlier message has not been replicated to the delivering node yet, later messages wait for it. If only an unreachable node may have it, the later messages are delivered after 15 seconds; the earlier message is then delivered out of order when that node returns. If a node becomes unreachable while the earlier message is being fetched from it, the 15 seconds start then.
+
+## Pipes and forwards
+
+A *route* is a pipe or a forward. These rules apply to the route of a durable call, durable message, cron occurrence or job.
+
+| Case | What happens |
+|---|---|
+| The target has no host, or is overloaded | The work waits without using an attempt, and the first actor's handler does not run again. `crdtmesh calls` shows the reason. A subscriber with `in_order` gets no later message meanwhile. |
+| The first actor is stateless, and its node restarts or another node takes over | Its handler runs again, because a waiting route is only in memory. |
+| No host has declared the target, or its action | The work becomes a dead letter a day after its due time. |
+| 1,024 routes of one actor wait, or 64 MiB of them | Its further work waits before the handler runs. The instances of a stateless template share this limit. |
+| The target fails | The first action's retry policy applies. A stateful first actor repeats only the route, and a stateless one runs its handler again. |
+| A stateless actor pipes another result in a retry, such as one with a timestamp | The target takes it for a new call. Results are compared as encoded bytes. With `repeat_calls`, so is each route after a failed attempt. |
+| A stateful actor pipes more than 3 MiB | The result is not stored. It can wait for a host, but after a restart or a failure the work becomes a dead letter. |
+
+## Late retries
+
+An actor keeps the id of stored work for as long as that work [can run again](../guides/errors.md#idempotent-retries). The id counts only for that work, so a later call may reuse it after the deduplication window. A stateless actor's retry does not request the same durable effects again.
+
+| An actor keeps | Up to | Beyond that |
+|---|---|---|
+| Single-writer: the durable calls and messages that it has applied | 4,096 | New work displaces the oldest dead letter, or waits if there is none. A dead letter that may have been displaced runs only if forced. |
+| Single-writer: the routes and nested calls of unfinished work | 1,024 | The oldest is displaced. A nested call is then applied again. Work whose route may have been applied becomes a dead letter that runs only if forced. |
+| CRDT: the ids of unfinished work | 4,096 | The oldest falls back to the deduplication window. |
+| Any: the nested calls of jobs | 1,024 | The oldest is applied again. |
+
+Before you run `crdtmesh calls retry --force ID`, check the state of the actor that the dead letter names. If the first actor still has its record, only the route is repeated. Otherwise its handler runs again too.
+
+Some retries get less:
+
+- **After a restart or a takeover**, a durable call or message of a stateless actor does not know of its earlier attempts. If the target has displaced its route's id, the route is applied again.
+- **Another cluster's durable call** has no end that this cluster can see. A target keeps the latest 1,024 routes of tasks. If it has displaced the id, the call becomes a dead letter, or is applied again if the first actor is stateless.
+- **While a member runs version 0.5.0**, ids last as they do in that version.
 """
 
 
