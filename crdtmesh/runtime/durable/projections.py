@@ -25,10 +25,8 @@ from crdtmesh.common.call_metadata import (
     OMITTED_METADATA,
     REBUILD_ACTION,
     SKIP_METADATA,
-    VALUE_NEEDED,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
-from crdtmesh.common.retry_policy import ATTEMPTS_MAX, RetryPolicy
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.operation_ids import SEPARATOR
@@ -36,6 +34,13 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.durable.projection_adoption import UNKNOWN
+from crdtmesh.runtime.durable.projection_failures import (
+    CONTAINED,
+    EVENT_DEFAULTS,
+    RETRIED_AT_ONCE,
+    Problem,
+    needs_value,
+)
 from crdtmesh.runtime.durable.projection_gaps import (
     GAPS_MARK,
     NO_ARGUMENT,
@@ -51,13 +56,12 @@ from crdtmesh.runtime.durable.projection_lanes import Batch, Lane, Task
 from crdtmesh.runtime.durable.projection_meter import LagMeter
 from crdtmesh.runtime.durable.projection_sources import ASK_TIMEOUT_NS, ProjectionSources
 from crdtmesh.runtime.durable.projection_tracks import owner_of, state_of
-from crdtmesh.runtime.durable.retry import MS_NS, Defaults, decide, is_transient
+from crdtmesh.runtime.durable.retry import MS_NS, decide, is_transient
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
-from crdtmesh.runtime.refusals import refusal_reason
 from crdtmesh.runtime.registry.event_window import SIZE_MAX
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -68,17 +72,6 @@ from crdtmesh.runtime.state.history.offsets import EventDelivery, offset_in, off
 from crdtmesh.runtime.state.history.reading import Page, events_after, tail_in
 from crdtmesh.runtime.state.linearizable_registers import current, live_lineage
 from crdtmesh.runtime.work_counts import Lag
-
-# The default retry policy of a projection's handler. An event is retried forever and never becomes a dead letter,
-# because the later events of the same actor must not be applied before it.
-EVENT_DEFAULTS: Final = Defaults(RetryPolicy(ATTEMPTS_MAX, 1_000, 5_000, 0.0), retries_errors=True)
-
-# Errors after which an immediate retry may succeed: the projection's offset has changed since it was read, or its
-# mailbox was full.
-_RETRIED_AT_ONCE: Final = frozenset({ErrorCode.UNDONE, ErrorCode.MAILBOX_FULL})
-
-# Failures that leave the host and its copy of the state intact, so that the other turns in flight are not affected.
-_CONTAINED: Final = frozenset({ErrorCode.HANDLER_ERROR, ErrorCode.UNKNOWN_ACTION})
 
 _NO_QUORUM: Final = CallFailure(0, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, "no majority has reported the offset")
 _UNCONFIRMED: Final = CallFailure(0, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "no majority has confirmed the events yet")
@@ -109,26 +102,6 @@ class _Page(NamedTuple):
     is_sure: bool
     events: list[tuple[int, Event]]
     is_settled: bool
-
-
-class _Problem(NamedTuple):
-    """Why a projection's handler makes no progress with the events of one followed actor.
-
-    Attributes:
-        reason: for operators; empty while the events are only retried at once.
-        event: the history generation and sequence number of the event that fails; None if the event is not the cause.
-        attempts: how often it has failed.
-        retry_ns: the monotonic time of the next attempt.
-        skip_cause: why the event is to be skipped; empty if it is not.
-        is_harmful: the failure may have failed other turns in flight too, as a crash of the host does.
-    """
-
-    reason: str
-    event: tuple[int, int] | None = None
-    attempts: int = 0
-    retry_ns: int = 0
-    skip_cause: str = ""
-    is_harmful: bool = False
 
 
 class Projections:
@@ -170,7 +143,7 @@ class Projections:
         # A handler may want only the events of some actions. This records how far its unwanted events reach, as
         # (history generation, sequence number), so that they are not read again.
         self._passed: dict[Task, tuple[int, int]] = {}
-        self._problems: dict[Task, _Problem] = {}
+        self._problems: dict[Task, Problem] = {}
         self.sources = ProjectionSources(kernel, schedules, owns, arm)
         self.gaps = Gaps(kernel, self.sources.tracks)
         self.meter = LagMeter(kernel.replica, self.sources.tracks)
@@ -252,7 +225,7 @@ class Projections:
         owned = self.sources.owned.get(following.actor)
         adopted = 0 if before or owned is None else owned.adopted.get((name, life), 0)
         if adopted == UNKNOWN:
-            self._problems[task] = _Problem(_UNKNOWN_OFFSET)
+            self._problems[task] = Problem(_UNKNOWN_OFFSET)
         elif task in self._problems and self._problems[task].reason == _UNKNOWN_OFFSET:
             del self._problems[task]
         if before is None or adopted == UNKNOWN:  # None: the actor was recreated, and this node lacks its new history
@@ -442,7 +415,7 @@ class Projections:
         elif batch.failure is None or place < batch.failure_place:
             batch.failure, batch.failure_place = answer, place
             batch.failed = None if is_transient(answer) else (life, place)
-            batch.needs_value = _needs_value(task, event, answer)
+            batch.needs_value = needs_value(task, event, answer)
         if batch.unsent and (batch.failure is not None or not self.sources.owns(task.following)):
             lane.drop_unsent(batch)
         if batch.unanswered or batch.unsent:
@@ -470,10 +443,10 @@ class Projections:
             self._problems.pop(task, None)
             lane.waiting[task] = None
         elif batch.needs_value and not self._is_skipped(task, batch.failed):
-            self._problems[task] = _Problem(NOT_ACCEPTED, batch.failed, skip_cause=NOT_ACCEPTED)
+            self._problems[task] = Problem(NOT_ACCEPTED, batch.failed, skip_cause=NOT_ACCEPTED)
             lane.waiting[task] = None
-        elif answer.code in _RETRIED_AT_ONCE and (batch.has_progressed or task not in self._problems):
-            self._problems[task] = _Problem("")
+        elif answer.code in RETRIED_AT_ONCE and (batch.has_progressed or task not in self._problems):
+            self._problems[task] = Problem("")
             lane.waiting[task] = None
         elif answer is batch.failure and answer.code is ErrorCode.UNDONE and lane.decided > batch.began_at:
             lane.waiting[task] = None  # another source's event may be the cause, and that one backs off
@@ -496,10 +469,10 @@ class Projections:
 
     def _retry_later(self, task: Task, failure: CallFailure, failed: tuple[int, int] | None) -> None:
         (actor, follow), source = task
-        before, owned = self._problems.get(task, _Problem("")), self.sources.owned.get(actor)
+        before, owned = self._problems.get(task, Problem("")), self.sources.owned.get(actor)
         is_same = failed is None or failed == before.event
         attempts = before.attempts if is_same else 0
-        if failure.code not in _RETRIED_AT_ONCE and before.reason != failure.message:
+        if failure.code not in RETRIED_AT_ONCE and before.reason != failure.message:
             self._kernel.emit(OneWayCallFailed(actor, follow.action, failure, {}, attempts + 1))
         declared = None if owned is None else owned.definition.retry_policy(follow.action)
         retry = decide(EVENT_DEFAULTS, declared, failure, attempts=attempts, age_ms=0, name=id_of(task))
@@ -509,20 +482,10 @@ class Projections:
             delay_ns = 0
         event = before.event if skip_cause else failed
         retry_ns = self._kernel.now_ns + delay_ns
-        is_harmful = before.is_harmful if failed is None else failure.code not in _CONTAINED
-        self._problems[task] = _Problem(failure.message, event, attempts + 1, retry_ns, skip_cause, is_harmful)
+        is_harmful = before.is_harmful if failed is None else failure.code not in CONTAINED
+        self._problems[task] = Problem(failure.message, event, attempts + 1, retry_ns, skip_cause, is_harmful)
         self._schedules.schedule_after(source, now_ns=self._kernel.now_ns, after_ns=delay_ns)
         self._arm()
-
-
-def _needs_value(task: Task, event: Event, failure: CallFailure) -> bool:
-    """Returns whether a handler has failed because an event has no value.
-
-    Spawn's SDKs cannot say so, but each of their handlers is declared for the state of its source.
-    """
-    if event.type_url not in ("", NOOP_URL) or failure.code is not ErrorCode.HANDLER_ERROR:
-        return False
-    return bool(task.following.follow.routes) or refusal_reason(failure) == VALUE_NEEDED
 
 
 def about(place: int, event: Event) -> dict[str, str]:
