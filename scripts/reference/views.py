@@ -64,6 +64,7 @@ Queries run in a child process, which holds a second copy of the rows in memory.
 | A state does not fit `state_type` | Views leave that row out, and `crdtmesh status` names it. The next valid state with its key replaces it. |
 | A field was renamed, and the states are stored as JSON | Old rows have the default value, and `crdtmesh status` warns. Rebuild the projection. |
 | The projection has run without storing rows, for example before the view was declared | `crdtmesh status` warns that the table is incomplete. Rebuild the projection. |
+| A source's state has no event, because it was imported or is older than `sourceable` | `crdtmesh status` counts these states. A rebuild cannot add their rows. Call an action of `subjects` on each actor. To leave its state unchanged, add an action that does nothing, and call it with an operation id. |
 
 Give every node that runs the projection the same `.proto` files. The state of a projection with views must stay below 1 MiB, because each write also contains the latest rows.
 """
