@@ -58,6 +58,9 @@ IDS_BYTES_SOFT: Final = 1024 * 1024
 # How many bytes of large replies one update removes. It leaves the update room for a state of the largest size.
 _REMOVED_BYTES_MAX: Final = IDS_BYTES_SOFT // 8
 
+# The longest header of an encoded list.
+_HEADER_BYTES_MAX: Final = 6
+
 SOURCE_MODULUS: Final = 4
 
 NO_JOBS_MS: Final = 1 << 60
@@ -368,7 +371,8 @@ def adding_large(
 def removing(kept: EntryView | None, operation_id: str) -> list[Operation]:
     """Returns the operations that remove all records of an id."""
     text = encode(operation_id)
-    alike = [each for each in _encoded(kept) if text in each]
+    end = _HEADER_BYTES_MAX + len(text)  # the id comes first, so large replies need not be searched
+    alike = [each for each in _encoded(kept) if text in each[:end]]
     return [Operation("remove", (decode(each),)) for _, found, each in _ids(alike) if found == operation_id]
 
 
