@@ -169,7 +169,6 @@ class Parts:
         self.scheduler.projections.sources.observers.append(self.views.changed)
         store = JobStore(kernel, self.scheduler.add_dead_letter)
         kernel.replica.hold_ids(partial(work.jobs_ms, store.index), work.can_run)
-        submissions = Submissions(kernel, store=store, instances=self.instances, replies=self.replies)
         pacing = Pacing(kernel, self.remote_offers, self.requests, self.routes)
         self.jobs = Jobs(
             kernel,
@@ -181,6 +180,9 @@ class Parts:
             liveness=self.liveness,
             turns=self.turns,
             replies=self.replies,
+        )
+        submissions = Submissions(
+            kernel, store=store, first_step=self.jobs.first_step, instances=self.instances, replies=self.replies
         )
         self.scheduler.list.is_job_running = self.jobs.is_running
         self.calls = CallCommands(

@@ -134,17 +134,18 @@ class Attempts:
         """Whether a job's handler is running or is still stopping, or its result has not been collected yet."""
         return bool(self._by_job or self._stopping) or self._caller.out is not None
 
-    def begin(self, record: Record, host: Host | None, *, is_failover: bool) -> bool:
+    def begin(self, record: Record, host: Host | None, *, is_failover: bool, is_counted: bool = False) -> bool:
         """Hands a job to a host. Returns False if the job's call is not stored, or the router does not admit it.
 
-        Without a host, the job must be in `route_waits`, and only its pipe or forward is repeated.
+        Without a host, the job must be in `route_waits`, and only its pipe or forward is repeated. With
+        `is_counted`, the record already has this attempt (`started`).
         """
         job, now_ns = record.job, self._kernel.now_ns
         call = self._store.call_of(job)
         if call is None:
             return False
-        run = Run(is_running=True, lost_count=job.run.lost_count)
-        job = job._replace(run=run, attempt=job.attempt + 1, due_ms=0, is_placed=True, reason="")
+        if not is_counted:
+            job = started(job)
         if is_failover:
             job = job._replace(label=FAILOVER + self._here, node=self._here)
         metadata = dict(call.metadata)
@@ -165,7 +166,8 @@ class Attempts:
         turn = self._router.admit(self._caller, request, now_ns=now_ns)
         if turn is None:
             return False
-        self._store.write(record, job)
+        if not is_counted:
+            self._store.write(record, job)
         timeout_ms = records.number_in(call.about.notes, "timeout_ms")
         turn.deadline_ns = now_ns + timeout_ms * MS_NS if timeout_ms else NEVER_NS
         if host is None:
@@ -368,6 +370,12 @@ class Attempts:
         self._store.write(record, job)
         if delay_ns:
             self._retry_after(job, delay_ns)
+
+
+def started(job: Job) -> Job:
+    """Returns a job as it is stored before the handler of its next attempt starts."""
+    run = Run(is_running=True, lost_count=job.run.lost_count)
+    return job._replace(run=run, attempt=job.attempt + 1, due_ms=0, is_placed=True, reason="")
 
 
 def _after_crash(job: Job) -> Job:

@@ -27,15 +27,17 @@ class _Group:
 
     Attributes:
         waiting: since when each due job has waited, in Unix milliseconds, in the order in which they became due.
+        waiting_at: how many of those each node owns.
         loads: for each owning node, the number of its jobs that are running or ready to run.
     """
 
-    __slots__ = ("kind", "loads", "stages", "waiting")
+    __slots__ = ("kind", "loads", "stages", "waiting", "waiting_at")
 
     def __init__(self, kind: Kind) -> None:
         self.kind = kind
         self.stages: Counter[_Stage] = Counter()
         self.waiting: dict[str, int] = {}
+        self.waiting_at: Counter[str] = Counter()
         self.loads: Counter[str] = Counter()
 
 
@@ -88,6 +90,11 @@ class JobIndex:
         """Whether a job waits for its due time or for a retry."""
         entry = self._entries.get(job)
         return entry is not None and entry.stage is _Stage.DELAYED
+
+    def has_waiting(self, kind: Kind, node: str) -> bool:
+        """Whether a node owns a job of this actor and action that is due and not running."""
+        group = self._groups.get(kind)
+        return group is not None and group.waiting_at[node] > 0
 
     def load(self, kind: Kind, node: str) -> int:
         """Returns a node's load for one actor and action: the number of its jobs that are running or ready to run."""
@@ -148,6 +155,8 @@ class JobIndex:
 
     def _count(self, entry: _Entry, step: int) -> None:
         entry.group.stages[entry.stage] += step
+        if entry.stage is _Stage.WAITING:
+            entry.group.waiting_at[entry.owner] += step
         if entry.needs_slot and entry.stage is not _Stage.DELAYED:
             entry.group.loads[entry.owner] += step
 

@@ -29,6 +29,7 @@ from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
 from crdtmesh.runtime.durable.jobs.attempts import MS_NS, Attempts
 from crdtmesh.runtime.durable.jobs.failover import Failover
+from crdtmesh.runtime.durable.jobs.first_step import FirstStep
 from crdtmesh.runtime.durable.jobs.initialization import Initialization
 from crdtmesh.runtime.durable.jobs.pacing import Pacing
 from crdtmesh.runtime.durable.jobs.ready import Lane, ReadyJobs
@@ -100,6 +101,14 @@ class Jobs:
         self._agreement = JobAgreement(kernel, store, self._failover, self._review_after)
         self._attempts = Attempts(
             kernel, store, self._agreement, router=router, turns=turns, replies=replies, retry_after=self._retry_after
+        )
+        self.first_step = FirstStep(
+            kernel,
+            store,
+            slots=self._slots,
+            initialization=self._initialization,
+            attempts=self._attempts,
+            is_held=self._is_held,
         )
         self._lease_seen = LeaseState.WAITING, 0
         self._check_ns = 0
@@ -401,11 +410,15 @@ class Jobs:
                 self._dispatch(kind)
             self._arm()
 
+    def _is_held(self, kind: Kind) -> bool:
+        """Whether an action's jobs must wait, because it is paused or too many of its routes wait."""
+        if self._router.is_draining:  # a stopping node only passes jobs on
+            return False
+        return self._kernel.pauses.holds(*kind) or self._attempts.waiting_routes.is_full(kind[0])
+
     def _dispatch(self, kind: Kind) -> None:
         """Starts an action's queued jobs or passes them to other nodes, by priority, while hosts have capacity."""
-        if self._kernel.pauses.holds(*kind) and not self._router.is_draining:  # a stopping node only passes jobs on
-            return
-        if self._attempts.waiting_routes.is_full(kind[0]) and not self._router.is_draining:
+        if self._is_held(kind):
             return
         lanes = [*_LANES] if self._lease.may_run_own_work else [Lane.IMMEDIATE]
         for _ in range(sys.maxsize if self._router.is_draining else SLICE):

@@ -20,6 +20,7 @@ from crdtmesh.replication.agreement.ballots import NO_BALLOT
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import TTL_MS_MAX
 from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX
+from crdtmesh.runtime.durable.jobs.first_step import FirstStep
 from crdtmesh.runtime.durable.jobs.records import BALLOT, SCOPED_NOTE, SUBMITTED, Job, key_of
 from crdtmesh.runtime.durable.jobs.reply_actions import REPLIES_MAX, ReplyTo, requested_reply
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
@@ -51,9 +52,12 @@ _DIGITS_MAX: Final = 19
 class Submissions:
     """Accepts jobs at one node. A submission is acknowledged when it is on this node's disk."""
 
-    def __init__(self, kernel: Kernel, *, store: JobStore, instances: Instances, replies: Replies) -> None:
+    def __init__(
+        self, kernel: Kernel, *, store: JobStore, first_step: FirstStep, instances: Instances, replies: Replies
+    ) -> None:
         self._kernel = kernel
         self._store = store
+        self._first_step = first_step
         self._instances = instances
         self._replies = replies
 
@@ -102,7 +106,11 @@ class Submissions:
                 job.call_key, turn.actor, action, turn.argument_type, turn.argument, metadata, extra.caller, about
             )
             try:
-                self._store.create(job, call, reply, has_record=known is not None)
+                # The jobs that one turn has submitted are queued, so that they start by their priorities.
+                if known is None and not extra.is_kept:
+                    self._first_step.create(job, call)
+                else:
+                    self._store.create(job, call, reply, has_record=known is not None)
                 turn.has_written = True
             except (CrdtError, ReplicationError) as error:
                 problem = refusal(error)

@@ -397,8 +397,9 @@ def test_job_without_a_delay_does_not_wait_for_a_clock_that_was_ahead() -> None:
 def test_waiting_jobs_are_packed_by_a_checkpoint_and_still_run(monkeypatch):
     monkeypatch.setattr(mesh, "ReplicationOptions", lambda: ReplicationOptions(checkpoint_log_rows=1))
     node, host = node_with_host(limits=(("echo", 1),))
-    submit(node)
-    submit(node, "j2")
+    for name in ("j0", "j1", "j2"):
+        submit(node, name)
+    finish(host, host.take()[0].number)  # j1 has waited, so its start is the second write of its record
     version = node.replica.read(key_of("j1")).version
     node.update(STOCK_KEY, "increment", 1)
     assert isinstance(node.replica.peek(key_of("j2")), PackedEntry)

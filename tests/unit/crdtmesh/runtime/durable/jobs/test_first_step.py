@@ -1,0 +1,65 @@
+"""A new job starts, or is transferred, in the event that stores it."""
+
+import pytest
+
+from crdtmesh.runtime.durable.jobs.attempts import Attempts
+from crdtmesh.runtime.durable.jobs.first_step import FirstStep
+from crdtmesh.runtime.durable.jobs.records import key_of
+from tests.unit.crdtmesh.runtime.durable.helpers import restart
+from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
+
+
+def versions(cluster, name="a", job="j1"):
+    return cluster[name].replica.read(key_of(job)).value()
+
+
+@pytest.mark.parametrize("has_host", [True, False])
+def test_one_event_stores_the_same_record_as_the_queue_does_with_two(monkeypatch, has_host):
+    def submit():
+        cluster = Cluster()
+        if not has_host:
+            cluster.lose_hosts("a")
+            cluster.deliver()
+        cluster.submit("a")
+        return versions(cluster), cluster["a"].replica.read(key_of("j1")).version
+
+    record, version = submit()
+    monkeypatch.setattr(FirstStep, "_is_next", lambda self, job: False)
+    queued_record, queued_version = submit()
+    assert queued_record == record
+    assert version < queued_version
+
+
+def test_first_attempt_is_counted_after_a_crash_of_the_node():
+    cluster = Cluster("a")
+    cluster.submit("a")
+    cluster.deliver()
+    cluster.hosts["a"] = []
+    restart(cluster["a"], now_ns=cluster["a"].now_ns)
+    cluster.add_host("a")
+    cluster.run(15_000)
+    assert 2 == cluster.job("a").attempt
+
+
+def test_job_whose_turn_is_not_admitted_waits_without_an_attempt(monkeypatch):
+    cluster = Cluster("a")
+    with monkeypatch.context() as patch:
+        patch.setattr(Attempts, "begin", lambda *_, **options: False)
+        cluster.submit("a")
+        assert 0 == cluster.job("a").attempt
+    cluster.run(2_000)
+    assert [1] == cluster.started()
+    assert 1 == cluster.job("a").attempt
+
+
+def test_new_job_does_not_take_a_freed_slot_from_a_waiting_one(monkeypatch):
+    cluster = Cluster("a", limits=(("echo", 1),))
+    for job in ("running", "waiting"):
+        cluster.submit("a", job)
+    cluster.deliver()
+    with monkeypatch.context() as patch:  # the result and the submission arrive in one loop iteration
+        patch.setattr(cluster["a"], "flush", lambda: None)
+        cluster.finish("a")
+    cluster.submit("a", "new")
+    assert cluster.job("a", "waiting").run.is_running
+    assert not cluster.job("a", "new").run.is_running
