@@ -17,6 +17,7 @@ from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.registry.crash_blame import CrashBlame
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.records import Host
+from crdtmesh.sdk.host.job_turns import JobHandlers
 from simulations.flows import job_stories
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -115,6 +116,8 @@ def free_a_slot_before_its_handler_has_ended(patch: Patch) -> None:
         return sum(turn.caller is not None for each in host.concurrent.get(kind, ()) for turn in each.in_flight)
 
     patch.setattr(slots, "_busy", busy)
+    acquire = JobHandlers._acquire  # a Python host enforces the limit too, which would hide the bug
+    patch.setattr(JobHandlers, "_acquire", lambda self, context, limit: acquire(self, context, None))
 
 
 def stall_the_queue_after_a_cancelled_job(patch: Patch) -> None:
