@@ -212,6 +212,8 @@ class Deduplication:
         for known in replays.known_ids(turn):
             if lineage.has_done(known, wall_ms=turn.ids_ms, jobs_ms=jobs_ms) or (owner and lineage.holds(known, owner)):
                 return self._applied(turn, key, known, lineage)
+            if not is_repeated(kept, known, wall_ms=0):  # most ids are new, and need only one search of the set
+                continue
             if is_repeated(kept, known, wall_ms=held_since_ms(kept, known, owner, now_ms), jobs_ms=jobs_ms):
                 found = self._applied(turn, key, known, lineage)
                 return found._replace(is_in_companion=found.verdict is Verdict.APPLIED)
