@@ -28,6 +28,9 @@ _NAMES_AT: Final = {bytes((FORMAT, 0xC4, size)): 4 + size for size in range(0, 2
 # For msgpack strings of less than 32 bytes: the total size including the first byte, by first byte.
 _SHORT_TEXTS: Final = {0b1010_0000 | size: 1 + size for size in range(32)}
 
+# The first byte of a msgpack string whose second byte is its size.
+_TEXT_8: Final = 0xD9
+
 _WRITE_ITEMS: Final = 11
 
 CACHED_ROW_BYTES_MAX: Final = 512
@@ -119,7 +122,11 @@ def names_in(rows: Iterable[tuple[int, bytes]], by_type: dict[str, dict[bytes, i
         try:
             # Fast path for rows with up to 15 replica ids and short names, because startup runs this for every row.
             at = _NAMES_AT[data[1:4]]
-            middle = at + _SHORT_TEXTS[data[at]]
+            if data[at] == _TEXT_8:  # a key of 32 to 255 bytes, such as a job's
+                at += 1
+                middle = at + 1 + data[at]
+            else:
+                middle = at + _SHORT_TEXTS[data[at]]
             found[data[middle : middle + _SHORT_TEXTS[data[middle]]]][data[at + 1 : middle]] = number
         except LookupError:  # the fast path does not apply, or this is the first row of its type
             key, type_name = name_in(data)

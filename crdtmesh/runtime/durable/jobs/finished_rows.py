@@ -1,14 +1,16 @@
 """Recognises a finished job in the row of its record, so that a start need not decode it.
 
 Nearly all stored jobs have ended and only wait for their result to expire. A start needs nothing of them but the size
-of that result. Reading it from the row takes a fiftieth of the time of `JobStore.find`.
+of that result. Reading it from the row takes a twentieth of the time of `JobStore.find`.
 """
 
 from typing import Any, Final
 
 from msgpack import ExtType
 
-from crdtmesh.crdts.core.scalars import unpack_message, unpack_scalars
+from crdtmesh.crdts.core.scalars import pack_header, unpack_message
+from crdtmesh.crdts.core.values import plain
+from crdtmesh.crdts.errors import CodecError
 from crdtmesh.runtime.durable.jobs.records import ENDING_INDEX, FINAL, GENERATION_INDEX, IS_RUNNING_INDEX, LEGACY
 from crdtmesh.runtime.durable.jobs.reply_actions import REPLY_TO, replies_in
 
@@ -25,29 +27,38 @@ def result_size_in(row: bytes) -> int | None:
     fields = _fields_in(row)
     if fields is None:
         return None
-    replies = {key: fields.pop(key) for key in list(fields) if key.startswith(REPLY_TO)}
+    replies = {key: plain(fields.pop(key)) for key in list(fields) if key.startswith(REPLY_TO)}
     if len(fields) != 1:
         return None
-    key, version = fields.popitem()
-    if not key.startswith(FINAL) or key == FINAL + LEGACY or len(version) <= ENDING_INDEX:
+    key, stored = fields.popitem()
+    version = _items_in(stored, ENDING_INDEX + 1)
+    if not key.startswith(FINAL) or key == FINAL + LEGACY or version is None:
         return None
     generation, ending = version[GENERATION_INDEX], version[ENDING_INDEX]
     if version[IS_RUNNING_INDEX] or not isinstance(generation, int) or not isinstance(ending, ExtType):
         return None
     if replies and any(reply.generation <= generation for reply in replies_in(replies)):
         return None
-    outcome = unpack_scalars(ending.data)
-    if len(outcome) == 2 and isinstance(payload := outcome[1], bytes):
+    outcome = _items_in(ending, 2)  # a failure has three
+    if outcome is not None and isinstance(payload := outcome[1], bytes):
         return len(payload)
     return 0
 
 
-def _fields_in(row: bytes) -> dict[str, list[Any]] | None:
+def _items_in(stored: ExtType, count: int) -> list[Any] | None:
+    """Returns the undecoded items of a stored list; None unless it has this many."""
+    try:
+        return unpack_message(pack_header(count) + stored.data)
+    except CodecError:
+        return None
+
+
+def _fields_in(row: bytes) -> dict[str, ExtType] | None:
     """Returns the map in a record's row; None unless each key has exactly one value, and that is a list.
 
     After the head, the only strings are the map's keys, and the only ext items are its lists. The rest are numbers.
     """
-    fields: dict[str, list[Any]] = {}
+    fields: dict[str, ExtType] = {}
     key: str | None = None
     for item in unpack_message(row)[_HEAD_ITEMS:]:
         if type(item) is int:
@@ -55,7 +66,7 @@ def _fields_in(row: bytes) -> dict[str, list[Any]] | None:
         if key is None and isinstance(item, str):
             key = item
         elif key is not None and isinstance(item, ExtType):
-            fields[key] = unpack_scalars(item.data)
+            fields[key] = item
             key = None
         else:
             return None
