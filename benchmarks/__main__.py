@@ -35,6 +35,7 @@ BENCHMARKS: Final = (
     "drain",
     "checkpoints",
     "growth",
+    "footprint",
     "ageing",
     "many_actors",
     "spawn_http",
