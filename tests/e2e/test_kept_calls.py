@@ -48,7 +48,7 @@ async def test_a_dead_letter_is_retried_from_another_node(trio: Trio) -> None:
     assert await eventually(was_given_up)
     (found,) = await listed(trio.a, "given up")
     assert "no paper" in found["reason"]
-    assert 0 == (await crdtmesh("calls", "retry", found["id"], endpoint=trio.c.grpc)).code
+    assert 0 == (await crdtmesh("calls", "retry", "--force", found["id"], endpoint=trio.c.grpc)).code
 
     async def failed_again() -> bool:
         return any(call["at_ms"] > found["at_ms"] for call in await listed(trio.a, "given up"))

@@ -303,19 +303,21 @@ def adding(  # noqa: PLR0913 - options by name
     encoded = _encoded(kept)
     full_count = OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
     count_max = SOURCE_MODULUS * full_count + (0 if can_run is never_runs else 2 * HOLDS_MAX)
-    if len(encoded) % PRUNE_EVERY >= len(added) and len(encoded) < count_max:
+    period = PRUNE_EVERY * len(added)  # as many updates apart, whether or not their ids have holds
+    if len(encoded) % period >= len(added) and len(encoded) < count_max:
         return added
     holds = sorted(_holds(encoded))
     # Long ids with long replies could otherwise fill the entry, whose updates would then be refused.
     holds_max = HOLDS_MAX if sum(map(len, encoded)) < 2 * IDS_BYTES_SOFT else OPERATION_IDS_PER_KEY_MAX
-    held = set([(hold.until_ms, hold.operation_id) for hold in holds if can_run(hold.owner)][-holds_max:])
+    needed = [hold for hold in holds if can_run(hold.owner)]
+    held = {(hold.until_ms, hold.operation_id) for hold in needed[-holds_max:]}
     ids = sorted(
         [(expiry_ms, found, each) for expiry_ms, found, each in _ids(encoded) if (expiry_ms, found) not in held]
     )
-    # If this limit is reached, a multiple of PRUNE_EVERY remains, so that the next update continues the pruning.
-    removed_max = _REMOVED_AT_ONCE_MAX - (-len(encoded) - len(added)) % PRUNE_EVERY
+    # If this limit is reached, a multiple of the period remains, so that the next update continues the pruning.
+    removed_max = _REMOVED_AT_ONCE_MAX - (-len(encoded) - len(added)) % period
     live = {each: expiry_ms for expiry_ms, _, each in ids if expiry_ms > wall_ms or is_held(expiry_ms, jobs_ms)}
-    overdue = [each for each in _overdue(ids, holds, wall_ms) if each not in live]
+    overdue = _overdue([(expiry_ms, found, each) for expiry_ms, found, each in ids if each not in live], holds, wall_ms)
     spared = set(overdue[-OPERATION_IDS_PER_KEY_MAX:])
     ended = [hold.encoded for hold in holds if (hold.until_ms, hold.operation_id) not in held]
     removed = [*ended, *[each for _, _, each in ids if each not in live and each not in spared]][:removed_max]

@@ -5,8 +5,8 @@ answers come from the stored entries, which every node has, so they survive a re
 counts as open, because a record that stays too long costs only space.
 """
 
-from collections.abc import Callable, Iterable
-from typing import Final
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final
 
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core.base import WHOLE, Touched
@@ -149,7 +149,7 @@ class OpenWork:
 
     def _block_changed(self, block: EntryKey, touched: Touched) -> None:
         view = self._replica.read(block)
-        elements = {} if view is None else view.store.keys
+        elements: Mapping[bytes, Any] = {} if view is None else view.store.keys
         owners = self._blocks.pop(block, set())
         if touched is WHOLE:
             self._messages -= owners

@@ -26,12 +26,12 @@ from typing import Final, NamedTuple
 from crdtmesh.common.call_metadata import SKIP_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.operation_ids import (
     OPERATION_ID_MS,
     PENDING_ROUTE,
     Answer,
     IdSource,
-    held_since_ms,
     ids_key,
     is_repeated,
 )
@@ -214,7 +214,8 @@ class Deduplication:
                 return self._applied(turn, key, known, lineage)
             if not is_repeated(kept, known, wall_ms=0):  # most ids are new, and need only one search of the set
                 continue
-            if is_repeated(kept, known, wall_ms=held_since_ms(kept, known, owner, now_ms), jobs_ms=jobs_ms):
+            since_ms = operation_ids.held_since_ms(kept, known, owner, now_ms)
+            if operation_ids.is_repeated(kept, known, wall_ms=since_ms, jobs_ms=jobs_ms):
                 found = self._applied(turn, key, known, lineage)
                 return found._replace(is_in_companion=found.verdict is Verdict.APPLIED)
         return RUN

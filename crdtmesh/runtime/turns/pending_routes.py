@@ -167,11 +167,8 @@ class PendingRoutes:
             )
             record = record._replace(type_url=type_url, payload=payload if fits else None)
             if not fits:
-                ttl_ms = (
-                    2 * OPERATION_ID_MS
-                    if turn.id_source is IdSource.CLIENT and not is_of_task(turn)
-                    else OVERDUE_MS_MAX
-                )
+                may_repeat_late = is_of_task(turn) or turn.id_source is IdSource.JOB
+                ttl_ms = OVERDUE_MS_MAX if may_repeat_late else 2 * OPERATION_ID_MS
                 self.piped.store(turn, _key_of(turn), payload, ttl_ms=ttl_ms)
         return _encoded(record)
 
@@ -227,9 +224,7 @@ class PendingRoutes:
 
     def succeeded(self, turn: Turn, result: Answer) -> None:
         """Records that a turn's route has succeeded, so that a retry gets its result and does not repeat it."""
-        record = _record_in(self._stored(turn))
-        if record is not None and record.payload is None:
-            self.piped.remove(turn, _key_of(turn))
+        self.piped.remove(turn, _key_of(turn))
         if is_of_task(turn):
             self._replace(turn, _SUCCEEDED)
         elif turn.work.owner and may_store(self._replica, turn, result.type_url, result.payload):

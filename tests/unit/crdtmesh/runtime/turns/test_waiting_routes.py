@@ -318,3 +318,34 @@ def test_peer_gets_the_tag_of_the_work_and_not_one_that_a_client_has_sent():
     assert not of_task.work.is_forced
     assert NO_WORK == of_client.work
     assert WORK_METADATA not in {*of_task.metadata, *of_client.metadata}
+
+
+def test_dead_letter_of_another_actor_does_not_keep_an_orphaned_pin():
+    mesh = RetryMesh(SINGLE_WRITER, "write")
+    mesh.failure = FINAL
+    mesh.begin("call")
+    (letter,) = mesh.dead_letters()
+    mesh.runtime("a").calls.drop(CALLER, 99, id_of(letter.key))
+    mesh["a"].call(PRINTER, "echo", WORK, extra=CallExtra({}, None, scheduled_ms=mesh["a"].wall_ms))
+    mesh.wait(HOUR_MS)
+    assert 1 == len(mesh.dead_letters())
+    pin = task_pins.routed_pin(task_pins.pin_of(letter.call.key))
+    state = EntryKey(FIRST.system, FIRST.name, "LWWRegister")
+    assert pin in mesh["a"].history(state).pins
+
+    mesh.others(1, FIRST)
+
+    assert pin not in mesh["a"].history(state).pins
+
+
+@pytest.mark.slow
+def test_work_that_has_not_reached_a_node_counts_as_open_until_that_node_has_caught_up():
+    mesh = RetryMesh(nodes="abc")
+    work, owner = mesh["a"].runtime._scheduler.work, b"12345678"
+    assert not work.can_run(owner)
+
+    work.expect(owner)
+    assert work.can_run(owner)
+
+    mesh.wait(500, step_ms=250)
+    assert not work.can_run(owner)
