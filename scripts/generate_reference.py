@@ -22,6 +22,7 @@ from reference.durable_work import durable_work  # noqa: E402
 from reference.evidence import evidence  # noqa: E402
 from reference.http import http  # noqa: E402
 from reference.membership import membership  # noqa: E402
+from reference.instance_expiry import instance_expiry  # noqa: E402
 from reference.metrics import metrics  # noqa: E402
 from reference.overload import overload  # noqa: E402
 from reference.platforms import platforms  # noqa: E402
@@ -51,6 +52,7 @@ def pages() -> dict[str, str]:
         "contracts.md": ("Rare cases of contracts", contracts),
         "views.md": ("SQL views", views),
         "durable-work.md": ("Rare cases of durable work", durable_work),
+        "instance-expiry.md": ("Expiry of instances", instance_expiry),
         "grpc.md": ("gRPC services", services),
         "http.md": ("JSON over HTTP", http),
         "membership.md": ("Gossip library API", membership),

@@ -11,7 +11,7 @@ Finished jobs, acknowledged messages and expired keys are removed, but a new nod
 | What a node keeps | Limit |
 |---|---|
 | Removed entries, which `crdtmesh_replication_entries` still counts | They are dropped in batches, once all members have applied the removals. The count therefore rises and falls, by up to about 16,000 for each system, at about 1 kB each. |
-| The log, and SQLite's write-ahead log | A checkpoint starts at 1 MiB or 5,000 rows. SQLite reuses free pages, and does not shrink its file. |
+| The log, and SQLite's write-ahead log | A checkpoint starts at 1 MiB or 5,000 rows, and within five seconds of an entry's deletion or expiry, but for that reason at most once a minute. SQLite reuses free pages, and does not shrink its file. |
 | Recent changes for `crdtmesh state explain` | About 8 MiB of memory |
 | Decoded entries; the others are kept in a compact format | 32,768 entries, about 40 MB |
 | Recent pushes, to detect two processes with one replica id | 1,024 messages or 4 MiB, and their index |

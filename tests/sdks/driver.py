@@ -215,7 +215,7 @@ def _has(found: Any, expected: Any) -> bool:
 
 async def _until(program: Program, step: dict[str, Any]) -> None:
     """Repeats a command until it gives what is expected."""
-    found, expected = None, _sorted(step["until"])
+    found, expected = "no answer", _sorted(step["until"])
     try:
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
             while found != expected:

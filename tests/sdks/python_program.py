@@ -128,6 +128,11 @@ class Diary(Notes):
     pass
 
 
+@system.actor("memo", state=Lines, unnamed=True, ttl=0.5)
+class Memo(Notes):
+    pass
+
+
 @system.actor("runner")
 class Runner:
     @action

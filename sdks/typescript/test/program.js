@@ -242,6 +242,7 @@ const host = await mesh.serve(
   replicated('stock', BoundedCounter),
   replicated('mirrored', PNCounter, { write: 'to(2)' }),
   actor('diary', notes.State, notes.handlers, { template: true }),
+  actor('memo', notes.State, notes.handlers, { template: true, ttl: 0.5 }),
   runner,
   crowd,
   notes,

@@ -379,7 +379,8 @@ func main() {
 		replicated("flag", crdtmesh.EWFlag, func(s *crdtmesh.Flag) any { return s.Value() }),
 		replicated("stock", crdtmesh.BoundedCounter, func(s *crdtmesh.Bounded) any { return s.Value() }),
 		replicated("mirrored", crdtmesh.PNCounter, func(s *crdtmesh.Counter) any { return s.Value() }).WriteLevel("to(2)"),
-		notes("notes"), notes("diary").Template(), runner(), crowd(), basket(), clerk(), bell(), plain(), asker(), heard(), ticking())
+		notes("notes"), notes("diary").Template(), notes("memo").Template().TTL(500*time.Millisecond),
+		runner(), crowd(), basket(), clerk(), bell(), plain(), asker(), heard(), ticking())
 	if err != nil {
 		panic(err)
 	}

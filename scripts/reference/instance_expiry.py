@@ -1,0 +1,49 @@
+# ruff: noqa: E501 - Markdown has one line for each paragraph
+"""The page with the rules of a template's ttl, which the guide leaves out."""
+
+_TEXT = """
+The rules of a [template's `ttl`](../guides/actors.md#instances-that-expire). They extend those of [an entry's expiry](../guides/state.md#expiry).
+
+## What counts as a change
+
+| Event | Effect |
+|---|---|
+| A turn or a direct update changes the state | The ttl starts again. That includes timers, messages and `init`, and a CRDT operation without effect, such as adding an element again. |
+| A read, a failed turn or a migration | None |
+| An update with an explicit ttl | That time replaces the template's. A later change can only extend it. |
+| An update with `--ttl never` | The instance is exempt until its state is deleted or gets an explicit ttl. |
+| An update at a node whose setting `ttl` matches the key | The setting applies instead. An instance's key begins with its template: `cart*`. |
+| `crdtmesh state delete` | The instance has no state, so it ends one ttl after its creation, or now. |
+| `crdtmesh state restore` | The restored state gets a whole ttl. |
+
+## Releases
+
+| Release | An instance that changes afterwards | Any other instance |
+|---|---|---|
+| Adds the ttl | Gets the ttl | Never expires |
+| Shortens or lengthens it | Gets the new ttl | Expires at its old time |
+| Removes it | Never expires | Expires at its old time |
+
+While the hosts of a template differ, the longest ttl applies, and no ttl is the longest. While no host is connected, a direct update renews the ttl of the last change.
+
+No instance expires while a member runs version 0.5.0. When such a node is upgraded, the existing instances with a CRDT or `available` state stop expiring until their next change, because that node may have changed them without renewing their time.
+
+## How an instance ends
+
+1. Its state is hidden when the ttl has passed by the voters' median clock. A node without a majority hides nothing.
+2. About two seconds later, all voters confirm that nobody has changed the state, and it is removed. It first waits until its outbox calls are relayed.
+3. Once a majority has that removal, the instance's record, timers, declared schedules, subscriptions and revisions go. Until then it is still listed. Any node finishes this step, also after a crash.
+
+A change that is concurrent with the removal survives, and the instance regains its record, timers and subscriptions. Of a CRDT state, only that change survives.
+
+An unreachable voter delays step 2, by at most a day (`ttl_wait_s`). Meanwhile a call or an update continues a hidden CRDT or `available` state, because that voter may have changed it. Changes that are made in a longer partition, at a partitioned non-voter, or in a partition while a node is short of memory may fail to keep such a state.
+
+## What can create it again
+
+Waiting durable messages and delayed calls still run, and create the instance again with an empty state. So does a client's late retry: the operation ids of a single-writer state end with it. Choose a ttl that is longer than your clients retry, or call with `existing=True`.
+"""
+
+
+def instance_expiry() -> str:
+    """Returns the page's text."""
+    return _TEXT
