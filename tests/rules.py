@@ -270,6 +270,15 @@ ROWS: Final = (
         "tests/unit/crdtmesh/crdts/test_anomalies.py::test_later_write_wins_over_a_clock_that_is_behind",
     ),
     Row(
+        "When does an instance expire?",
+        "One ttl after the last change of its state. Its record goes once a majority has the state's removal.",
+        "crdtmesh/runtime/durable/instance_expiry.py",
+        (
+            "tests/unit/crdtmesh/runtime/durable/test_instance_expiry.py"
+            "::test_record_stays_until_all_voters_have_confirmed_the_expiry"
+        ),
+    ),
+    Row(
         "Who removes an expired entry?",
         "Every node hides it by its own clock. One voter asks all others, and removes it by an event.",
         "crdtmesh/replication/quorum/expiry_removal.py",

@@ -14,7 +14,7 @@ The rules of a [template's `ttl`](../guides/actors.md#instances-that-expire). Th
 | An update with `--ttl never` | The instance is exempt until its state is deleted or gets an explicit ttl. |
 | An update at a node whose setting `ttl` matches the key | The setting applies instead. An instance's key begins with its template: `cart*`. |
 | `crdtmesh state delete` | The instance has no state, so it ends one ttl after its creation, or now. |
-| `crdtmesh state restore` | The restored state gets a whole ttl. |
+| `crdtmesh state restore` | The restored state gets a whole ttl. If the backup is from before the template had a ttl, the instance is exempt. |
 
 ## Releases
 

@@ -129,8 +129,8 @@ def delete_nothing(patch: Patch) -> None:
 def expire_at_half_of_the_time(patch: Patch) -> None:
     """Violates: an entry lives for its full TTL."""
 
-    def writing(cell: Any, ttl_ms: int, *, wall_ms: int) -> Operation:
-        return original(cell, ttl_ms // 2, wall_ms=wall_ms)
+    def writing(cell: Any, ttl_ms: Any, *, wall_ms: int) -> Operation:
+        return original(cell, ttl_ms // 2 if isinstance(ttl_ms, int) else ttl_ms, wall_ms=wall_ms)
 
     original = updating.writing  # type: ignore[attr-defined]
     patch.setattr(updating, "writing", writing)

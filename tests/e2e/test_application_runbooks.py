@@ -42,6 +42,12 @@ class Ledger:
     def paid(self, state: Total, event: Paid) -> None:
         state.cents += event.cents if Path("fixed").exists() else -event.cents
 
+@system.actor("visit", unnamed=True, state=Total, ttl="1h")
+class Visit:
+    @action
+    def pay(self, ctx: Context, cents: int) -> None:
+        ctx.state.cents += cents
+
 @system.actor("mailer", state=ORSet)
 class Mailer:
     @action
@@ -154,3 +160,17 @@ async def test_erased_customer_has_no_state_history_or_waiting_call(office: Mach
         assert "ann" not in await office.run("crdtmesh state list shop/")
         assert [] == [event async for event in client.history("shop", "ann", parent="customer")]
         assert [] == await client.kept_calls()
+
+
+async def test_restored_instance_expires_by_the_ttl_of_its_template_again(office: Machine) -> None:
+    async with client_of(office) as client:
+        await client.invoke("shop", "ann", "pay", 5, parent="visit")
+        await office.run("crdtmesh backup night.backup")
+        saved = await client.state.get("shop", "visit\x1fann")
+        await client.delete("shop", "ann", parent="visit")
+
+        await office.run("crdtmesh state restore night.backup shop/ann --parent visit")
+
+        restored = await client.state.get("shop", "visit\x1fann")
+        assert saved.value == restored.value
+        assert saved.expires_at < restored.expires_at

@@ -118,15 +118,17 @@ def _operations(saved: SavedEntry, live: StateEntry | None) -> list[Operation]:
 def _expiry_change(saved: SavedEntry, live: StateEntry) -> str:
     """Describes how the restore changes an entry's expiry time. Returns an empty string if it does not."""
     if saved.expires_ms is None:
-        return "" if live.expires_at is None else "stops expiring"
+        return "" if live.expires_at is None or saved.has_lifetime else "stops expiring"
     saved_s = saved.expires_ms / 1000
     if live.expires_at is not None and abs(live.expires_at - saved_s) <= _EXPIRY_TOLERANCE_S:
         return ""
     return f"expires at {dt.datetime.fromtimestamp(saved_s, dt.UTC).astimezone():%Y-%m-%d %H:%M:%S}"
 
 
-def _ttl_s(saved: SavedEntry) -> float:
+def _ttl_s(saved: SavedEntry) -> float | None:
     """Returns the TTL that gives an entry its saved expiry time. 0 means none, whatever the node's setting `ttl`."""
+    if saved.has_lifetime:
+        return None  # any explicit ttl would take precedence over that of the template
     return 0 if saved.expires_ms is None else max(_TTL_S_MIN, saved.expires_ms / 1000 - time.time())
 
 

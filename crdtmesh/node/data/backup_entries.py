@@ -25,7 +25,8 @@ class SavedEntry(NamedTuple):
 
     Attributes:
         store: its CRDT state.
-        expires_ms: when it expires, in milliseconds since 1970; None for never.
+        expires_ms: when it expires, in milliseconds since 1970; None for never, or with `has_lifetime`.
+        has_lifetime: it is the state of an instance whose expiry its template decides.
         has_ballot: it is a linearizable register, or the state of a single-writer actor.
         is_projection: it is the state of a projection, which is valid only together with its offsets.
         is_spawned: it is the state of an instance that could be called without naming its template.
@@ -35,6 +36,7 @@ class SavedEntry(NamedTuple):
     value: PlainValue
     store: Any
     expires_ms: int | None
+    has_lifetime: bool
     has_ballot: bool
     is_projection: bool
     is_spawned: bool
@@ -77,12 +79,14 @@ class BackupEntries:
         name, parent = split_entry_key(key.key)
         spawned = f"{SPAWNED_PREFIX}{key.system}{INSTANCE_SEPARATOR}{name}"
         template = self._replica.peek(EntryKey(MESH_SYSTEM, spawned, "FWWRegister"))
+        lifetime = self._replica.lifetimes.of(key)
+        has_lifetime = lifetime is not None and not lifetime.is_exempt
         return SavedEntry(
             key=key,
             value=entry.value(),
             store=entry.store,
-            # Restored as an explicit time, the lifetime of an instance would outlast its template's ttl.
-            expires_ms=None if self._replica.lifetimes.of(key) else self._replica.expires_ms(key),
+            expires_ms=None if has_lifetime else self._replica.expires_ms(key),
+            has_lifetime=has_lifetime,
             has_ballot=STAMPS_TAG in tags,
             is_projection=PLACES_TAG in tags,
             is_spawned=template is not None and template.value() == parent,

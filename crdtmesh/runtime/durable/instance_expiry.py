@@ -36,6 +36,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey, ReadAt, TicketEvent
 from crdtmesh.replication.state.expiry import EXPIRY_TYPE, expiring_key, expiry_key
+from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as, state_key
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.durable.scheduler import Scheduler
@@ -64,11 +65,13 @@ _PAUSE_NS: Final = 10_000_000
 
 _READ_TIMEOUT_NS: Final = 5_000_000_000
 _MS_NS: Final = 1_000_000
-_DEADLINE_TYPE: Final = "MVRegister"
+
+# The type of an expiry time, so that one search finds both.
+_DEADLINE_TYPE: Final = EXPIRY_TYPE
 
 
 class _Step(enum.Enum):
-    """The steps that need a majority's word on the state."""
+    """The steps that first read the state from a majority."""
 
     END = enum.auto()
     RESTORE = enum.auto()
@@ -148,7 +151,7 @@ class InstanceExpiry:
             state = self._state_of(ActorAddress(system, name, template))
         else:
             return
-        if state is not None and "\0" not in state.key:
+        if state is not None and SEPARATOR not in state.key:
             self._queue(state)
 
     def _state_of(self, instance: ActorAddress) -> EntryKey | None:
