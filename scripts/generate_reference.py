@@ -21,8 +21,8 @@ from reference.data_types import data_types  # noqa: E402
 from reference.durable_work import durable_work  # noqa: E402
 from reference.evidence import evidence  # noqa: E402
 from reference.http import http  # noqa: E402
-from reference.membership import membership  # noqa: E402
 from reference.instance_expiry import instance_expiry  # noqa: E402
+from reference.membership import membership  # noqa: E402
 from reference.metrics import metrics  # noqa: E402
 from reference.overload import overload  # noqa: E402
 from reference.platforms import platforms  # noqa: E402
