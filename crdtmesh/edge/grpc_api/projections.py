@@ -22,8 +22,9 @@ from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-# How many followed actors are examined in one loop iteration: about 5 ms.
-_SLICE: Final = 64
+# How many followed actors are examined in one loop iteration: about 20 ms. A projection that catches up makes each
+# iteration much longer than that, so with fewer a rebuild would seldom report its progress.
+_SLICE: Final = 256
 
 # Size of the events in one call that tests a projection's `upcast=` functions. The host's other actors wait for that
 # call.

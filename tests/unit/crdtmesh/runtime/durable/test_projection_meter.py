@@ -1,11 +1,14 @@
 """The lag of a projection with more sources or events than one request can count."""
 
+import asyncio
+
 import pytest
 
+from crdtmesh.node.work import count_lags
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Follow
-from crdtmesh.runtime.durable import projection_meter
+from crdtmesh.runtime.durable.projection_meter import STEP_COST_MAX
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX
 from crdtmesh.runtime.state.history.recording import Emitted
@@ -14,11 +17,6 @@ from tests.unit.crdtmesh.runtime.durable.test_projections import SALES, SALES_KE
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, TYPE_URL, definition
 
 ROUTED = definition(SALES, is_stateful=True, follows=(Follow("", "cart", True, routes=(("add", "echo"),)),))
-
-
-@pytest.fixture(autouse=True)
-def small_steps(monkeypatch):
-    monkeypatch.setattr(projection_meter, "STEP_COST_MAX", 4)
 
 
 def shop_without_its_projection(projection):
@@ -47,12 +45,17 @@ def counted_lag_of(shop):
     return lag_of(shop)
 
 
-def test_lag_is_a_lower_bound_until_all_changed_sources_are_counted():
-    shop = shop_without_its_projection(sales())
+@pytest.mark.slow
+async def test_lag_is_a_lower_bound_until_the_node_has_counted_all_changed_sources():
+    shop, sources = shop_without_its_projection(sales()), 2 * STEP_COST_MAX + 1
     assert (0, False) == counted_lag_of(shop)
-    for number in range(10):
+    for number in range(sources):
         emit(shop, f"c{number}", 3)
-    assert [(12, True), (24, True), (30, False)] == [lag_of(shop) for _ in range(3)]
+    assert (3 * STEP_COST_MAX, True) == lag_of(shop)
+    counting = asyncio.create_task(count_lags(shop.node.runtime))
+    await asyncio.sleep(0)
+    counting.cancel()
+    assert (3 * sources, False) == lag_of(shop)
 
 
 @pytest.mark.slow
@@ -81,10 +84,11 @@ def test_lag_is_counted_again_after_the_projection_is_reset():
     assert (2, False) == counted_lag_of(shop)
 
 
+@pytest.mark.slow
 def test_lag_counts_only_the_subject_actions_of_a_long_history():
     shop = shop_without_its_projection(ROUTED)
     for _ in range(4):
-        emit(shop, "ann", 300, "remove")
+        emit(shop, "ann", 1_000, "remove")
         emit(shop, "ann", 5)
     assert lag_of(shop)[1]
     assert (20, False) == counted_lag_of(shop)

@@ -113,6 +113,17 @@ def test_events_are_recalled_for_a_call_if_the_handler_becomes_slow():
     assert [] == reasons(host)
 
 
+@pytest.mark.slow
+def test_events_progress_while_calls_keep_the_mailbox_full():
+    host = behind({"a": 60})
+    calls = [host.node.call(SALES, "add") for _ in range(80)]
+    for _ in range(16):
+        calls += [host.node.call(SALES, "add") for _ in range(32)]
+        work(host, 1, turns=32)
+    assert 60 == len(applied(host.node))
+    assert host.node.outcome(calls[-1]) is None
+
+
 def test_events_that_only_wait_for_their_commit_leave_the_window():
     host = behind({"a": 30})
     work(host, 4, turns=1, ms=100)

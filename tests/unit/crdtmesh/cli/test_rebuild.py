@@ -1,0 +1,38 @@
+"""The timeout of a rebuild, and the lag that `status` shows meanwhile."""
+
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from crdtmesh.cli.actors import rebuild
+from crdtmesh.cli.node import status
+from crdtmesh.cli.support import client as support
+from crdtmesh.sdk import SourceLag
+
+
+@pytest.mark.parametrize(("options", "expected_s"), [((), 3_600), (("--timeout", "10"), 10)])
+def test_rebuild_may_take_an_hour_unless_a_timeout_is_given(monkeypatch, options, expected_s):
+    timeouts = []
+
+    async def invoke(*_, timeout, **__):  # noqa: ASYNC109 - as `Client.invoke`
+        timeouts.append(timeout)
+        return 7
+
+    async def call(function, _address, _timeout_s, output, arguments):
+        await function(SimpleNamespace(invoke=invoke), output=output, **arguments)
+
+    monkeypatch.setattr(support, "_call", call)
+    result = CliRunner().invoke(rebuild.command, ["shop/ann", "--parent", "cart", "--endpoint", "unused:1", *options])
+
+    assert "rebuilt 1 actor from 7 events\n" == result.output
+    assert [expected_s] == timeouts
+
+
+@pytest.mark.parametrize("is_lower_bound", [False, True])
+def test_status_says_at_least_only_of_a_lower_bound(capsys, is_lower_bound):
+    names = {"system": "shop", "actor": "sales", "source": "cart"}
+    lag = SourceLag(**names, pending=12, oldest_s=1.0, problem="", is_lower_bound=is_lower_bound)
+    status._show_work(SimpleNamespace(work=(), pauses=(), projection_lags=[lag]))
+
+    assert is_lower_bound == ("at least 12" in capsys.readouterr().out)
