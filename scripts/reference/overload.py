@@ -50,7 +50,7 @@ A call of a [concurrent actor](../guides/actors.md#concurrent-actors) needs one 
 | Timers | Run on one node. An occurrence is skipped while the previous one runs. |
 | Jobs | Have their own `limit`. |
 | Streams | Need no slot. A synchronous Python generator has one thread for its whole stream. |
-| Nested calls | A handler may call its own actor or template, directly or through others. On the same host that call needs no slot, so it cannot deadlock. |
+| Nested calls | A handler may call its own actor or template, directly or through others. If the call runs on the same node, it needs no slot and cannot deadlock. A call through `ctx.client` or `ctx.blocking_client` needs one. |
 | Nodes of 0.5.0 | A host of such a node warns, and takes one call at a time. Such a node sends its calls to one node. |
 
 `python -m benchmarks concurrent_calls` offers 500 calls a second to an action of 0.2 s on three nodes.

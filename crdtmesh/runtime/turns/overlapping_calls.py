@@ -32,14 +32,18 @@ def overlaps(activation: Activation, turn: Turn) -> bool:
 
 
 def is_reentrant(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
-    """Whether a handler that shares this activation's slots waits for the turn, directly or through other actors."""
+    """Whether a handler of the same declared actor waits for the turn, directly or through other actors.
+
+    That handler may run at any host of this node, because two full hosts could otherwise wait for each other.
+    """
+    declared = declared_as(activation.definition.address)
     run = kernel.replica.replica_id.hex()
     for waiting in turn.metadata.get(WAITING_METADATA, "").split():
         node, _, number = waiting.partition("/")
         is_local = node == run and number.isdecimal() and len(number) < 20
         caller = kernel.live.get(int(number)) if is_local else None
         own = None if caller is None else caller.activation
-        if own is not None and own.parent is not None and own.parent.slots is activation.slots:
+        if own is not None and own.parent is not None and declared_as(own.definition.address) == declared:
             return True
     return False
 

@@ -166,6 +166,21 @@ def test_nested_call_of_a_handler_that_holds_the_last_slot_starts_at_once(target
     assert ["add"] == [turn.action for turn in host.take()]
 
 
+def test_nested_calls_of_two_full_hosts_do_not_wait_for_each_other():
+    node = Node()
+    hosts = [node.connect(concurrent(1)) for _ in range(2)]
+    for _ in hosts:
+        node.call(ECHO, "echo")
+    outer = [turn for host in hosts for turn in host.take()]
+
+    for turn in reversed(outer):
+        node.call(
+            ECHO, "add", extra=CallExtra({WAITING_METADATA: f"{node.replica.replica_id.hex()}/{turn.number}"}, ECHO)
+        )
+
+    assert ["add", "add"] == [turn.action for host in hosts for turn in host.take()]
+
+
 def test_waiting_stream_holds_no_slot():
     node = Node()
     host = node.connect(concurrent(1))
