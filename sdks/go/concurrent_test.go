@@ -34,3 +34,19 @@ func TestCallsDoNotOverlapOnAnOlderNode(t *testing.T) {
 		expectEqual(t, isKnown, (&turns{knowsConcurrent: isKnown}).overlaps(&cell{definition: defined}, "price"))
 	}
 }
+
+func TestTestActorOverlapsTheCallsOfAConcurrentActor(t *testing.T) {
+	handed := make(chan int)
+	door := NewTestActor("shop", NewActor("door", Stateless).Concurrent().
+		Handle("give", func(_ context.Context, _ *None, number int) error { handed <- number; return nil }).
+		Handle("take", func(context.Context, *None) (int, error) { return <-handed, nil }))
+	given := make(chan error)
+	go func() {
+		_, err := door.Call(context.Background(), "give", 7)
+		given <- err
+	}()
+	turn, err := door.Call(context.Background(), "take", nil)
+	expectEqual(t, nil, err)
+	expectEqual(t, nil, <-given)
+	expectEqual(t, any(7), turn.Result)
+}

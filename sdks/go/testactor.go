@@ -11,7 +11,8 @@ import (
 
 // TestActor runs an actor's handlers in a unit test, without a node. As on a host, arguments and states are encoded,
 // and a failed turn is rolled back. Only the action that the test calls runs: effects are recorded, and init actions,
-// timers and retries do not start. It is not safe for concurrent use.
+// timers and retries do not start. Goroutines may call a [Stateless] actor at once, to test one that is
+// [ActorType.Concurrent]; its limit does not apply. With a state, it is not safe for concurrent use.
 type TestActor[S State] struct {
 	// State is the actor's state. A test can change it before a turn, and inspect it afterwards.
 	State S
