@@ -62,7 +62,7 @@ def check_actor(  # noqa: PLR0913 - options by name
         name: as for `Replicas`.
         actions: the methods to call; by default, all actions except `init` and streams.
         arguments: a Hypothesis strategy or a list of values, by `parameter` or by `action.parameter`. Other parameters
-            get a few values of their annotation, such as "a" and "b", or 1, 2 and 3.
+            get a few values of their annotation, such as "a" and "b", or 1, 2 and 3, and sometimes their default.
         count: the number of replicas.
         examples: how many histories to try.
         seed: selects the histories.
@@ -111,6 +111,10 @@ def _opening(actor: type, name: str, count: int) -> str:
 def _check_use(invariant: Invariant, count: int) -> None:
     if inspect.iscoroutinefunction(invariant):
         raise TypeError("invariant: expected a synchronous function, got an async one")
+    try:
+        inspect.signature(invariant).bind("state", "calls")
+    except TypeError:  # it would otherwise be reported as a violation
+        raise TypeError("invariant: expected a function with the two parameters state and calls") from None
     if count < 2:
         raise ValueError(f"count: expected at least 2 replicas, got {count}")
     try:

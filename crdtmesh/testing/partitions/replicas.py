@@ -39,6 +39,7 @@ class Replicas(Generic[A]):
     Calls have the results and errors of real calls. Effects are recorded and not run. A nested call runs at the same
     replica, and is refused if its target has single-writer state. A replica can spend only its own rights of a
     `BoundedCounter`, as in a partition. The clocks start at 2030-01-01 UTC, and each call moves them by a second.
+    Only the order of concurrent insertions into a `YDocument` differs between runs, because Yjs draws its client ids.
 
     Args:
         system: the system under test. Its lifespan runs once for all replicas.

@@ -10,12 +10,13 @@ from typing import Any, Final, NamedTuple
 from hypothesis import strategies as st
 
 from crdtmesh.common.call_metadata import init_action_in
-from crdtmesh.sdk.actors.binding import Parameter
+from crdtmesh.sdk.actors.binding import MISSING, Parameter
 from crdtmesh.sdk.actors.decorators import marks_of
 from crdtmesh.sdk.actors.specs import ActionSpec, ActorSpec
 from crdtmesh.sdk.names import nearest
 from crdtmesh.testing.partitions.arguments import NoValues, values_of
 from crdtmesh.wire import payloads
+from crdtmesh.wire.model_notes import notes_on
 
 Values = st.SearchStrategy[Any] | Sequence[Any]
 
@@ -28,7 +29,7 @@ _SKEWS_S: Final = (0, 20, -20, 3_600, -3_600)
 
 
 class CallStep(NamedTuple):
-    """A call of the method `action` at a replica. The arguments are JSON, so that their text can be run again."""
+    """A call of the method `action` at a replica. A parameter that is not in `arguments` has its default."""
 
     replica: str
     action: str
@@ -56,6 +57,8 @@ def actions_of(spec: ActorSpec, wanted: Collection[str] | None) -> dict[str, Act
         action = None if marks is None else spec.actions.get(marks.name or method)
         if action is not None and not (action.takes_steps or action.is_event_only):
             actions[method] = action
+    if isinstance(wanted, str):
+        raise TypeError(f"actions: expected a list of names, got {wanted!r:.64}")
     if wanted is None:
         init = init_action_in(spec.actions)
         wanted = [method for method, action in actions.items() if action.name != init]
@@ -96,15 +99,20 @@ def _check_names(given: Collection[str], actions: Mapping[str, ActionSpec]) -> N
 
 
 def _arguments(method: str, action: ActionSpec, given: Mapping[str, Values]) -> st.SearchStrategy[dict[str, Any]]:
-    parameters = action.signature.parameters
-    return st.fixed_dictionaries({each.name: _argument(method, each, given) for each in parameters})
+    """A parameter with a default is sometimes left out, unless the author has given its values."""
+    required: dict[str, st.SearchStrategy[Any]] = {}
+    optional: dict[str, st.SearchStrategy[Any]] = {}
+    for each in action.signature.parameters:
+        is_given = each.name in given or f"{method}.{each.name}" in given
+        (required if is_given or each.default is MISSING else optional)[each.name] = _argument(method, each, given)
+    return st.fixed_dictionaries(required, optional=optional)
 
 
 def _argument(method: str, parameter: Parameter, given: Mapping[str, Values]) -> st.SearchStrategy[Any]:
     name = f"{method}.{parameter.name}"
     values = given.get(name, given.get(parameter.name))
     if isinstance(values, st.SearchStrategy):
-        return values.map(_as_sent)
+        return values.map(as_sent)
     if values is None:
         try:
             return values_of(parameter.annotation)
@@ -112,8 +120,9 @@ def _argument(method: str, parameter: Parameter, given: Mapping[str, Values]) ->
             raise ValueError(f"{name}: {error}; pass arguments={{{name!r}: ...}}") from None
     if isinstance(values, str | bytes) or not isinstance(values, Sequence) or not values:
         raise ValueError(f"arguments: expected a strategy or a list of values for {name}, got {values!r:.64}")
-    return st.sampled_from(values).map(_as_sent)
+    return st.sampled_from(values).map(as_sent)
 
 
-def _as_sent(value: Any) -> Any:
-    return payloads.decode(*payloads.encode(value))
+def as_sent(value: Any) -> Any:
+    """Returns a value as its payload holds it. Keeps a Pydantic model whose JSON would lose which fields are unset."""
+    return value if notes_on(value) else payloads.decode(*payloads.encode(value))

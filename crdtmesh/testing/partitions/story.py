@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import copy
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
+
+from google.protobuf import text_format
+from google.protobuf.message import Message
 
 from crdtmesh.sdk.actors.checks import Mismatch
 from crdtmesh.sdk.actors.specs import ActionSpec
+from crdtmesh.sdk.actors.type_hints import init_aliases
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.testing.partitions.replicas import Replicas
-from crdtmesh.testing.partitions.steps import CallStep, Exchange, Plan
+from crdtmesh.testing.partitions.steps import CallStep, Exchange, Plan, as_sent
+from crdtmesh.wire.model_notes import children_of, is_model, notes_on
 
 
 class Call(NamedTuple):
@@ -87,20 +92,46 @@ async def play(plan: Plan, replicas: Replicas[Any], actions: Mapping[str, Action
 
 async def _call(replicas: Replicas[Any], step: CallStep, action: ActionSpec) -> tuple[Call, str]:
     """Makes a call. Returns it with the statement that makes it."""
-    parameters = action.signature.parameters
-    values = [step.arguments[each.name] for each in parameters if not each.is_keyword_only]
-    named = {each.name: step.arguments[each.name] for each in parameters if each.is_keyword_only}
-    listed = [*map(repr, values), *(f"{name}={value!r}" for name, value in named.items())]
-    text = f"await replicas.at({step.replica!r}).{step.action}({', '.join(listed)})"
-    arguments = dict(step.arguments)
-    for parameter in parameters:
+    values: list[Any] = []
+    named: dict[str, Any] = {}
+    arguments: dict[str, Any] = {}
+    for position, parameter in enumerate(action.signature.parameters):
+        name = parameter.name
+        arguments[name] = value = step.arguments.get(name, parameter.default)
+        if name not in step.arguments:
+            continue
+        if parameter.is_keyword_only or position > len(values):
+            named[name] = value
+        else:
+            values.append(value)
         with contextlib.suppress(Mismatch):  # the call is refused, and keeps the argument as it was sent
-            arguments[parameter.name] = parameter.check(copy.deepcopy(arguments[parameter.name]))
+            arguments[name] = copy.deepcopy(value) if notes_on(value) else parameter.check(copy.deepcopy(value))
+    listed = [*map(_source, values), *(f"{name}={_source(value)}" for name, value in named.items())]
+    text = f"await replicas.at({step.replica!r}).{step.action}({', '.join(listed)})"
     try:
         result = await getattr(replicas.at(step.replica), step.action)(*values, **named)
     except CallError as error:
         return Call(step.replica, step.action, arguments, None, error), text
     return Call(step.replica, step.action, arguments, result, None), text
+
+
+def _source(value: Any) -> str:
+    """Returns an expression for an argument."""
+    kind = type(value)
+    if isinstance(value, Message):
+        return f"text_format.Parse({text_format.MessageToString(value, as_one_line=True)!r}, {kind.__name__}())"
+    if not notes_on(value):
+        return repr(as_sent(value))
+    children = {name: _source(child) for name, child in children_of(value).items()}
+    if is_model(kind):
+        aliases = init_aliases(kind)
+        fields = [
+            f"{aliases.get(name, name)}={text}" for name, text in children.items() if name in value.model_fields_set
+        ]
+        return f"{kind.__name__}({', '.join(fields)})"
+    if isinstance(value, Sequence):
+        return f"[{', '.join(children.values())}]"
+    return "{" + ", ".join(f"{name!r}: {text}" for name, text in children.items()) + "}"
 
 
 def _lines_of(call: Call, text: str) -> list[str]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import enum
+import sys
 import textwrap
 from dataclasses import dataclass
 from datetime import date, datetime
@@ -11,11 +12,14 @@ from uuid import UUID
 
 import pydantic
 import pytest
+from google.protobuf import text_format
+from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 from hypothesis import strategies as st
 
 from crdtmesh.sdk import Context, GCounter, LWWRegister, Refused, SoldOut, System, action
 from crdtmesh.testing import Counterexample, Replicas, check_actor
+from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import InvocationRequest
 from tests.unit.crdtmesh.testing.partitions import mistakes
 from tests.unit.crdtmesh.testing.partitions.mistakes import MISTAKES, BoundedStock, CheckedStock, CountInMap
 
@@ -54,6 +58,15 @@ class Order:
     customer: Customer | None
 
 
+class Link(pydantic.BaseModel):
+    url: pydantic.HttpUrl
+
+
+class Patch(pydantic.BaseModel):
+    full_name: str | None = pydantic.Field(None, alias="fullName")
+    born: date | None = None
+
+
 @system.actor("tally", state=GCounter)
 class Tally:
     @action
@@ -77,6 +90,29 @@ class Tally:
         ctx.state.increment()
 
     @action
+    def relay(self, ctx: Context[GCounter], request: InvocationRequest) -> None:
+        ctx.state.increment()
+
+    @action
+    def describe(self, ctx: Context[GCounter], facts: Struct) -> None:
+        ctx.state.increment()
+
+    @action
+    def visit(self, ctx: Context[GCounter], link: Link) -> None:
+        ctx.state.increment()
+
+    @action
+    def edit(self, ctx: Context[GCounter], patches: list[Patch]) -> list[str]:
+        names = sorted(name for patch in patches for name in patch.model_fields_set)
+        ctx.state.increment(len(names))
+        return names
+
+    @action
+    def count(self, ctx: Context[GCounter], boxes: int = 10, loose: int = 20) -> int:
+        ctx.state.increment(boxes + loose)
+        return boxes + loose
+
+    @action
     def refuse(self, ctx: Context[GCounter]) -> None:
         raise Refused("closed")
 
@@ -97,7 +133,7 @@ def replay(story, module):
     """Runs a story as the body of a test, and returns its last expression."""
     *statements, last = story.splitlines()
     body = textwrap.indent("\n".join([*statements, f"    return {last.strip()}"]), "    ")
-    names = {**vars(module), "SoldOut": SoldOut, "Replicas": Replicas, "pytest": pytest}
+    names = {**vars(module), "SoldOut": SoldOut, "Replicas": Replicas, "pytest": pytest, "text_format": text_format}
     exec(f"async def test():\n{body}", names)
     return asyncio.run(names["test"]())
 
@@ -187,10 +223,55 @@ def test_action_that_is_always_refused_is_reported():
 
 
 @pytest.mark.slow
-def test_protobuf_argument_needs_values():
-    with pytest.raises(ValueError, match=r"Timestamp has no default values; pass arguments=\{'stamp.at'"):
-        check_actor(system, Tally, all_calls_count, actions=["stamp"])
-    check_actor(system, Tally, all_calls_count, actions=["stamp"], arguments={"at": [Timestamp(seconds=1)]}, examples=5)
+def test_protobuf_arguments_come_from_their_fields():
+    payloads = set()
+
+    def invariant(state, calls):
+        all_calls_count(state, calls)
+        payloads.update(call.arguments["request"].WhichOneof("payload") for call in calls if call.action == "relay")
+
+    check_actor(system, Tally, invariant, actions=["stamp", "relay", "describe"], examples=10)
+    assert {None, "noop"} == payloads
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("method", "given", "total"),
+    [
+        ("stamp", {"at": [Timestamp(seconds=1, nanos=2)]}, 1),
+        ("edit", {"patches": [[Patch(fullName=None), Patch(born=date(2000, 1, 1))]]}, 2),
+        ("count", {"loose": [1]}, 11),
+    ],
+)
+def test_story_replays_with_messages_unset_fields_and_defaults(method, given, total):
+    with pytest.raises(Counterexample) as found:
+        check_actor(system, Tally, lambda *_: False, actions=[method], arguments=given)
+    assert found.value.story.endswith(f"# {total}")
+    assert total == replay(found.value.story, sys.modules[__name__]).value
+
+
+@pytest.mark.slow
+def test_defaults_of_parameters_and_fields_are_tried():
+    edited = set()
+
+    def invariant(state, calls):
+        last = calls[-1]
+        if last.action == "edit":
+            edited.add(tuple(last.result))
+        return last.action == "edit" or last.result == sum(last.arguments.values())
+
+    check_actor(system, Tally, invariant, actions=["edit", "count"], examples=15)
+    assert {("born",), ("full_name",)} <= edited
+
+
+def test_annotation_without_values_names_the_option():
+    with pytest.raises(ValueError, match=r"Url has no default values; pass arguments=\{'visit.link'"):
+        check_actor(system, Tally, all_calls_count, actions=["visit"])
+
+
+def test_invariant_with_other_parameters_is_no_counterexample():
+    with pytest.raises(TypeError, match="state and calls"):
+        check_actor(system, Sign, lambda state: True)
 
 
 @pytest.mark.parametrize(
