@@ -38,6 +38,8 @@ A change that is concurrent with the removal survives, and the instance regains 
 
 An unreachable voter delays step 2, by at most a day (`ttl_wait_s`). Meanwhile a call or an update continues a hidden CRDT or `available` state, because that voter may have changed it. Changes that are made in a longer partition, at a partitioned non-voter, or in a partition while a node is short of memory may fail to keep such a state.
 
+A change takes its time from the median clock too. If a node's clock is behind, and the node has no readings of other voters, as in a partition or at its start, it sets too early a time. That never shortens a time from the same ttl, but a new instance may expire early.
+
 ## What can create it again
 
 Waiting durable messages and delayed calls still run, and create the instance again with an empty state. So does a client's late retry: the operation ids of a single-writer state end with it. Choose a ttl that is longer than your clients retry, or call with `existing=True`.

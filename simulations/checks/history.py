@@ -22,6 +22,7 @@ from simulations.checks.stops import check_fault_free, stops_answered
 from simulations.clients.history import Call, FinalState, History, Outcome, Route, holds, touches
 from simulations.clients.state_clients import is_once
 from simulations.clients.workload import COUNTER, TTL_LONG_MS, TTL_SHORT_MS_MAX, is_brief, is_expiring, is_up_counter
+from simulations.messages.instances import INSTANCE_PREFIXES
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 Checker = Callable[[History, Sequence[FinalState]], list[str]]
@@ -349,7 +350,7 @@ def _lasting(final: FinalState) -> dict[EntryKey, PlainValue]:
     return {
         key: value
         for key, value in final.values.items()
-        if not (is_expiring(key) or key.key.startswith((KEY_PREFIX, QUEUE_PREFIX)))
+        if not (is_expiring(key) or key.key.startswith((KEY_PREFIX, QUEUE_PREFIX, *INSTANCE_PREFIXES)))
     }
 
 

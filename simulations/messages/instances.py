@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, cast
 
-from crdtmesh.common.entry_keys import DEADLINE_PREFIX, MESH_SYSTEM, TIMED_PREFIX
+from crdtmesh.common.entry_keys import DEADLINE_PREFIX, INSTANCE_SEPARATOR, MESH_SYSTEM, TIMED_PREFIX
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
@@ -43,6 +43,7 @@ TIMEOUT_MS: Final = 2_000
 
 BUSY_TYPES: Final = {"basket": "ORSet", "tab": "LWWRegister"}
 IDLE_TYPES: Final = {"guest-basket": "ORSet", "guest-tab": "LWWRegister"}
+INSTANCE_PREFIXES: Final = tuple(f"{template}{INSTANCE_SEPARATOR}" for template in (*BUSY_TYPES, *IDLE_TYPES))
 BUSY: Final = [ActorAddress(SYSTEM, f"regular-{template}", template) for template in BUSY_TYPES]
 IDLE: Final = [ActorAddress(SYSTEM, f"{template}-{number}", template) for template in IDLE_TYPES for number in range(4)]
 
