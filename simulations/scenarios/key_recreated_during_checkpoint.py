@@ -55,6 +55,8 @@ class _Node:
         for _ in range(2):
             self._now_ns += 2 * OPTIONS.index_age_ns
             self._replica.tick(now_ns=self._now_ns, wall_ms=WALL_MS)
+        # Skip the checkpoint that follows a deletion. A node does not start one within a minute of the last either.
+        self._replica._event_writer.erasures.take_due(is_running=False)
 
     def _start(self) -> Replica:
         self._starts += 1

@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 
+from crdtmesh.common.durations import duration_ms
 from crdtmesh.sdk import (
     BoundedCounter,
     Context,
@@ -148,7 +149,7 @@ async def test_message_that_waits_at_the_expiry_is_still_delivered():
 
 @pytest.mark.parametrize("ttl", ["90s", 90, timedelta(seconds=90)])
 def test_ttl_is_a_text_a_number_of_seconds_or_a_timedelta(ttl):
-    assert "90.000s" == shop(state=dict, ttl=ttl).actors["cart"].settings["crdtmesh.ttl"]
+    assert 90_000 == duration_ms(shop(state=dict, ttl=ttl).actors["cart"].settings["crdtmesh.ttl"])
 
 
 @pytest.mark.parametrize(
