@@ -56,7 +56,7 @@ def departed_clients(children: Children, _options: Options) -> Iterator[Line]:
 def written_keys(children: Children, _options: Options) -> Iterator[Line]:
     """Yields the memory that 50,000 keys add, while the client that wrote them is still connected."""
     node = start_node(children, "written")
-    before_mb = resident_mb(node.pid)
+    before_mb = run_loop(_visit(node, lambda client, _: client.status(), 1))
     yield figure("written_keys", run_loop(_visit(node, _write, 50_000)) - before_mb, "MB added by 50,000 keys")
 
 

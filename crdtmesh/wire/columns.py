@@ -29,6 +29,10 @@ NAMES_SIZE_CHARS_MAX: Final = 32 * 1024 * 1024
 BATCH_SIZE_BYTES_MAX: Final = 1024 * 1024
 BATCH_ITEMS_MAX: Final = 4096
 
+# A client uses at most this many handles for the heads of requests. A node keeps only 32,768 of them parsed, so more
+# would cost memory at both ends and save little.
+HEADS_MAX: Final = 32_768 + BATCH_ITEMS_MAX
+
 # Limits of the cache of `shared`, which then takes at most 1 MB.
 _SHARED_MAX: Final = 1_024
 _SHARED_CHARS_MAX: Final = 200
@@ -45,14 +49,16 @@ class Numbers(Generic[T]):
 
     Args:
         nothing: the name that implicitly has number 0.
+        most: the greatest number to use.
 
     Attributes:
         new: the bindings that were not taken yet. Most batches have none.
     """
 
-    __slots__ = ("_given", "_nothing", "new")
+    __slots__ = ("_given", "_most", "_nothing", "new")
 
-    def __init__(self, nothing: T | None = None) -> None:
+    def __init__(self, nothing: T | None = None, most: int = HANDLES_MAX) -> None:
+        self._most = most
         self._nothing = nothing
         self._given: dict[T, int] = {}
         self.new: list[tuple[int, T]] = []
@@ -80,7 +86,7 @@ class Numbers(Generic[T]):
         new = self.new
         if new:
             self.new = []
-            if len(self._given) > HANDLES_MAX - BATCH_ITEMS_MAX:
+            if len(self._given) > self._most - BATCH_ITEMS_MAX:
                 self._given.clear()
         return new
 

@@ -157,6 +157,9 @@ func (m *multiplex) write(ctx context.Context, stream stream[wire.UnaryCalls, wi
 	}
 }
 
+// headsMax limits the handles of heads. A node keeps only 32,768 of them parsed, so more would only cost memory.
+const headsMax = 32_768 + batchCallsMax
+
 // takeBatch fills the next message, and marks its calls as in flight. It reports whether there is anything to send.
 func (m *multiplex) takeBatch(batch *wire.UnaryCalls, heads *numbers[requestHead]) bool {
 	m.mutex.Lock()
@@ -165,7 +168,7 @@ func (m *multiplex) takeBatch(batch *wire.UnaryCalls, heads *numbers[requestHead
 		m.stop()
 		return false
 	}
-	if len(*heads)+batchCallsMax > handlesMax {
+	if len(*heads)+batchCallsMax > headsMax {
 		*heads = nil
 	}
 	size, count, now := 0, 0, time.Now()

@@ -19,7 +19,7 @@ from crdtmesh.sdk.transport.calls import GRACE_S, Calls, PendingCall
 from crdtmesh.sdk.transport.multiplex import Parts, Response, not_sent, status_error
 from crdtmesh.sdk.transport.shortcut import ShortCall, open_stream
 from crdtmesh.sdk.transport.unary import call_error
-from crdtmesh.wire.columns import Numbers
+from crdtmesh.wire.columns import HEADS_MAX, Numbers
 from crdtmesh.wire.framed import HEADER_BYTES
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, shortcuts_pb2, shortcuts_pb2_grpc
 
@@ -100,7 +100,7 @@ class UnarySocket(BlockingSocket):
 
     def __init__(self, stream: ShortCall) -> None:
         super().__init__(stream)
-        self._heads: Numbers[tuple[str, bytes]] = Numbers()
+        self._heads: Numbers[tuple[str, bytes]] = Numbers(most=HEADS_MAX)
         self._last_id = 0
 
     @classmethod

@@ -15,7 +15,7 @@ import grpc.aio
 
 from crdtmesh.sdk.errors import NotConnected
 from crdtmesh.sdk.transport.shortcut import ShortCall, each, is_ended, open_stream
-from crdtmesh.wire.columns import BATCH_ITEMS_MAX, BATCH_SIZE_BYTES_MAX, Numbers
+from crdtmesh.wire.columns import BATCH_ITEMS_MAX, BATCH_SIZE_BYTES_MAX, HEADS_MAX, Numbers
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 
@@ -118,7 +118,7 @@ class UnaryStream:
         self._takes_columns = takes_columns
         self._loop = asyncio.get_running_loop()
         self._ids = itertools.count(1)
-        self._heads: Numbers[tuple[str, bytes]] = Numbers()
+        self._heads: Numbers[tuple[str, bytes]] = Numbers(most=HEADS_MAX)
         self._waiting: dict[int, _Waiting] = {}
         # The chunks of large responses that have arrived so far.
         self._pieces: dict[int, list[bytes]] = {}

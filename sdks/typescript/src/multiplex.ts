@@ -18,7 +18,8 @@ import {
 const OPEN_TIMEOUT_MS = 2_000
 const BATCH_SIZE_MAX = 1024 * 1024
 const BATCH_CALLS_MAX = 4_096
-const HANDLES_MAX = 65_535
+/** Limits the handles of heads. A node keeps only 32,768 of them parsed, so more would only cost memory. */
+const HEADS_MAX = 32_768 + BATCH_CALLS_MAX
 
 /** A serialized request in two parts, whose concatenation is the message. */
 export interface SplitRequest {
@@ -144,7 +145,7 @@ export class Multiplex {
 
   /** Builds the next message, and marks its calls as in flight. */
   #takeBatch(): UnaryCalls {
-    if (this.#heads.size + BATCH_CALLS_MAX > HANDLES_MAX) this.#heads.clear()
+    if (this.#heads.size + BATCH_CALLS_MAX > HEADS_MAX) this.#heads.clear()
     const batch = create(UnaryCallsSchema, { cancelled: this.#cancelled })
     this.#cancelled = []
     const now = performance.now()

@@ -9,6 +9,7 @@ from crdtmesh.wire.columns import (
     BoundNames,
     MalformedBatch,
     NameBinder,
+    Numbers,
     bound,
     column,
     cuts,
@@ -145,3 +146,10 @@ def test_rebound_names_replace_old_names_in_the_size_limit() -> None:
         names.bind([Binding(handle=1, action=long)])
     with pytest.raises(MalformedBatch, match="characters"):
         names.bind([Binding(handle=2, action=long), Binding(handle=3, type_url="x")])
+
+
+def test_numbering_restarts_below_a_lower_limit() -> None:
+    numbers = Numbers(most=BATCH_ITEMS_MAX + 2)
+    for names, expected in (("ab", [1, 2]), ("ac", [1, 3]), ("da", [1, 2])):
+        assert expected == numbers.of_all(names)
+        numbers.take_new()
