@@ -66,8 +66,8 @@ class ActorTable:
             if spec is None:
                 return ref
             # A named actor's object is created once and reused after reconnects. An instance gets its object at its
-            # first turn, and loses it with its record.
-            record = self.records[ref] = ActorRecord(spec, ref, None if ref.parent else self._users[spec.name])
+            # first turn, and loses it with its record. So does a template that is called by its own name.
+            record = self.records[ref] = ActorRecord(spec, ref, None if ref.parent else self._users.get(spec.name))
         self._actors[handle] = record
         return record
 
