@@ -2,7 +2,7 @@
 
 A call whose format yields a number gets text affinity, so SQLite converts any number that it meets to text, and a
 collation under which `02` equals `2`. Both follow the value through aliases and subqueries, and into `IN` and `CASE`.
-The value itself is unchanged.
+The value itself is unchanged. Outer expressions inherit a collation, so a call that is compared with text gets none.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.sqlite_collations import compare
-from crdtmesh.sdk.entries.query_words import BOUNDARIES, Words
+from crdtmesh.sdk.entries.query_words import BOUNDARIES, COMPARISONS, Words
 
 _OPENING: Final = "(CAST(/*crdtmesh*/"
 
@@ -26,13 +26,21 @@ _NUMERIC_FORMAT: Final = re.compile(r"(?:%[deGgHIjklMmSsUuVWwY]|\d)+(?:\.(?:%[dH
 # The digits of the formats whose text differs from that of the same number, or varies in length.
 _WIDTHS: Final = {**{f"%{letter}": 2 for letter in "dgHIMmSUVW"}, "%j": 3, "%s": 12}
 
+_NUMBER: Final = re.compile(r"(\d+)(?:\.0*|(\.\d*[1-9])0*)?")
+
 
 class Call(NamedTuple):
-    """A call of `strftime` with a known format: the positions of its first and last token, and that format."""
+    """A call of `strftime` with a known format.
+
+    Attributes:
+        first, last: the positions of its first and last token.
+        meets_text: it is compared directly with a literal or a parameter that is text.
+    """
 
     first: int
     last: int
     format: str
+    meets_text: bool
 
 
 def add_width_collations(database: sqlite3.Connection) -> None:
@@ -42,8 +50,15 @@ def add_width_collations(database: sqlite3.Connection) -> None:
 
 
 def _compare_padded(width: int, a: str, b: str) -> int:
-    """Pads short numbers with zeros. Other text keeps its order, because outer expressions inherit a collation."""
-    return compare(a.zfill(width) if a.isdigit() else a, b.zfill(width) if b.isdigit() else b)
+    return compare(_padded(a, width), _padded(b, width))
+
+
+def _padded(text: str, width: int) -> str:
+    """Writes a number so that it sorts by value, as `02.5` for `2.50`. Other text keeps its order."""
+    if text.isdigit():
+        return text.zfill(width)
+    number = _NUMBER.fullmatch(text)
+    return text if number is None else number[1].zfill(width) + (number[2] or "")
 
 
 def calls_in(words: Words, values: Mapping[int, Any]) -> list[Call]:
@@ -54,15 +69,28 @@ def calls_in(words: Words, values: Mapping[int, Any]) -> list[Call]:
             token = words.matches[at + 2][0]
             text = token[1:-1] if token.startswith("'") else values.get(at + 2)
             if isinstance(text, str) and "%" in text:
-                calls.append(Call(at, words.closing(at + 1), text))
+                last = words.closing(at + 1)
+                calls.append(Call(at, last, text, _meets_text(words, values, at, last)))
     return calls
+
+
+def _meets_text(words: Words, values: Mapping[int, Any], first: int, last: int) -> bool:
+    operator = last + 1 + (words[last + 1] == "not")
+    if words[operator] in COMPARISONS or words[operator] == "in":
+        other = operator + 1 + (words[operator + 1] == "(")
+    elif words[first - 1] in COMPARISONS:
+        other = first - 2
+    else:
+        return False
+    is_text = words[other].startswith("'") or isinstance(values.get(other), str)
+    return is_text and "->>" not in (words[other - 1], words[other + 1])
 
 
 def insertions(calls: list[Call]) -> tuple[dict[int, str], dict[int, str]]:
     """Returns the text to insert before tokens, and the text to insert after tokens, by their position."""
     before, after = {}, {}
     for call in calls:
-        if _NUMERIC_FORMAT.fullmatch(call.format):
+        if _NUMERIC_FORMAT.fullmatch(call.format) and not call.meets_text:
             collation = f" COLLATE crdtmesh_width_{_WIDTHS[call.format]}" if call.format in _WIDTHS else ""
             before[call.first] = _OPENING
             after[call.last] = f" AS crdtmesh_text){collation})"

@@ -132,6 +132,9 @@ def months(query, *parameters, **options):
         ("strftime('%j', at) in (36)", (), ["02"]),
         ("strftime('%H%M', at) >= 930", (), ["02", "10"]),
         ("strftime('%s', at) > 100 * 9", (), ["01", "02", "10"]),
+        ("strftime('%s', at) > ? - 60", (1_896_134_400.5,), ["02", "10"]),
+        ("m < 5 / 2.0", (), ["01", "02"]),
+        ("m in (2.0)", (), ["02"]),
         ("m = '02'", (), ["02"]),
         ("strftime('%Y%m%d', at) < '203002'", (), ["01"]),
         ("strftime('%H', at) < '03:00'", (), ["01"]),
@@ -162,6 +165,14 @@ def test_format_that_yields_no_number_warns(condition):
     found, warnings = months(f"select strftime('%Y-%m', at) as month from bill where {condition}", 2030)
     assert [] == found
     assert "strftime" in warnings[0]
+
+
+@pytest.mark.parametrize(
+    "condition", ["strftime('%m', at) = '02'", "? = strftime('%m', at)", "strftime('%m', at) in (?)"]
+)
+def test_strftime_that_is_compared_with_text_changes_no_other_comparison(condition):
+    query = f"select distinct case when {condition} then '7' else '07' end from bill order by 1"
+    assert ([("07",), ("7",)], []) == months(query, *["02"] * condition.count("?"))
 
 
 def test_column_with_strftime_keeps_its_name():
