@@ -26,6 +26,7 @@ from crdtmesh.node.data.users_socket import (
     CODE_FAILED,
     CODE_REFUSED,
     CODE_WAITING,
+    HOSTS_ITSELF,
     PROTOCOL,
     Hello,
     read_hello,
@@ -49,7 +50,7 @@ _LOG_TAIL_CHARS: Final = 2_000
 
 # Settings that may differ from those of the running node without causing an error.
 _OWN: Final = frozenset({"gossip_port", "link_port", "grpc_port", "http_port", "join_port", "log_level"})
-# The settings of the node's host. They are compared only if both the node and the program have actors.
+# The settings of the node's host. They are not compared for a program without actors, or one that brings the host.
 _HOST: Final = frozenset({"actors", "reload"})
 
 
@@ -195,6 +196,9 @@ class Attachment:
             return self._is_served()
         self._check(hello)
         self._had_host = hello.updates_host
+        if self._brings_actors and not hello.updates_host and self._connection is not None:
+            with contextlib.suppress(OSError):  # the node has exited, which `_wait_for_end` notices
+                self._connection.sendall(HOSTS_ITSELF)
         return True
 
     def _connect(self, deadline: float) -> Hello | None:
@@ -234,7 +238,8 @@ class Attachment:
             )
         own = self._config.dump()
         is_adopted = hello.accepts_actors and not hello.updates_host and self._is_own_node()
-        ignored = _OWN | _HOST if self._config.actors is None or is_adopted else _OWN
+        is_visitor = self._config.actors is None and not self._brings_actors
+        ignored = _OWN | _HOST if is_visitor or is_adopted else _OWN
         others = [
             key for key in own if key not in ignored and key in hello.settings and own[key] != hello.settings[key]
         ]

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from crdtmesh.embedding.program import Program, User
-from crdtmesh.node.data.users_socket import CODE_FAILED, CODE_REFUSED, PROTOCOL, Hello
+from crdtmesh.node.data.users_socket import CODE_FAILED, CODE_REFUSED, HOSTS_ITSELF, PROTOCOL, Hello
 from crdtmesh.version import __version__
 
 if TYPE_CHECKING:
@@ -45,6 +45,7 @@ class Users:
         self._timer: asyncio.TimerHandle | None = None
         # The process of each connection that has given actors.
         self._processes: dict[asyncio.StreamWriter, str] = {}
+        self._hosting_themselves: set[asyncio.StreamWriter] = set()
         self._adopting = asyncio.Lock()
 
     async def start(self, path: Path) -> asyncio.Server:
@@ -71,6 +72,9 @@ class Users:
         try:
             writer.write(self._hello().encode())
             async for line in reader:
+                if line == HOSTS_ITSELF:
+                    self._hosting_themselves.add(writer)
+                    continue
                 code = await self._attach(writer, json.loads(line))
                 if not writer.is_closing():
                     writer.write(code)
@@ -78,13 +82,15 @@ class Users:
             pass
         finally:
             writer.close()
+            self._hosting_themselves.discard(writer)
             self._count -= 1
             self._wait()
         await self._detach(writer)
 
     def _hello(self) -> Hello:
         settings, has_host = self._config.dump(), self._host is not None
-        return Hello(PROTOCOL, __version__, os.getpid(), self._folder, settings, has_host, accepts_actors=True)
+        accepts_actors = has_host or not self._hosting_themselves
+        return Hello(PROTOCOL, __version__, os.getpid(), self._folder, settings, has_host, accepts_actors)
 
     async def _attach(self, writer: asyncio.StreamWriter, described: dict[str, Any]) -> bytes:
         """Handles a program's description, and returns the response."""

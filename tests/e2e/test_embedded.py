@@ -497,6 +497,17 @@ async def test_longest_attached_program_with_actors_decides_the_host(data: Path,
         assert b"embedded.code_waits" in await end_server(successor)
 
 
+async def test_actors_in_a_program_and_actors_of_a_module_do_not_share_a_node(data: Path, start_server) -> None:
+    # Both hosts would get calls, so a script's environment would serve some of a server's.
+    system = System("shop")
+    system.actor("bank")(type("Bank", (), {"account": action(lambda self, ctx: None)}))
+    async with crdtmesh.embedded("home", data_dir=data, actors=system):
+        assert b"actors is None there" in await end_server(await start_server("shop", 1, "cron"))
+    await start_server("shop", 1, "live")
+    with pytest.raises(ConfigError, match="actors is 'bank:system' there"):
+        await crdtmesh.embedded("home", data_dir=data, actors=system).__aenter__()
+
+
 async def test_server_gets_its_host_back_after_a_later_program_has_restarted_the_node(data: Path, start_server) -> None:
     server = await start_server("shop", 1, "live")
     await start_server("shop", 1, "cron")

@@ -10,6 +10,8 @@ A node that is shutting down closes the connection without that line. The user t
 If the greeting has `updates_host` or `accepts_actors`, a user that gives actors describes its `Program` in one line of
 JSON (`embedding.program`). With `accepts_actors`, the line has its `User` under the key `user`. The node responds with
 one of the codes below. `CODE_WAITING` may later be followed by `CODE_FAILED`.
+
+If the node has no host, a user that hosts actors in its own process sends `HOSTS_ITSELF`, and awaits no response.
 """
 
 from __future__ import annotations
@@ -31,6 +33,9 @@ CODE_WAITING: Final = b"2"
 CODE_REFUSED: Final = b"3"
 """The node has no host for the program's actors, and could not start one."""
 
+HOSTS_ITSELF: Final = b"{}\n"
+"""While such a user is attached, the node starts no host, because that host would take a share of the user's calls."""
+
 # Enough for settings with a thousand rules of 256 characters.
 HELLO_BYTES_MAX: Final = 1 << 20
 
@@ -45,7 +50,7 @@ class Hello(NamedTuple):
         folder: working directory of the process that started the node.
         settings: the node's effective settings, from `NodeConfig.dump`.
         updates_host: the node has a host, and replaces it for a program with changed code.
-        accepts_actors: if the node has no host, it starts one for the first program that gives actors.
+        accepts_actors: the node has a host, or starts one for the first program that gives actors.
     """
 
     protocol: int
