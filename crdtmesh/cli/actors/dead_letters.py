@@ -95,7 +95,7 @@ class Selection(NamedTuple):
         actor = self.actor or ""
         if self.parent:  # the node knows the earlier names of a renamed template, but needs its system for that
             system, actor = await self.target(client)
-        if system and (actor or self.parent) and "/" not in actor:
+        if system and (self.parent or (actor and "/" not in actor)):
             actor = f"{system}/{actor}"
         bare_name = "" if "/" in actor else actor
         request = ListKeptCallsRequest(phase="given up", actor=actor, action=self.action, parent=self.parent)

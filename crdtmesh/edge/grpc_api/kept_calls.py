@@ -84,6 +84,8 @@ class KeptCallsServicer:
     def _selection(self, request: kept_calls_pb2.ListKeptCallsRequest) -> Selection:
         """Returns a request's filter, with the stored names of a renamed actor and its action."""
         system, name = request.actor.split("/", 1) if "/" in request.actor else ("", request.actor)
+        if "/" in request.actor and not (system and (name or request.parent)):
+            system, name = "/", "/"  # an empty part, as from an unset shell variable, must not match everything
         asked = Selector(system, name, request.action, request.parent)
         target = resolve_selector(asked, self._engine.runtime, self._announcements)
         return Selection(request.phase, request.kind, target, request.offset)

@@ -17,7 +17,7 @@ def resolve_selector(asked: Selector, runtime: Runtime, announcements: Announcem
     if asked.parent and (refusal := runtime.gate_0_6.refusal("selecting work by its parent")):
         raise Failed(ErrorCode.INVALID_REQUEST, refusal)
     instances = runtime.instances
-    if asked.parent and asked.actor not in ("", asked.parent):
+    if asked.parent and asked.actor:
         actor = instances.aliases.actor(ActorAddress(asked.system, asked.actor, asked.parent))
         return Selector(actor.system, actor.name, instances.aliases.action(actor, asked.action), actor.parent)
     actor = instances.aliases.actor(ActorAddress(asked.system, asked.actor or asked.parent))

@@ -5,7 +5,7 @@ seen, so a pause wins over a concurrent resume. A resume leaves a record, becaus
 
 An element is `[system, actor, action, at_ms, is_paused]`, and holds everything that has this name or this template.
 Version 0.5.0 reads only these. A sixth field, the template, makes it the pause of one instance. The pause of a declared
-actor is stored in both formats, with its own name as the sixth field: older nodes obey the first element and can remove
+actor is stored in both formats, with an empty sixth field: older nodes obey the first element and can remove
 it, and the second one exempts namesakes for as long as the first exists.
 """
 
@@ -28,7 +28,7 @@ class Selector(NamedTuple):
 
     Attributes:
         actor: the name of an actor, of an instance or of a template.
-        parent: the template of the instance `actor`.
+        parent: the template of the instance `actor`. If both are equal, they select that actor without its instances.
         is_declared: `actor` names a declared actor or a template, so instances that have this name are not selected.
     """
 
@@ -53,7 +53,7 @@ class Selector(NamedTuple):
         if self.system not in ("", actor.system) or self.action not in ("", action):
             return False
         if self.parent:
-            return self.actor == actor.name and self.parent == actor.parent
+            return self.actor == actor.name and self.parent == (actor.parent or actor.name)
         if self.is_declared:
             return self.actor == (actor.parent or actor.name)
         return self.actor in ("", actor.name, actor.parent)
@@ -69,7 +69,7 @@ class _Record(NamedTuple):
         short: list[Any] = [system, actor, action, self.at_ms, self.is_paused]
         elements = [[*short, parent] if parent else short]
         if is_declared:
-            elements.append([*short, actor])
+            elements.append([*short, ""])
         return [Operation(name, (element,)) for element in elements]
 
 
@@ -102,7 +102,7 @@ class Pauses:
                 case (str(system), str(actor), str(action), int(at_ms), bool(is_paused)):
                     records.add(_Record(at_ms, Selector(system, actor, action), is_paused))
                 case (str(system), str(actor), str(action), int(at_ms), bool(is_paused), str(parent)):
-                    if parent == actor:
+                    if not parent:
                         exemptions.append(_Record(at_ms, Selector(system, actor, action, is_declared=True), is_paused))
                     else:
                         records.add(_Record(at_ms, Selector(system, actor, action, parent), is_paused))
@@ -185,6 +185,7 @@ def _selectors_of(actor: ActorAddress, action: str) -> list[Selector]:
     found: list[Selector] = []
     for each in ("", action):
         found += [Selector(actor.system, declared, each), Selector(actor.system, declared, each, is_declared=True)]
+        found.append(Selector(actor.system, actor.name, each, declared))
         if actor.parent:
-            found += [Selector(actor.system, actor.name, each), Selector(actor.system, actor.name, each, actor.parent)]
+            found.append(Selector(actor.system, actor.name, each))
     return found

@@ -70,6 +70,32 @@ async def test_drop_leaves_namesakes(kit, drop, options, expected):
     assert expected == await dropped(kit)
 
 
+@pytest.mark.parametrize("actor", ["shop/", "/", "/7"])
+async def test_name_with_an_empty_part_selects_no_dead_letter(kit, actor):
+    await drop_dead(kit, actor=actor)
+    assert set() == await dropped(kit)
+
+
+@pytest.mark.parametrize("drop", [drop_delayed, drop_dead])
+@pytest.mark.parametrize("name", ["order", "2030/7"])
+async def test_drop_with_a_parent_hits_one_instance_whatever_its_name(kit, drop, name):
+    is_dead = drop is drop_dead
+    await kit.send("shop", name, "fail", parent="order", delay=0 if is_dead else 60)
+    await drop(kit, actor=f"shop/{name}", parent="order")
+    assert TARGETS == {(call.parent, call.actor) for call in await kit.kept_calls()}
+
+
+async def test_pause_of_an_instance_with_its_templates_name_holds_no_other(kit):
+    await kit.pause_calls("shop", "order", parent="order")
+    await kit.send("shop", "order", "remind", parent="order", delay=60)
+    await send_to_all(kit)
+    await kit.advance(61)
+    assert TARGETS == kit.reminded
+    await kit.resume_calls("shop", "order", parent="order")
+    await kit.advance(1)
+    assert {("", "order")} == kit.reminded - TARGETS  # a call with that address reaches the template itself
+
+
 async def test_declared_name_without_a_system_leaves_namesakes(kit):
     await drop_dead(kit, actor="mailer")
     assert {("", "mailer")} == await dropped(kit)
