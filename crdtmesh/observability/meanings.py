@@ -285,7 +285,7 @@ actor.calls_queued
   > Declare the actor with the option `concurrent`. If it has that option, raise the limit or add hosts.
 
 actor.rate_ignored
-    An action with a rate limit runs as a durable call, a durable message or a schedule. A rate limits only jobs.
+    An action with a rate limit runs as a call, a message or a schedule. A rate limits only jobs.
   > Submit the action as a job, or remove its rate.
 
 actor.given_up

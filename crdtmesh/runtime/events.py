@@ -80,7 +80,7 @@ class CallsQueued(NamedTuple):
 
 
 class RateIgnored(NamedTuple):
-    """An action with a rate limit runs as a durable call or message, to which the limit does not apply.
+    """An action with a rate limit runs as a call or message, to which the limit does not apply.
 
     Attributes:
         hosts: the host to notify.

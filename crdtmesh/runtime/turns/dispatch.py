@@ -141,6 +141,8 @@ class Turns:
         """Dispatches a turn at once if nothing holds it up. Otherwise queues it in the actor's mailbox."""
         turn.activation = activation
         turn.queued_ns = turn.queued_ns or now_ns
+        if activation.definition.rates and turn.origin is not Origin.JOB:
+            self._rate_advice.call_arrived(activation, turn.action)
         mailbox = activation.mailbox
         is_plain = turn.kind is TurnKind.HANDLER and not (turn.operation_id or turn.is_one_way or turn.is_existing_only)
         is_starting = activation.needs_init or activation.deferred_init is not None
@@ -238,8 +240,6 @@ class Turns:
         if is_task and not (self._kernel.takes_tasks and activation.host.takes_tasks):
             self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, "the host is shutting down")
             return True
-        if is_task and activation.definition.rates:
-            self._rate_advice.task_arrived(activation, turn.action)
         # A stateless actor has no record that a turn in flight could write, so its verdict need not wait.
         is_decided = activation.key is None and turn.operation_id != ""
         if is_decided and self.state_access.deduplicate(activation, turn, now_ns=now_ns) is not Verdict.RUN:

@@ -1,4 +1,4 @@
-"""Warns when durable calls or messages reach an action with a rate, which limits only jobs."""
+"""Warns when calls or messages reach an action with a rate, which limits only jobs."""
 
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import StateKind
@@ -14,14 +14,14 @@ class RateAdvice:
         self._kernel = kernel
         self._reported: set[tuple[ActorAddress, str]] = set()
 
-    def task_arrived(self, activation: Activation, action: str) -> None:
-        """Handles a durable call or message for an actor that has a rate for any of its actions."""
+    def call_arrived(self, activation: Activation, action: str) -> None:
+        """Handles a turn that is not a job, for an actor that has a rate for any of its actions."""
         actor = declared_as(activation.definition.address)
         is_limited = activation.state is StateKind.NONE and action in dict(activation.definition.rates)
         if is_limited and (actor, action) not in self._reported:
             self._reported.add((actor, action))
             message = (
-                f"actor {actor}: the rate of {action} has no effect on its durable calls, messages and schedules, "
+                f"actor {actor}: the rate of {action} has no effect on its calls, messages and schedules, "
                 "because it limits only jobs; submit the action as a job"
             )
             self._kernel.emit(RateIgnored(actor, (activation.host.id,), message))

@@ -1,4 +1,6 @@
-"""Jobs that wait for their rate are not stuck, and a rate that does not apply to a task is reported."""
+"""Jobs that wait for their rate are not stuck, and a rate that does not apply to a call is reported."""
+
+import pytest
 
 from crdtmesh.common.rates import parse_rate
 from crdtmesh.node.work import work_of, work_warnings
@@ -44,17 +46,17 @@ def test_node_without_a_host_knows_the_rates_of_other_nodes():
     assert not other.runtime.instances.has_rate(ECHO, "add")
 
 
-def test_rate_is_reported_once_if_its_action_runs_as_a_durable_call():
+@pytest.mark.parametrize("is_durable", [False, True])
+def test_rate_is_reported_once_if_its_action_runs_as_a_call(is_durable):
     node = Node()
     host = node.connect(HOURLY)
     submit(node, "job")
-    node.call(ECHO, "echo")
     node.call(ECHO, "add", extra=later(node, 0))
     node.advance(1)
     assert not any(isinstance(event, RateIgnored) for event in node.events)
 
     for _ in range(2):
-        node.call(ECHO, "echo", extra=later(node, 0))
+        node.call(ECHO, "echo", extra=later(node, 0) if is_durable else None)
     node.advance(1)
     (event,) = (event for event in node.events if isinstance(event, RateIgnored))
     assert (host.id,) == event.hosts
