@@ -16,6 +16,8 @@ A request to a template names its instance in a field with the option `actor_id`
 
 If no rule applies, or the nested field is empty, the request names no instance. It then goes to one shared actor that has the template's name, and the node logs `contract.no_instance`. With `strict_contracts`, the request is refused. Move such a method, for example one that lists instances, to the service of a stateless actor.
 
+A nested number is empty if it is not set. Protobuf cannot tell an omitted plain number from 0, so 0 names an instance only if the field is `optional` or is captured by an HTTP path.
+
 ## Retries
 
 The header or metadata `crdtmesh.operation` is the call's [operation id](../guides/errors.md#idempotent-retries), in all protocols. With `strict_contracts`, so is `Idempotency-Key`; if a request has both, `crdtmesh.operation` is used. Both stay in `ctx.headers`.
@@ -31,7 +33,7 @@ The setting `strict_contracts` is off by default, because it changes what existi
 
 | Case | Off | On |
 |---|---|---|
-| An action returns a dict, a dataclass or another message | A REST path sends its JSON unchanged, even with fields that the contract lacks. The warning names these in `undeclared`. | It is converted to the declared message, as for Connect and gRPC, and `response_body` applies. If it does not fit, the call fails with the outcome `unknown`. |
+| An action returns a dict, a dataclass or another message | A REST path sends its JSON unchanged, even with fields that the contract lacks. The first response with such fields logs them as `undeclared`, even if another difference has been logged before. | It is converted to the declared message, as for Connect and gRPC, and `response_body` applies. If it does not fit, the call fails with the outcome `unknown`. |
 | `Idempotency-Key` | It is only passed on in `ctx.headers`. | It is an operation id. |
 | A request to a template names no instance | It goes to a shared actor. | `INVALID_ARGUMENT` |
 | A JSON request has an unknown enum name | The value is dropped. | `INVALID_ARGUMENT`. Unknown fields and enum numbers are still accepted. |

@@ -19,10 +19,12 @@ class InstanceField(NamedTuple):
     Attributes:
         path: the field and the messages around it, outermost first; empty if no field names the instance.
         problem: why `path` is empty.
+        is_captured: whether an HTTP path of the method contains the field, so that every request is meant to set it.
     """
 
     path: FieldPath = ()
     problem: str = ""
+    is_captured: bool = False
 
     @property
     def is_top_level(self) -> bool:
@@ -43,7 +45,14 @@ class InstanceField(NamedTuple):
             if not request.HasField(name):
                 return ""
             request = getattr(request, name)
-        return str(getattr(request, last))
+        return str(getattr(request, last)) if not outer or self._is_set(request, last) else ""
+
+    def _is_set(self, message: Message, name: str) -> bool:
+        """Whether a nested field is set. A plain number that is omitted, as in a request to create, reads as 0."""
+        if message.DESCRIPTOR.fields_by_name[name].has_presence:
+            return message.HasField(name)
+        value = getattr(message, name)
+        return bool(value) or (self.is_captured and value == 0)
 
 
 def instance_field(kind: Descriptor, is_id: IsId, in_paths: Iterable[str]) -> InstanceField:
@@ -65,7 +74,7 @@ def instance_field(kind: Descriptor, is_id: IsId, in_paths: Iterable[str]) -> In
     if len(found) > 1:
         first, second, *_ = map(".".join, found)
         return InstanceField(problem=f"both {first} and {second} have the option actor_id")
-    return InstanceField(found[0])
+    return InstanceField(found[0], is_captured=found[0] in captured)
 
 
 def _leads_to_id(kind: Descriptor, path: FieldPath, is_id: IsId) -> bool:

@@ -32,6 +32,7 @@ class Difference(enum.Enum):
     """What a node does only while the setting is off."""
 
     RESPONSE = "the REST response is not the JSON of the declared message"
+    FIELDS = "the REST response has fields that the declared message lacks"
     KEY = "the header Idempotency-Key is ignored, so a retry is applied again"
     ENUM = "an unknown enum name in a request is ignored"
     GET = "a GET stores a new instance, even if it changes nothing"
@@ -122,13 +123,27 @@ class Strictness:
         if self.is_on and not is_declared:
             return _declared_body(transcoding, binding, answer)
         body = transcoding.write(binding, answer.type_url, answer.value)
-        if not is_declared and not self.has_warned(method, Difference.RESPONSE):
+        if not is_declared and not self.has_warned(method, Difference.FIELDS):
             self._compare(transcoding, binding, answer, body)
         return body
 
     def _compare(self, transcoding: Transcoding, binding: Binding, answer: Answer, body: HttpBody) -> None:
-        """Warns if the setting would change a response."""
+        """Warns if the setting would change a response.
+
+        Undeclared fields may be secrets, so they are reported even after a warning about a harmless difference, such as
+        an empty list.
+        """
         method, document = binding.method, json.loads(body.body)
+        if isinstance(document, list) and binding.response_body:  # the action has returned only that field
+            names = unknown_names(method.output_type, {binding.response_body: document})
+        else:
+            names = unknown_names(method.output_type, document)
+        paths = (each.path[:_NAME_CHARS_MAX] for each in names if not each.enum)
+        if undeclared := list(itertools.islice(dict.fromkeys(paths), _FIELDS_MAX)):
+            self.warn(method, Difference.FIELDS, undeclared=undeclared)
+            return
+        if self.has_warned(method, Difference.RESPONSE):
+            return
         fields: dict[str, Any] = {}
         try:
             declared = _declared_body(transcoding, binding, answer)
@@ -137,9 +152,6 @@ class Strictness:
         else:
             if not binding.gives_bytes(method.output_type.full_name) and json.loads(declared.body) == document:
                 return
-        paths = (each.path[:_NAME_CHARS_MAX] for each in unknown_names(method.output_type, document) if not each.enum)
-        if undeclared := list(itertools.islice(dict.fromkeys(paths), _FIELDS_MAX)):
-            fields["undeclared"] = undeclared
         self.warn(method, Difference.RESPONSE, **fields)
 
 

@@ -44,6 +44,10 @@ message One { Note note = 1; }
 message Two { Note source = 1; Note target = 2; }
 message Many { repeated Note notes = 1; map<string, Note> by_name = 2; }
 message Top { Note note = 1; string owner = 2 [(spawn.actors.actor_id) = true]; }
+message Order { int64 id = 1 [(spawn.actors.actor_id) = true]; }
+message Seat { optional int64 id = 1 [(spawn.actors.actor_id) = true]; }
+message WithOrder { Order order = 1; }
+message WithSeat { Seat seat = 1; }
 
 service Notes {
   rpc Get(Note) returns (Note) { option (google.api.http).get = "/notes/{name}"; }
@@ -54,6 +58,10 @@ service Notes {
   rpc Swap(Two) returns (Note);
   rpc Batch(Many) returns (Note);
   rpc Give(Top) returns (Note);
+  rpc Place(WithOrder) returns (Note);
+  rpc Amend(WithOrder) returns (Note) { option (google.api.http) = { post: "/orders/{order.id}" body: "order" }; }
+  rpc Reserve(WithSeat) returns (Note);
+  rpc Search(Note) returns (Many) { option (google.api.http) = { post: "/search" body: "*" response_body: "notes" }; }
 }
 service Files {
   rpc List(google.protobuf.Empty) returns (Note) { option (google.api.http).get = "/files"; }
@@ -69,6 +77,8 @@ RECORD = {"name": "a", "view_count": 2**53 + 1, "password_hash": "secret", "pare
 DECLARED = {"name": "a", "viewCount": str(2**53 + 1), "parent": {}}
 NAMELESS = [
     ("Update", {}, "note.name is empty"),
+    ("Place", {"order": {}}, "order.id is empty"),
+    ("Reserve", {"seat": {}}, "seat.id is empty"),
     ("Swap", {"source": {"name": "a"}, "target": {"name": "b"}}, "both source.name and target.name"),
     ("Batch", {"notes": [{"name": "a"}]}, "no field with the option actor_id"),
 ]
@@ -129,8 +139,11 @@ def warnings(caplog, event):
         ("Update", {"note": {"name": "a", "parent": {"name": "b"}}}, "a"),
         ("Copy", {"source": {"name": "a"}, "target": {"name": "b"}}, "b"),
         ("Give", {"note": {"name": "a"}, "owner": "c"}, "c"),
+        ("Place", {"order": {"id": 7}}, "7"),
+        ("Amend", {"order": {"id": 0}}, "0"),
+        ("Reserve", {"seat": {"id": 0}}, "0"),
     ],
-    ids=["the only nested field", "the field in the HTTP path", "a top-level field"],
+    ids=["the only nested field", "the field in the HTTP path", "top-level", "number", "captured 0", "optional 0"],
 )
 async def test_request_reaches_the_instance_that_it_names(files, method, request_, instance):
     endpoint = Endpoint(files)
@@ -237,6 +250,16 @@ async def test_lenient_response_is_unchanged_and_its_warning_names_the_undeclare
     assert ["password_hash", "parent.salt"] == warning["undeclared"]
     assert "strict_contracts" == warning["setting"]
     assert "secret" not in str(warning)
+
+
+@pytest.mark.parametrize("wrap", [list, lambda notes: {"notes": notes}], ids=["the field", "the message"])
+async def test_undeclared_fields_are_reported_after_a_warning_about_an_empty_list(files, caplog, wrap):
+    endpoint = Endpoint(files)
+    for notes in ([], [], [RECORD], [RECORD], []):
+        endpoint.api.call.return_value = encode(wrap(notes))
+        await endpoint.send("/search", {"name": "a"})
+    named = [each.get("undeclared") for each in warnings(caplog, "contract.not_strict")]
+    assert [None, ["notes.password_hash", "notes.parent.salt"]] == named
 
 
 async def test_response_that_the_setting_would_not_change_causes_no_warning(files, caplog):
