@@ -15,12 +15,15 @@ import pytest
 import pytest_asyncio
 from aiohttp import ClientSession
 
+from crdtmesh.sdk import Client
 from crdtmesh.sdk.errors import HandlerError
 from crdtmesh.testing import ActorTestKit
-from crdtmesh.trial.local_node import free_ports
+from crdtmesh.trial.local_node import LocalNode, free_ports
 from tests.e2e.cli import eventually
+from tests.e2e.conftest import Nodes, linked
 from tests.e2e.machine import Machine
 from tests.e2e.test_guide import PYTHON, STARTS, agree, commands, runnable
+from tests.e2e.watch import status
 from tests.sdks.toolchains import ROOT
 
 pytestmark = pytest.mark.e2e
@@ -158,28 +161,58 @@ async def test_the_next_leader_has_a_later_term(machine: Machine) -> None:
             assert term < int((await says(second, "leader")).split()[-1])
 
 
-async def test_list_and_leader_come_back_after_their_node_has_restarted(tmp_path: Path) -> None:
-    own = Machine.make(tmp_path / "shop", cluster=tmp_path.name)
-    (port,) = free_ports(1)
+def client_machine(folder: Path, node: LocalNode, port: int) -> Machine:
+    """Returns a machine with the programs of the page, which call this node. `live.py` serves at this port."""
+    made = Machine.make(folder, cluster="unused")
+    made.environment["CRDTMESH_ENDPOINT"] = node.grpc
     for match in PYTHON.finditer(PAGE.read_text()):
-        (own.folder / match["name"]).write_text(match["text"].replace("8000", str(port)))
-    async with contextlib.AsyncExitStack() as exits, asyncio.timeout(90):
+        (folder / match["name"]).write_text(match["text"].replace("8000", str(port)))
+    return made
+
+
+async def term_of(leader: asyncio.subprocess.Process) -> int:
+    return int((await says(leader, "leader")).split()[-1])
+
+
+async def test_list_and_leaders_work_through_a_page_load_and_a_rolling_restart(nodes: Nodes, tmp_path: Path) -> None:
+    flags = ("--expected-nodes", "3")
+    a = await nodes.start("a", *flags)
+    b, c = await asyncio.gather(*(nodes.start(name, *flags, join=a) for name in "bc"))
+
+    async def is_whole() -> bool:
+        return await linked([a, b, c]) and all([len((await status(node)).majority.voters) == 3 for node in (a, b, c)])
+
+    async def add(item: str, node: LocalNode) -> None:
+        async with Client(node.grpc) as client:
+            await client.set("home", "shopping", write="all").add(item)
+
+    assert await eventually(is_whole)
+    await add("jam", c)
+    (port,) = free_ports(1)
+    at_a, at_b = (client_machine(tmp_path / f"at-{node.name}", node, port) for node in (a, b))
+    async with contextlib.AsyncExitStack() as exits:
         session = await exits.enter_async_context(ClientSession(f"http://127.0.0.1:{port}"))
-        async with running(own, "crdtmesh up") as node:
-            await says(node, "")
-            await own.run("crdtmesh state update home/shopping add jam --type ORSet")
-            await exits.enter_async_context(running(own, "python live.py"))
-            leader = await exits.enter_async_context(running(own, "python leader.py"))
-            term = int((await says(leader, "leader")).split()[-1])
-            assert await eventually(lambda: is_page_up(session))
-            events = await exits.enter_async_context(session.get("/list"))
-            shown = [await events.content.readuntil(b"\n\n")]
-        await says(leader, "no longer")
-        async with running(own, "crdtmesh up"):
-            assert term < int((await says(leader, "leader")).split()[-1])
-            await own.run("crdtmesh state update home/shopping add tea --type ORSet")
-            while b"tea" not in shown[-1]:
+        await exits.enter_async_context(running(at_a, "python live.py"))
+        first = await exits.enter_async_context(running(at_a, "python leader.py"))
+        first_term = await term_of(first)
+        second = await exits.enter_async_context(running(at_b, "python leader.py"))
+        assert await eventually(lambda: is_page_up(session))
+        events = await exits.enter_async_context(session.get("/list"))
+        shown = [await events.content.readuntil(b"\n\n")]
+
+        for node, writer in ((c, b), (b, c), (a, c)):
+            assert 0 == await node.stop()
+            if node is a:  # it stays away until its leader has been replaced
+                await says(first, "no longer")
+                assert first_term < (second_term := await term_of(second))
+            await node.start()
+            assert await eventually(is_whole)
+            await add(f"tea-{node.name}", writer)
+            while f"tea-{node.name}".encode() not in shown[-1]:
                 shown.append(await events.content.readuntil(b"\n\n"))
+
+        second.send_signal(signal.SIGINT)
+        assert second_term < await term_of(first)
     assert [] == [each for each in shown if b"jam" not in each]
 
 
