@@ -51,8 +51,8 @@ def unpack(folder: Path) -> None:
         (folder / package).symlink_to(ROOT / package)
     # A test installs from the checkout's git URL, and must get today's product too. The clone borrows its objects.
     subprocess.run(["git", "clone", "--quiet", "--bare", "--shared", str(ROOT), str(folder / ".git")], check=True)
-    for plugin in ("moved_names.py", "planted_check.py"):
-        shutil.copy(HERE / plugin, folder)
+    for name in ("corrected_tests.py", "differences.toml", "moved_names.py", "planted_check.py"):
+        shutil.copy(HERE / name, folder)
 
 
 def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:
@@ -62,6 +62,7 @@ def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:
     """
     report, log = folder / "report.xml", folder / "pytest.log"
     options = ["-q", "--tb=short", "--continue-on-collection-errors", "-o", "junit_family=xunit1", "-p", "moved_names"]
+    options += ["-p", "corrected_tests"]
     # These tests turn warnings into errors. A program that gets this warning keeps running, so they must do so too.
     options += ["-W", "default::crdtmesh.sdk.StateWarning"]
     command = [sys.executable, "-m", "pytest", *options, f"--junitxml={report}", f"--basetemp={folder / 't'}"]

@@ -57,8 +57,7 @@ def test_typescript_project_builds_with_pnpm(tmp_path: Path) -> None:
     require("npm")
     run(sys.executable, "-m", "crdtmesh", "new", "inn", "--language", "typescript", folder=tmp_path)
     pnpm = ("npm", "exec", "--prefer-offline", "--yes", "pnpm@10", "--")
-    run(*pnpm, "install", "--prefer-offline", folder=tmp_path / "inn")
-    assert "pass 2" in run(*pnpm, "test", folder=tmp_path / "inn")
+    assert "pass 2" in run(*pnpm, "install-test", "--prefer-offline", folder=tmp_path / "inn")
 
 
 @pytest.mark.parametrize("language", ["go", "typescript"])
