@@ -18,7 +18,7 @@ _NUMBER: Final = r"\d{1,9}(?:\.\d{1,3})?"
 _PART: Final = re.compile(rf"({_NUMBER}) ?({'|'.join(sorted(_UNITS_MS, key=len, reverse=True))}) ?")
 _FORM: Final = re.compile(rf"{_NUMBER}|(?:{_PART.pattern})+")
 
-_SECONDS: Final = re.compile(r"[0-9]+(?:\.[0-9]+)?")
+_SECONDS: Final = re.compile(r"-?[0-9]+(?:\.[0-9]+)?")
 
 SYNC_MS: Final = 0
 NEVER_MS: Final = -1
@@ -45,7 +45,7 @@ def duration_ms(text: str) -> int:
 
 
 def seconds(name: str, value: object) -> float:
-    """Converts a `Duration` to seconds. The caller checks the range, because a number may be negative or NaN.
+    """Converts a `Duration` to seconds. The caller checks the range, because the result may be negative or NaN.
 
     Args:
         name: the argument's name, for the error message.
@@ -60,11 +60,12 @@ def seconds(name: str, value: object) -> float:
     if isinstance(value, timedelta):
         return value.total_seconds()
     if isinstance(value, str):
-        if _SECONDS.fullmatch(value.strip()):
-            return float(value)
-        if (length_ms := _parse_ms(value)) is None:
+        text = value.strip()
+        if _SECONDS.fullmatch(text):
+            return float(text)
+        if (length_ms := _parse_ms(text.removeprefix("-"))) is None:
             raise ValueError(f"{name}: {_malformed(value)}")
-        return length_ms / 1_000
+        return (-length_ms if text.startswith("-") else length_ms) / 1_000
     if isinstance(value, SupportsFloat):
         return float(value)
     raise TypeError(f"{name}: expected a number of seconds, a text such as '1m' or a timedelta, got {value!r:.64}")
@@ -72,7 +73,7 @@ def seconds(name: str, value: object) -> float:
 
 def milliseconds(name: str, value: int | str | timedelta) -> int:
     """Like `seconds`, for an argument whose number means milliseconds, also if that number is given as text."""
-    if isinstance(value, str) and value.strip().isdecimal():
+    if isinstance(value, str) and value.strip().removeprefix("-").isdecimal():
         return int(value)
     return round(1_000 * seconds(name, value)) if isinstance(value, str | timedelta) else value
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Any, Final, Generic, Self, TypeVar
 
+from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.crdts import ReplicaTable
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.specs import ActorSpec
@@ -107,10 +108,9 @@ class Replicas(Generic[A]):
         """Returns the effects and broadcasts that turns have requested at one replica, in order."""
         return list(self._kit(replica).asked)
 
-    def skew(self, replica: str, ahead: float | timedelta) -> None:
-        """Sets how many seconds a replica's clock is ahead of the true time. With a negative number, it is behind."""
-        ahead_s = ahead.total_seconds() if isinstance(ahead, timedelta) else ahead
-        self._kit(replica).skew_ms = round(ahead_s * 1_000)
+    def skew(self, replica: str, ahead: Duration) -> None:
+        """Sets how far a replica's clock is ahead of the true time. With -5 or "-5s", it is behind."""
+        self._kit(replica).skew_ms = round(seconds("ahead", ahead) * 1_000)
 
     def _kit(self, replica: str) -> ReplicaKit:
         if replica not in self._kits:

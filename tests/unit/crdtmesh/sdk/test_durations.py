@@ -26,6 +26,11 @@ def test_duration_is_converted_to_seconds(value, expected):
     assert expected == seconds("ttl", value)
 
 
+@pytest.mark.parametrize("value", [-90, "-90", " -1m30s", timedelta(seconds=-90)], ids=str)
+def test_negative_duration_keeps_its_sign_in_every_format(value):
+    assert -90 == seconds("ahead", value)
+
+
 def test_error_names_the_argument_and_the_formats():
     with pytest.raises(ValueError, match="ttl: expected a length of time such as 90s"):
         seconds("ttl", "soon")
@@ -114,6 +119,7 @@ async def test_calls_and_handles_take_every_format(minute):
 def test_no_signature_of_the_reference_has_a_duration_that_takes_only_numbers():
     reference = (Path(crdtmesh.__file__).parents[1] / "docs/reference/python.md").read_text()
     assert [] == re.findall(r"\b\w*(?:timeout|ttl|delay|wait|patience|every|backoff)\w*: float[^\n]*=", reference)
+    assert "float | timedelta" not in reference
 
 
 @pytest.mark.parametrize(

@@ -140,9 +140,10 @@ async def test_later_stamp_wins_by_the_skewed_clocks(skew, winner):
         assert winner == replicas.merged().value
 
 
-async def test_handler_reads_the_clock_of_its_replica():
+@pytest.mark.parametrize("skew", [-60, "-1m"])
+async def test_handler_reads_the_clock_of_its_replica(skew):
     async with Replicas(system, Sign, "banner") as replicas:
-        replicas.skew("n2", -60)
+        replicas.skew("n2", skew)
         assert "2030-01-01T00:00:01+00:00" == await replicas.at("n1").show("")
         assert "2029-12-31T23:59:02+00:00" == await replicas.at("n2").show("")
 
