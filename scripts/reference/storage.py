@@ -13,11 +13,15 @@ Finished jobs, acknowledged messages and expired keys are removed, but a new nod
 | Removed entries, which `crdtmesh_replication_entries` still counts | They are dropped in batches, once all members have applied the removals. The count therefore rises and falls, by up to about 16,000 for each system, at about 1 kB each. |
 | The log, and SQLite's write-ahead log | A checkpoint starts at 1 MiB or 5,000 rows, and within five seconds of an entry's deletion or expiry, but for that reason at most once a minute. SQLite reuses free pages, and does not shrink its file. |
 | Recent changes for `crdtmesh state explain` | About 8 MiB of memory |
-| Decoded entries; the others are kept in a compact format | 32,768 entries, about 40 MB |
+| Decoded entries; the others are kept in a compact format | 2,048 entries, about 2 MB. The limit grows to 32,768 entries, about 40 MB, while that many are in constant use. |
+| Expiry times | 8 bytes for a time that is more than 15 minutes away, and about 400 bytes for a nearer one |
+| The keys that a connected client has used | About 90 bytes each, for up to 36,864 keys (3 MB), or 65,535 (6 MB) with an SDK of version 0.5.0 or older. Up to 32,768 of them take about 750 bytes more while they are in constant use, and for a minute afterwards. |
 | Recent pushes, to detect two processes with one replica id | 1,024 messages or 4 MiB, and their index |
-| The names of called actors, even after their deletion | 65,535 for each connection of a client or host, about 15 MB |
+| The names of called actors, even after their deletion | 65,535 for each connection of a client or host, about 12 MB |
 | Operation ids | Ten minutes, and 1,024 for each key and source |
 | A voter's ballot promise for each linearizable register, lock, single-writer actor and job with your own id, even after its removal | 262,144 promises, which take about 50 MB of memory and one small row each |
+
+A connection's keys and names are freed when it ends. A watch stays for another minute, so that it can be resumed.
 
 Promises and names fill last: an application that creates and deletes 25 single-writer actors a second gains up to 1 MB a minute, and levels off after three hours.
 
