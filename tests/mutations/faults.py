@@ -93,8 +93,8 @@ CRDTS = (
     _fault(
         "order is not kept up",
         "json.json_tree",
-        "insort(self._order, (place, uid))",
-        "self._order.append((place, uid))",
+        "insort(order, (place, uid))",
+        "order.append((place, uid))",
     ),
     _fault(
         "move brings a deleted element back",

@@ -47,8 +47,8 @@ class DecodedEntries:
             self.room += 1
 
     def shrink(self) -> None:
-        """Lowers the budget to its minimum, because memory is short."""
-        self._budget = self._entries_min
+        """Lowers the budget because memory is short. It falls in steps, so that packing does not stall the node."""
+        self._budget = max(self._entries_min, self._budget - self._entries_min)
         self.room = self._budget - len(self.queue)
 
     def pack_cold(self) -> None:

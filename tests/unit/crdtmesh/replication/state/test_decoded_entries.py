@@ -50,8 +50,9 @@ def test_budget_grows_only_for_entries_that_are_used_again_and_falls_when_memory
     for _ in range(3):
         increment_all(growing)
     assert len(KEYS) == decoded(growing, "a")
-    growing["a"].replica.relieve()
-    growing.drain()
+    for _ in range(len(KEYS) // BUDGET + 1):
+        growing["a"].replica.relieve()
+        growing.drain()
     assert decoded(growing, "a") <= BUDGET
 
 
