@@ -63,3 +63,14 @@ def test_new_job_does_not_take_a_freed_slot_from_a_waiting_one(monkeypatch):
     cluster.submit("a", "new")
     assert cluster.job("a", "waiting").run.is_running
     assert not cluster.job("a", "new").run.is_running
+
+
+def test_jobs_that_arrive_together_start_by_their_priorities(monkeypatch):
+    cluster = Cluster("a", limits=(("echo", 1),))
+    with monkeypatch.context() as patch:
+        patch.setattr(cluster["a"], "flush", lambda: None)
+        patch.setattr(cluster["a"], "reply", lambda call: None)
+        for priority in (1, 2):
+            cluster.submit("a", f"j{priority}", priority=str(priority))
+    cluster["a"].flush()
+    assert [False, True] == [cluster.job("a", job).run.is_running for job in ("j1", "j2")]
