@@ -47,6 +47,12 @@ FOLD_METADATA: Final = "crdtmesh.fold"
 REBUILD_ACTION: Final = "crdtmesh.rebuild"
 """The action by which a host computes an actor's state again from its events. The history records the call."""
 
+REBUILD_TOPIC: Final = f"{REBUILD_ACTION}.progress"
+"""The topic on which a host reports a long `REBUILD_ACTION`. Unlike a request, it reaches a client at any node.
+
+A message has the call's `operation_id`, the number of events that are `done`, and their `total`.
+"""
+
 MIGRATE_ACTION: Final = "crdtmesh.migrate"
 """The action by which a host rewrites a state in its own format, without a handler and without an event.
 

@@ -1,7 +1,10 @@
-"""A projection's rebuild tries the upcasters before it resets anything."""
+"""A projection's rebuild tries the upcasters before it resets anything, and a long replay reports its progress."""
 
+import asyncio
+from contextlib import aclosing
 from dataclasses import dataclass
 
+from crdtmesh.common.call_metadata import REBUILD_ACTION, REBUILD_TOPIC
 from crdtmesh.sdk import Client, Context, System, action, applies, evolves, follows
 from tests.e2e.cli import crdtmesh, eventually
 
@@ -33,6 +36,18 @@ class Account:
     @action
     def pay_in(self, ctx: Context, euros: int) -> None:
         ctx.emit(PaidIn(euros))
+
+    @applies
+    def paid_in(self, state: dict, event: PaidIn) -> None:
+        state["euros"] = state.get("euros", 0) + event.euros
+
+
+@system.actor("log", state=dict, history="1d")
+class Log:
+    @action
+    def fill(self, ctx: Context, count: int) -> None:
+        for _ in range(count):
+            ctx.emit(PaidIn(1))
 
     @applies
     def paid_in(self, state: dict, event: PaidIn) -> None:
@@ -74,3 +89,13 @@ async def test_upcaster_that_raises_fails_the_rebuild_and_leaves_the_projection_
         await client.invoke("bank", "total", "break_upcaster", False)
         assert {"rebuilt": 1, "events": 3} == (await crdtmesh(*rebuild, endpoint=node.grpc)).json()
         assert await is_complete()
+
+
+async def test_rebuild_of_a_long_history_reports_the_replayed_events(nodes):
+    node = await nodes.start("a", "--actors", "tests.e2e.test_projection_rebuild:system")
+    async with Client(node.grpc) as client, aclosing(client.subscribe("bank", REBUILD_TOPIC)) as reports:
+        first = asyncio.ensure_future(anext(reports))
+        for _ in range(11):
+            await client.invoke("bank", "log", "fill", 100)
+        assert 1_100 == await client.invoke("bank", "log", REBUILD_ACTION, operation_id="again")
+        assert {"operation_id": "again", "done": 1_024, "total": 1_100} == (await asyncio.wait_for(first, 30)).value

@@ -7,6 +7,7 @@ import json
 import secrets
 import time
 from collections.abc import Awaitable
+from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
@@ -14,9 +15,9 @@ import click
 from crdtmesh.cli.support.client import client_command, fail, split_name
 from crdtmesh.cli.support.progress import Progress
 from crdtmesh.cli.support.tables import echo
-from crdtmesh.common.call_metadata import FORCE_METADATA, REBUILD_ACTION
+from crdtmesh.common.call_metadata import FORCE_METADATA, REBUILD_ACTION, REBUILD_TOPIC
 from crdtmesh.errors import ConfigError
-from crdtmesh.sdk.errors import HandlerError, UnknownAction
+from crdtmesh.sdk.errors import CallError, HandlerError, UnknownAction
 from crdtmesh.sdk.transport.refs import ActorRef
 
 if TYPE_CHECKING:
@@ -68,6 +69,17 @@ async def _shown(request: Awaitable[T], progress: Progress, done: int) -> T:
     return task.result()
 
 
+async def _show_replay(client: Client, system: str, operation_id: str, progress: Progress) -> None:
+    """Adds the host's count of replayed events to the progress line, until cancelled. Hosts of 0.5.0 report none."""
+    await asyncio.sleep(_POLL_S)  # most actors are rebuilt sooner, and need no subscription
+    with suppress(CallError):  # the rebuild does not depend on its reports
+        async with aclosing(client.subscribe(system, REBUILD_TOPIC)) as messages:
+            async for message in messages:
+                match message.value:
+                    case {"operation_id": reported, "done": done, "total": total} if reported == operation_id:
+                        progress.detail = f", {done} of {total} events"
+
+
 async def _rebuild_actors(
     client: Client, ref: ActorRef, *, force: bool, timeout_s: float, output: str
 ) -> tuple[int, int]:
@@ -77,11 +89,13 @@ async def _rebuild_actors(
     events, failures = 0, []
     try:
         for done, each in enumerate(actors):
+            operation_id, progress.detail = secrets.token_hex(16), ""
+            replay = asyncio.create_task(_show_replay(client, each.system, operation_id, progress))
             call = client.invoke(
                 *(each.system, each.name, REBUILD_ACTION),
                 parent=each.parent,
                 timeout=timeout_s,
-                operation_id=secrets.token_hex(16),
+                operation_id=operation_id,
                 metadata={FORCE_METADATA: "1"} if force else None,
                 returns=int,
             )
@@ -91,6 +105,9 @@ async def _rebuild_actors(
                 if len(actors) == 1:
                     raise
                 failures.append(f"{each}: {error}")
+            finally:
+                replay.cancel()
+                await asyncio.wait([replay])
     finally:
         progress.close()
     if failures:

@@ -13,13 +13,21 @@ import asyncio
 import logging
 import math
 from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing, suppress
 from datetime import datetime
 from functools import partial
 from types import SimpleNamespace
 from typing import Any, Final
 
 from crdtmesh.common import nested_calls
-from crdtmesh.common.call_metadata import EXISTING_METADATA, RAISED_METADATA, WAITING_METADATA, trace_context
+from crdtmesh.common.call_metadata import (
+    EXISTING_METADATA,
+    RAISED_METADATA,
+    REBUILD_ACTION,
+    REBUILD_TOPIC,
+    WAITING_METADATA,
+    trace_context,
+)
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.observability import logs
@@ -28,6 +36,7 @@ from crdtmesh.sdk.actors.context import AnswerT, Context, utc_now
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.typed_proxy import commands_of, proxy_of
 from crdtmesh.sdk.entries.history import history_pages
+from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.host.call_ids import CallIds
 from crdtmesh.sdk.host.surroundings import Surroundings
 from crdtmesh.sdk.host.threads import CallThreads
@@ -167,14 +176,28 @@ class TurnCalls:
         caller: Any = SimpleNamespace(invoke=invoke)
         return proxy_of(caller, system, name, parent, timeout)
 
-    def history(self) -> AsyncGenerator[actors_pb2.HistoryResponse, None]:
-        """Yields the running actor's own event history, page by page."""
+    async def history(self) -> AsyncGenerator[actors_pb2.HistoryResponse, None]:
+        """Yields the running actor's own event history, page by page. A rebuild reports its progress between pages."""
         stream, deadline = self._host.stream, self._deadline
 
         async def unary(method: str, request: Any, timeout: Duration | None = None, *, metadata: Metadata = ()) -> Any:  # noqa: ASYNC109
             return await stream.unary(method, request, deadline=deadline, metadata=metadata)
 
-        return history_pages(unary, self._context.ref, 0, follow=False, timeout_s=0.0, is_own=True)
+        reading = history_pages(unary, self._context.ref, 0, follow=False, timeout_s=0.0, is_own=True)
+        async with aclosing(reading) as pages:
+            async for page in pages:
+                yield page
+                if self._context.action == REBUILD_ACTION and page.events and page.events[-1].place < page.last:
+                    with suppress(CallError):  # a rebuild does not depend on its reports
+                        await unary("Actors.Publish", self._rebuild_report(page))
+
+    def _rebuild_report(self, page: actors_pb2.HistoryResponse) -> actors_pb2.PublishRequest:
+        expired = page.beginning.place
+        done, total = page.events[-1].place - expired, page.last - expired
+        report = {"operation_id": self._context.operation_id, "done": done, "total": total}
+        request = actors_pb2.PublishRequest(system=self._context.ref.system, topic=REBUILD_TOPIC)
+        request.value.type_url, request.value.value = payloads.encode(report)
+        return request
 
     async def invoke(  # noqa: PLR0913 - options by name
         self,

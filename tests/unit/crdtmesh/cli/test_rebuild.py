@@ -1,5 +1,6 @@
-"""The timeout of a rebuild, and the lag that `status` shows meanwhile."""
+"""The timeout and the progress of a rebuild, and the lag that `status` shows meanwhile."""
 
+import asyncio
 from types import SimpleNamespace
 
 import pytest
@@ -8,6 +9,7 @@ from click.testing import CliRunner
 from crdtmesh.cli.actors import rebuild
 from crdtmesh.cli.node import status
 from crdtmesh.cli.support import client as support
+from crdtmesh.cli.support import progress
 from crdtmesh.sdk import SourceLag
 
 
@@ -27,6 +29,31 @@ def test_rebuild_may_take_an_hour_unless_a_timeout_is_given(monkeypatch, options
 
     assert "rebuilt 1 actor from 7 events\n" == result.output
     assert [expected_s] == timeouts
+
+
+def test_long_rebuild_of_one_actor_shows_the_events_that_its_host_reports(monkeypatch):
+    calls, is_reported = [], asyncio.Event()
+
+    async def invoke(*_, operation_id, **__):
+        calls.append(operation_id)
+        await is_reported.wait()
+        await asyncio.sleep(0.01)
+        return 7
+
+    async def subscribe(*_):
+        yield SimpleNamespace(value={"operation_id": calls[0], "done": 3, "total": 7})
+        yield SimpleNamespace(value={"operation_id": "another rebuild", "done": 1, "total": 2})
+        is_reported.set()
+
+    async def call(function, _address, _timeout_s, output, arguments):
+        await function(SimpleNamespace(invoke=invoke, subscribe=subscribe), output=output, **arguments)
+
+    monkeypatch.setattr(support, "_call", call)
+    monkeypatch.setattr(rebuild, "_POLL_S", 0)
+    monkeypatch.setattr(progress, "_LOG_S", 0)
+    result = CliRunner().invoke(rebuild.command, ["shop/ann", "--parent", "cart", "--endpoint", "unused:1"])
+
+    assert "0 of 1 actors, 3 of 7 events" == result.stderr.splitlines()[-1]
 
 
 @pytest.mark.parametrize("is_lower_bound", [False, True])
