@@ -154,8 +154,8 @@ def wait_for_a_renewal_as_long_as_the_lock_lives(patch: Patch) -> None:
 def refuse_blocks_that_come_twice(patch: Patch) -> None:
     """Violates: text updates with duplicated blocks are accepted, because pycrdt 0.12 and 0.13 stored such updates."""
 
-    def parse(data: bytes) -> text_updates.Update:
-        update = text_updates.parse(data)
+    def parse(data: bytes, bytes_max: int = text_updates.UPDATE_BYTES_MAX) -> text_updates.Update:
+        update = text_updates.parse(data, bytes_max)
         if data[0] > len(update.runs):
             raise CodecError("expected each client of a text's update once")
         return update
