@@ -26,7 +26,7 @@ The rules of a [template's `ttl`](../guides/actors.md#instances-that-expire). Th
 
 While the hosts of a template differ, the longest ttl applies, and no ttl is the longest. While no host is connected, a direct update renews the ttl of the last change.
 
-No instance expires while a member runs version 0.5.0. When such a node is upgraded, the existing instances with a CRDT or `available` state stop expiring until their next change, because that node may have changed them without renewing their time.
+No instance expires while a member runs version 0.5.0. The ttl of a change in that period begins when no such member is left. If a node was rolled back to that version and is upgraded again, the older instances with a CRDT or `available` state stop expiring until their next change, because that node may have changed them without renewing their time.
 
 ## How an instance ends
 
@@ -38,7 +38,7 @@ A change that is concurrent with the removal survives, and the instance regains 
 
 An unreachable voter delays step 2, by at most a day (`ttl_wait_s`). Meanwhile a call or an update continues a hidden CRDT or `available` state, because that voter may have changed it. Changes that are made in a longer partition, at a partitioned non-voter, or in a partition while a node is short of memory may fail to keep such a state.
 
-A change takes its time from the median clock too. If a node's clock is behind, and the node has no readings of other voters, as in a partition or at its start, it sets too early a time. That never shortens a time from the same ttl, but a new instance may expire early.
+A change or a creation takes its time from the clocks of a majority, so a minority of slow clocks ends no instance early. If a node lacks their readings, as in a partition, at its start, or while it is idle without a host, the instance has no expiry time at first. Its ttl begins when a node with those readings has the change, usually within two seconds. A single node trusts its own clock, so set that before the node starts.
 
 ## What can create it again
 

@@ -177,9 +177,9 @@ class InstanceWork(Workload):
         )
 
     def _renews(self, name: str) -> bool:
-        """Whether a change at a node is sure to count: its clock is right, and all nodes know it as a voter."""
+        """Whether a change at a node is sure to count: all nodes know it as a voter."""
         self._note_wrong_clocks()
-        return name not in self._wrong and all(
+        return all(
             self._conditions.is_member(node) and name in node.replica.voters(MESH_SYSTEM)
             for node in self._conditions.ready()
         )

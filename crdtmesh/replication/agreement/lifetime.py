@@ -11,7 +11,7 @@ class Lifetime(NamedTuple):
     """The expiry of an instance's state, as of its last change. It is stored as a list of its fields.
 
     Attributes:
-        until_ms: when the state expires, in Unix milliseconds; 0 for never.
+        until_ms: when the state expires, in Unix milliseconds; 0 for never, or while it is undated.
         ttl_ms: the template's ttl at that change, for nodes that do not know the template; 0 if it had none.
         is_exempt: an explicit ttl of 0 has exempted the instance from its template's ttl.
     """
@@ -19,6 +19,11 @@ class Lifetime(NamedTuple):
     until_ms: int
     ttl_ms: int
     is_exempt: bool
+
+    @property
+    def is_undated(self) -> bool:
+        """Whether the ttl has yet to begin, because the writer could not trust a time (`Lifetimes.start_ms`)."""
+        return not self.until_ms and self.ttl_ms > 0
 
 
 UNLIMITED: Final = Lifetime(0, 0, False)

@@ -21,6 +21,16 @@ class LeaseVoters:
         """Converts a reading of the local wall clock to the median of the voters' clocks."""
         return self._lease().clock.median_ms(self._kernel.now_ns, wall_ms)
 
+    def upper_bound_ms(self, wall_ms: int) -> int | None:
+        """Returns a time that is not behind, or None if too few voters' clocks are known. It then asks for them."""
+        lease, now_ns = self._lease(), self._kernel.now_ns
+        if not lease.voters:  # a standalone node, unless it has yet to load or receive the voter list
+            return wall_ms if lease.state is LeaseState.CURRENT else None
+        bound_ms = lease.clock.upper_bound_ms(now_ns, wall_ms, lease.majority)
+        if bound_ms is None:
+            lease.want(now_ns)
+        return bound_ms
+
     def has_majority(self) -> bool | None:
         """Whether the lease is current; None while that is undecided. Renews a lease that was unused."""
         lease, now_ns = self._lease(), self._kernel.now_ns

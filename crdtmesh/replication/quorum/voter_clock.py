@@ -58,6 +58,19 @@ class VoterClock:
         }
         self._offsets = [offset for offset, _ in self._readings.values()]
 
+    def upper_bound_ms(self, now_ns: int, wall_ms: int, majority: int) -> int | None:
+        """Returns a time that is not behind if most voters' clocks are right, or None without a majority's readings.
+
+        It is the latest of the earliest `majority` clocks, which include a right one, and at least `wall_ms`.
+        """
+        own = wall_ms - now_ns // _MS_NS
+        others = self._offsets if now_ns < self._until_ns else []
+        offsets = sorted([*others, own] if self._is_voter else others)
+        if len(offsets) < majority:
+            return None
+        lag_ms = offsets[majority - 1] - own
+        return wall_ms if lag_ms <= TOLERANCE_MS else wall_ms + lag_ms
+
     def median_ms(self, now_ns: int, wall_ms: int) -> int:
         """Returns the median in Unix milliseconds, and remembers it to choose between two middle values next time.
 

@@ -5,6 +5,8 @@ otherwise in the companion entry for expiry times. Only a change does, so a new 
 
 The user did not choose these entries one by one, so in doubt they stay:
 
+- A node that does not know the clocks of a majority may be behind, so it stores an *undated* lifetime, which never
+  ends. So does every node while a member cannot renew lifetimes. The runtime dates it once that is over.
 - The voters' median clock decides when a state has expired, and only a node that has a majority acts on it.
 - A write normally starts from an empty value if the entry is hidden. While a voter is unreachable, it continues the
   state instead, because that voter may have changed it.
@@ -33,6 +35,9 @@ class Voters(Protocol):
 
     def agreed_ms(self, wall_ms: int) -> int:
         """Converts a reading of the local wall clock to the median of the voters' clocks."""
+
+    def upper_bound_ms(self, wall_ms: int) -> int | None:
+        """Returns a time that is not behind, or None if too few voters' clocks are known."""
 
     def has_majority(self) -> bool | None:
         """Whether this node has the writes and clocks of a majority; None while it is asking for them."""
@@ -69,17 +74,43 @@ class Lifetimes:
         """Returns the lifetime of an entry, or None if its template's ttl does not govern it."""
         if INSTANCE_SEPARATOR not in state.key:
             return None
+        embedded = self._embedded(state)
+        if embedded is None or embedded.is_undated:  # it is dated in the companion entry, which needs no ballot
+            return self.in_companion(state) or embedded
+        return embedded
+
+    def _embedded(self, state: EntryKey) -> Lifetime | None:
         entry = self._systems.peek(state) if state.type_name == REGISTER_TYPE else None
-        embedded = None if entry is None else embedded_lifetime(current_state(entry.store))
-        return embedded or self.in_companion(state)
+        return None if entry is None else embedded_lifetime(current_state(entry.store))
 
     def in_companion(self, state: EntryKey) -> Lifetime | None:
         """Returns the longest of the concurrent lifetimes in the companion entry for a state's expiry time."""
+        return max(self._concurrent(state), key=_length, default=None)
+
+    def _concurrent(self, state: EntryKey) -> list[Lifetime]:
         companion = self._systems.peek(expiry_key(state))
         if companion is None:
-            return None
+            return []
         found = [lifetime_of(values.decode(canonical)) for canonical in companion.store.values()]
-        return max([each for each in found if each is not None], key=_length, default=None)
+        return [each for each in found if each is not None]
+
+    def start_ms(self, wall_ms: int) -> int | None:
+        """Returns the time from which a ttl that begins now counts, or None if it must stay undated."""
+        return self._voters.upper_bound_ms(wall_ms) if self.is_supported() else None
+
+    def dated(self, state: EntryKey, undated: Lifetime, *, wall_ms: int) -> Lifetime:
+        """Returns the lifetime that replaces an undated one. It is still undated if `start_ms` is unknown.
+
+        The writer may have missed a release, so the template's present ttl applies if it is longer.
+        """
+        start_ms, template_ms = self.start_ms(wall_ms), self.ttl_of(state)
+        if start_ms is None:
+            return undated
+        if template_ms == 0:
+            return UNLIMITED
+        ttl_ms = max(undated.ttl_ms, template_ms or 0)
+        replaced = [explicit_ms(self._systems.peek(expiry_key(state))), *[e.until_ms for e in self._concurrent(state)]]
+        return Lifetime(max(start_ms + ttl_ms, *replaced), ttl_ms, False)
 
     def after_change(
         self, state: EntryKey, before: Lifetime | None, *, ttl_ms: int | None, until_ms: int = 0, wall_ms: int
@@ -104,18 +135,21 @@ class Lifetimes:
             return EXEMPT
         if not template_ms:
             return UNLIMITED
-        end_ms = max(wall_ms, self._voters.agreed_ms(wall_ms)) + template_ms
-        if before is not None and before.ttl_ms == template_ms:  # this node's clock may be behind
+        start_ms = self.start_ms(wall_ms)
+        end_ms = (start_ms or wall_ms) + template_ms
+        if before is not None and before.ttl_ms == template_ms:  # the clocks differ within their tolerance
             end_ms = max(end_ms, before.until_ms)
         if end_ms <= max(until_ms, explicit_ms(self._systems.peek(expiry_key(state)))):
             return None
-        return Lifetime(end_ms, template_ms, False)
+        return Lifetime(0 if start_ms is None else end_ms, template_ms, False)
 
     def delay_ms(self, state: EntryKey) -> int:
         """Returns how much longer an entry must stay although its time has passed by the local clock; usually 0."""
         lifetime = self.of(state)
         if lifetime is None:
             return 0
+        if not lifetime.until_ms and lifetime == self._embedded(state):  # the time is from a concurrent write
+            return TAKEOVER_MS
         has_majority = self._voters.has_majority()
         if has_majority is None:
             return _CATCH_UP_MS
@@ -130,5 +164,5 @@ class Lifetimes:
         return not self._voters.has_heard_all()
 
 
-def _length(lifetime: Lifetime) -> tuple[bool, bool, int]:
-    return lifetime.is_exempt, lifetime.until_ms == 0, lifetime.until_ms
+def _length(lifetime: Lifetime) -> tuple[bool, bool, bool, int, int]:
+    return lifetime.is_exempt, lifetime == UNLIMITED, lifetime.is_undated, lifetime.until_ms, lifetime.ttl_ms

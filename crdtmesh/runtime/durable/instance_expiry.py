@@ -4,13 +4,14 @@ The state expires as an entry (`replication.state.lifetimes`). This module only 
 An instance that its template's ttl governs has a *deadline* in `_mesh`, which outlives the state and a crash:
 
     key          DEADLINE_PREFIX system name template
-    MVRegister   [the earliest end in Unix milliseconds, the type of the state]
+    MVRegister   [the ttl while undated, else 0; the earliest end in Unix milliseconds; the type of the state]
 
 The earliest end is one ttl after the creation, and matters while the instance has no state. Each change of these
 entries queues a check, which compares them and repairs the difference:
 
 | State | Record | Deadline | Step |
 |---|---|---|---|
+| undated | any | any | date the lifetime (`Lifetimes.start_ms`), and likewise an undated deadline |
 | expires | yes | none | store the deadline |
 | does not expire | yes | yes | remove the deadline |
 | none | any | has passed | end the instance |
@@ -31,7 +32,7 @@ from crdtmesh.common.entry_keys import DEADLINE_PREFIX, INSTANCE_SEPARATOR
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.replication.agreement.lifetime import UNLIMITED
+from crdtmesh.replication.agreement.lifetime import UNLIMITED, Lifetime
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey, ReadAt, TicketEvent
@@ -78,6 +79,9 @@ class _Step(enum.Enum):
 
 
 class _Deadline(NamedTuple):
+    """An instance's earliest end. While it is undated, `end_ms` is 0 and `undated_ttl_ms` is the template's ttl."""
+
+    undated_ttl_ms: int
     end_ms: int
     type_name: str
 
@@ -114,6 +118,8 @@ class InstanceExpiry:
         # An instance stays here only until its check, or while it has no state. Its state's key identifies it.
         self._checks: KeyedHeap[EntryKey] = KeyedHeap()
         self._reading: set[EntryKey] = set()
+        # The instances that wait to be dated. A long partition or upgrade leaves many, so they share one timer.
+        self._undated: dict[EntryKey, None] = {}
         self._unsearched: Iterator[EntryKey] | None = None
         self._was_rolled_back = was_rolled_back
         if replica.systems():
@@ -129,9 +135,13 @@ class InstanceExpiry:
     def _created(self, instance: ActorAddress) -> None:
         state = self._state_of(instance)
         if state is not None and (ttl_ms := self._replica.lifetimes.ttl_of(state)):
-            self._store(
-                instance, _Deadline(max(self._kernel.wall_ms, self._kernel.agreed_ms) + ttl_ms, state.type_name)
-            )
+            self._store(instance, self._deadline_after(ttl_ms, state))
+
+    def _deadline_after(self, ttl_ms: int, state: EntryKey) -> _Deadline:
+        start_ms = self._replica.lifetimes.start_ms(self._kernel.wall_ms)
+        if start_ms is None:
+            return _Deadline(ttl_ms, 0, state.type_name)
+        return _Deadline(0, start_ms + ttl_ms, state.type_name)
 
     def forget(self, instance: ActorAddress) -> None:
         """Removes an instance's deadline, if it has one. Raises `ReplicationError` if the node is read-only."""
@@ -184,6 +194,9 @@ class InstanceExpiry:
                 self._unsearched = None
             for key in keys:
                 self.changed(key)
+        if self._undated and self._can_date():
+            for _ in range(min(_SLICE, len(self._undated))):
+                self._queue(self._undated.popitem()[0])
         for state in self._checks.pop_due(now_ns, _SLICE - len(self._reading)):
             self._check(state, is_confirmed=False)
 
@@ -192,6 +205,9 @@ class InstanceExpiry:
         soon_ns, due_ns = self._kernel.now_ns + _PAUSE_NS, self._checks.next_due()
         if self._unsearched is not None:
             return soon_ns
+        if self._undated:
+            dating_ns = soon_ns if self._can_date() else self._kernel.now_ns + CHECK_NS
+            due_ns = dating_ns if due_ns is None else min(due_ns, dating_ns)
         return None if due_ns is None else max(due_ns, soon_ns)
 
     def answered(self, event: TicketEvent) -> None:
@@ -210,7 +226,7 @@ class InstanceExpiry:
         kernel, instance = self._kernel, address_of(state.system, state.key)
         if self._replica.is_read_only or state in self._reading:
             return
-        step = self._compare(instance, state)
+        step = None if self._date(instance, state) else self._compare(instance, state)
         if step is None:
             return
         if kernel.gate_0_6.older or (step is _Step.RESTORE and self._instances.kind(declared_as(instance)) is None):
@@ -224,6 +240,31 @@ class InstanceExpiry:
         else:
             self._replica.lease.want(kernel.now_ns)
             self._queue(state)
+
+    def _can_date(self) -> bool:
+        return self._replica.lifetimes.start_ms(self._kernel.wall_ms) is not None
+
+    def _date(self, instance: ActorAddress, state: EntryKey) -> bool:
+        """Dates an instance's lifetime and deadline, or waits until it can. Returns False if neither is undated."""
+        lifetimes, deadline = self._replica.lifetimes, self._deadline(instance)
+        lifetime = lifetimes.of(state)
+        has_undated_lifetime = lifetime is not None and lifetime.is_undated
+        if not has_undated_lifetime and (deadline is None or not deadline.undated_ttl_ms):
+            return False
+        if not self._can_date():
+            self._undated[state] = None
+            self._kernel.timers.arm_by(TimedTask.EXPIRE, self._kernel.now_ns + CHECK_NS)
+        elif lifetime is not None and has_undated_lifetime:
+            with suppress(ReplicationError):
+                self._store_lifetime(state, lifetimes.dated(state, lifetime, wall_ms=self._kernel.wall_ms))
+        elif deadline is not None:
+            state = state._replace(type_name=deadline.type_name)
+            self._store(instance, self._deadline_after(deadline.undated_ttl_ms, state))
+        return True
+
+    def _store_lifetime(self, state: EntryKey, lifetime: Lifetime) -> None:
+        write = Operation("set", ([*lifetime],))
+        self._replica.update(expiry_key(state), [write], ticket=None, wall_ms=self._kernel.wall_ms)
 
     def _compare(self, instance: ActorAddress, state: EntryKey) -> _Step | None:
         """Updates an instance's deadline, and returns the step that needs a majority, if any."""
@@ -242,7 +283,7 @@ class InstanceExpiry:
             return _Step.RESTORE
         if deadline is None:
             if is_recorded and is_governed and expires_ms is not None:
-                self._store(instance, _Deadline(expires_ms, state.type_name))
+                self._store(instance, _Deadline(0, expires_ms, state.type_name))
             return None
         if expires_ms is not None:
             return None
@@ -277,13 +318,13 @@ class InstanceExpiry:
 
         A lifetime that is embedded in a state needs no such care, because that version drops it when it writes.
         """
-        replica, lift = self._replica, [Operation("set", ([*UNLIMITED],))]
+        replica = self._replica
         with suppress(ReplicationError):
             for key in replica.marked(EXPIRY_TYPE, INSTANCE_SEPARATOR):
                 state = expiring_key(key)
                 lifetime = None if state is None else replica.lifetimes.in_companion(state)
                 if state is not None and lifetime is not None and lifetime.until_ms:
-                    replica.update(expiry_key(state), lift, ticket=None, wall_ms=self._kernel.wall_ms)
+                    self._store_lifetime(state, UNLIMITED)
         self._was_rolled_back = False
 
     # --- deadlines
@@ -296,12 +337,12 @@ class InstanceExpiry:
         found: list[_Deadline] = []
         for canonical in entry.store.values():
             match values.decode(canonical):
-                case [int(end_ms), str(type_name)]:
-                    found.append(_Deadline(end_ms, type_name))
+                case [int(undated_ttl_ms), int(end_ms), str(type_name)]:
+                    found.append(_Deadline(undated_ttl_ms, end_ms, type_name))
         return max(found, default=None)
 
     def _store(self, instance: ActorAddress, deadline: _Deadline) -> None:
-        write = Operation("set", ([deadline.end_ms, deadline.type_name],))
+        write = Operation("set", ([deadline.undated_ttl_ms, deadline.end_ms, deadline.type_name],))
         with suppress(ReplicationError):  # a read-only node reports the error in its reply to the call
             self._replica.update(_key(instance), [write], ticket=None, wall_ms=self._kernel.wall_ms)
 

@@ -150,7 +150,12 @@ def _renewed(replica: Replica, activation: Activation, lineage: Lineage, *, is_c
     assert activation.key is not None
     if not activation.claim.has_ballot:
         return lineage if lineage.lifetime is None else lineage._replace(lifetime=None)
-    return with_lifetime(replica, activation.key, lineage, ttl_ms=None, wall_ms=wall_ms) if is_change else lineage
+    if is_change:
+        return with_lifetime(replica, activation.key, lineage, ttl_ms=None, wall_ms=wall_ms)
+    # A rewrite replaces the companion entry, so an undated lifetime would otherwise begin again with every rewrite.
+    if lineage.lifetime is not None and lineage.lifetime.is_undated:
+        return lineage._replace(lifetime=replica.lifetimes.dated(activation.key, lineage.lifetime, wall_ms=wall_ms))
+    return lineage
 
 
 def with_lifetime(replica: Replica, key: EntryKey, lineage: Lineage, *, ttl_ms: int | None, wall_ms: int) -> Lineage:

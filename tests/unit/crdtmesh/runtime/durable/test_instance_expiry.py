@@ -222,6 +222,45 @@ def test_nothing_expires_while_a_member_runs_an_older_version(key):
     assert set() == parts(shop.node, key)
 
 
+@KEYS
+def test_ttl_of_a_change_in_a_mixed_mesh_begins_when_the_older_member_is_gone(key):
+    # That member may have changed the state since, and it may be removed instead of upgraded.
+    shop = Shop(key, 20)
+    shop.node.runtime.gate_0_6.older = ["b"]
+    shop.change()
+    shop.run(30)
+    shop.node.runtime.gate_0_6.older = []
+    shop.lives_for(22)
+
+
+@KEYS
+@pytest.mark.parametrize(("released_s", "expected_s"), [(0, None), (5, 20), (40, 40)])
+def test_undated_lifetime_gets_the_longer_of_its_ttl_and_the_present_one(key, released_s, expected_s):
+    shop = Shop(key, 20)
+    shop.node.runtime.gate_0_6.older = ["b"]
+    shop.change()
+    shop.release(released_s)
+    shop.node.runtime.gate_0_6.older = []
+    shop.run(1)
+    assert (expected_s and shop.node.wall_ms + expected_s * 1_000) == shop.node.replica.expires_ms(key)
+
+
+def test_rewrites_of_a_state_restart_its_undated_lifetime_only_once():
+    shop = Shop(OPAQUE_KEY, 20)
+    node = shop.node
+    node.runtime.gate_0_6.older = ["b"]
+    shop.change()
+    node.runtime.gate_0_6.older = []
+    activation, times = node.runtime._lifecycle.by_key[OPAQUE_KEY], set()
+    for _ in range(3):
+        state = opaque.OpaqueState("t", b"same")
+        write_state(node.replica, activation, state, node.history(OPAQUE_KEY), wall_ms=node.wall_ms)
+        shop.run(3)
+        times.add(node.replica.expires_ms(OPAQUE_KEY))
+    assert 1 == len(times)
+    shop.lives_for(11)
+
+
 def test_node_that_returns_from_a_rollback_lifts_the_times_that_the_old_version_did_not_renew():
     shop = Shop(SET_KEY, 5)
     shop.change()
@@ -311,6 +350,29 @@ def test_clock_that_is_ahead_does_not_hide_an_instance(cluster):
     cluster.nodes["b"].wall_ms += 3_600_000
     run(cluster, 5)
     assert WHOLE == parts(cluster.nodes["b"], SET_KEY)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_state", [True, False])
+@pytest.mark.parametrize("partition", [("ac", "bc"), ("ab", "bc")], ids=["alone", "with-one-voter"])
+def test_clock_that_is_behind_does_not_end_a_new_instance_early(partition, has_state):
+    cluster = Cluster(template(SET_KEY, 40))
+    run(cluster, 3)
+    cluster.cut(*partition)
+    slow = cluster.nodes["c"]
+    slow.wall_ms -= 3_600_000
+    run(cluster, 62)  # the readings of unreachable voters lapse
+    slow.replica.lease.clock._previous = None  # as after a start
+    slow.runtime.spawn([ANN])
+    if has_state:
+        slow.update(SET_KEY, "add", "tea")
+    cluster.join(*partition)
+    run(cluster, 35)
+    expected = WHOLE if has_state else {"record", "deadline"}
+    assert [expected] * 3 == [parts(node, SET_KEY) for node in cluster.nodes.values()]
+    slow.wall_ms += 3_600_000
+    run(cluster, 45)
+    assert [set()] * 3 == [parts(node, SET_KEY) for node in cluster.nodes.values()]
 
 
 @pytest.mark.slow
