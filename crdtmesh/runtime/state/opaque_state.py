@@ -106,7 +106,7 @@ def to_plain(state: OpaqueState, lineage: Lineage = NO_LINEAGE) -> PlainValue:
         tags[RECEIPTS_TAG] = lineage.receipts
     if lineage.rows is not None:
         tags[ROWS_TAG] = lineage.rows.to_plain()
-    if (lifetime := lineage.lifetime) is not None:
+    elif (lifetime := lineage.lifetime) is not None:  # the same tag; a release may make the template a projection
         tags[LIFETIME_TAG] = [lifetime.until_ms, lifetime.ttl_ms, lifetime.is_exempt]
     return [state.type_url, state.data, tags]
 

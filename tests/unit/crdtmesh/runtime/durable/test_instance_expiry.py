@@ -4,6 +4,7 @@ import pytest
 
 from crdtmesh.common.entry_keys import DEADLINE_PREFIX
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.agreement.lifetime import UNLIMITED
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.key_rules import KeyRules
 from crdtmesh.runtime import announcements
@@ -12,6 +13,8 @@ from crdtmesh.runtime.definition import Follow, Kind
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall
+from crdtmesh.runtime.state.history.rows import RowLog
+from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.ballot_writes import write_state
 from tests.unit.crdtmesh.runtime.cluster import Cluster, answer
 from tests.unit.crdtmesh.runtime.durable.helpers import restart
@@ -165,6 +168,11 @@ def test_companion_entry_with_the_type_of_the_state_gets_no_lifetime():
     node, companion = Shop(SET_KEY, 5).node, SET_KEY._replace(key=f"{SET_KEY.key}\0other")
     node.replica.update(companion, [Operation("add", ("x",))], ticket=None, wall_ms=node.wall_ms)
     assert node.replica.expires_ms(companion) is None
+
+
+def test_lifted_lifetime_does_not_replace_the_rows_of_a_template_that_became_a_projection():
+    lineage = Lineage(rows=RowLog(1, "id"), lifetime=UNLIMITED)
+    assert lineage.rows == opaque.lineage_of(opaque.to_plain(opaque.OpaqueState("t", b""), lineage)).rows
 
 
 # --- precedence
