@@ -381,6 +381,7 @@ class Expiry:
             return False  # a tick has handled it, and it may be visible because only this node's clock is ahead
         if self.expiring_ms(key) is None or self.delay_ms(key):
             return False
+        self._set_time(key, expires_ms)  # it may still be in `_distant`, which `_reschedule` does not read
         self.hide(key)
         return True
 

@@ -144,3 +144,16 @@ def test_times_on_both_sides_of_the_horizon_match_a_model(seed):
         model = {key: until_ms for key, until_ms in model.items() if until_ms is None or until_ms > mesh.wall_ms}
         replica = mesh["a"].replica
         assert model == {entry.key: replica.expires_ms(entry.key) for entry in replica.entries("shop")}
+
+
+@pytest.mark.slow
+def test_entry_that_a_read_hid_before_the_sweep_is_visible_again_after_the_clock_is_corrected():
+    mesh = single_voter()
+    keys = [LIST._replace(key=f"cart/{number}") for number in range(40)]
+    for key in keys:
+        write(mesh, key, DAY_MS)
+    mesh.drain()
+    for ahead_ms, value in ((DAY_MS, None), (0, ("milk",))):
+        mesh["a"].ahead_ms = ahead_ms
+        mesh.advance(0)
+        assert [value] * len(keys) == [mesh.value("a", key) for key in keys]
