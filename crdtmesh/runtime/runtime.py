@@ -151,6 +151,7 @@ class Runtime:
         self._conflicts = parts.conflicts
         self._type_rules = parts.type_rules
         self.jobs = parts.jobs
+        self._submissions = parts.submissions
         self.action_stats = parts.replies.action_stats
         self.queue_stats = parts.turns.backlogs.stats
         self.renames = parts.renames
@@ -857,6 +858,7 @@ class Runtime:
             self._in_doubt_writes.take(now_ns=self._kernel.now_ns)
         self._workflows.run(now_ns=self._kernel.now_ns)
         self._scheduler.settle()
+        self._submissions.settle()
         self.jobs.settle()
         self._kernel.crashes.cleared.clear()
         # A call that the scheduler or the jobs have just started may have ended at once. Run `_workflows` again to

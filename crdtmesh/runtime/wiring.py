@@ -181,8 +181,8 @@ class Parts:
             turns=self.turns,
             replies=self.replies,
         )
-        submissions = Submissions(
-            kernel, store=store, first_step=self.jobs.first_step, instances=self.instances, replies=self.replies
+        self.submissions = Submissions(
+            kernel, store=store, jobs=self.jobs, instances=self.instances, replies=self.replies
         )
         self.scheduler.list.is_job_running = self.jobs.is_running
         self.calls = CallCommands(
@@ -260,7 +260,7 @@ class Parts:
             {
                 Need.PLACE: (self.router.place_one_again,),
                 Need.LATER: (self.calls.delay,),
-                Need.SUBMIT: (submissions.submit,),
+                Need.SUBMIT: (self.submissions.submit,),
                 Need.COMMAND: (self.commands.take,),
                 Need.RIGHTS: (self.router.await_rights,),
                 Need.CONFIRM: (self.workflows.confirm,),

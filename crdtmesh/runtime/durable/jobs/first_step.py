@@ -64,8 +64,6 @@ class FirstStep:
         """Whether a job is due, needs no ballot, and would overtake no other job."""
         if job.at_ms or not job.is_claimed or job.is_local or not self._lease.is_current:
             return False
-        if job.priority:  # the queue orders the jobs that arrive in one loop iteration
-            return False
         if self._replica.written(key_of(job.id)) is not None:  # such as another voter's attempt, which may be running
             return False
         return not (self._store.index.has_waiting(job.kind, job.node) or self._is_held(job.kind))

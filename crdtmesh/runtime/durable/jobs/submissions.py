@@ -1,5 +1,6 @@
 """Submissions: validates a call that carries a job id, and stores it as a job that this node owns."""
 
+from collections.abc import Mapping
 from typing import Final
 
 from crdtmesh.common.call_metadata import (
@@ -20,7 +21,7 @@ from crdtmesh.replication.agreement.ballots import NO_BALLOT
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import TTL_MS_MAX
 from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX
-from crdtmesh.runtime.durable.jobs.first_step import FirstStep
+from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.records import BALLOT, SCOPED_NOTE, SUBMITTED, Job, key_of
 from crdtmesh.runtime.durable.jobs.reply_actions import REPLIES_MAX, ReplyTo, requested_reply
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
@@ -28,6 +29,7 @@ from crdtmesh.runtime.durable.task import TIME_MS_MAX, ScheduledCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, CallDetails, CallKind
 from crdtmesh.runtime.turns.replies import Replies
@@ -52,17 +54,40 @@ _DIGITS_MAX: Final = 19
 class Submissions:
     """Accepts jobs at one node. A submission is acknowledged when it is on this node's disk."""
 
-    def __init__(
-        self, kernel: Kernel, *, store: JobStore, first_step: FirstStep, instances: Instances, replies: Replies
-    ) -> None:
+    def __init__(self, kernel: Kernel, *, store: JobStore, jobs: Jobs, instances: Instances, replies: Replies) -> None:
         self._kernel = kernel
         self._store = store
-        self._first_step = first_step
+        self._jobs = jobs
         self._instances = instances
         self._replies = replies
+        # The clients' submissions of this loop iteration.
+        self._arrived: list[Turn] = []
 
     def submit(self, turn: Turn, now_ns: int) -> None:
-        """Stores a job and acknowledges it.
+        """Accepts a job. A client's job is stored in `settle`, because one with a higher priority may still arrive."""
+        assert turn.extra is not None
+        if turn.extra.is_kept:
+            self._accept(turn, now_ns, may_start=False)
+        else:
+            turn.phase = TurnPhase.HELD  # it is stored even if its caller stops waiting
+            self._arrived.append(turn)
+
+    def settle(self) -> None:
+        """Stores the jobs that clients have submitted in this loop iteration. Call it before `Jobs.settle`.
+
+        If their priorities differ, they all go through the queue, which orders them.
+        """
+        if not self._arrived:
+            return
+        arrived, self._arrived = self._arrived, []
+        priorities = {_metadata_of(turn).get(JOB_PRIORITY_METADATA) for turn in arrived}
+        for turn in arrived:
+            key = key_of(_metadata_of(turn)[JOB_METADATA])
+            self._accept(turn, self._kernel.now_ns, may_start=len(priorities) == 1)
+            self._jobs.changed(key)  # the replica reports it too late for a start in the same commit
+
+    def _accept(self, turn: Turn, now_ns: int, *, may_start: bool) -> None:
+        """Stores a job and acknowledges it. With `may_start`, it skips the queue if a slot is free.
 
         Submitting a known id again starts no second job. It is refused if the actor or action differs.
         """
@@ -106,9 +131,8 @@ class Submissions:
                 job.call_key, turn.actor, action, turn.argument_type, turn.argument, metadata, extra.caller, about
             )
             try:
-                # The jobs that one turn has submitted are queued, so that they start by their priorities.
-                if known is None and not extra.is_kept:
-                    self._first_step.create(job, call)
+                if known is None and may_start:
+                    self._jobs.first_step.create(job, call)
                 else:
                     self._store.create(job, call, reply, has_record=known is not None)
                 turn.has_written = True
@@ -155,6 +179,11 @@ class Submissions:
         if len(self._store.index) >= JOBS_MAX:
             return ErrorCode.LIMIT_REACHED, f"{JOBS_MAX} jobs wait or run, which is the limit; submit later"
         return None
+
+
+def _metadata_of(turn: Turn) -> Mapping[str, str]:
+    assert turn.extra is not None
+    return turn.extra.metadata
 
 
 def _conflict(known: Job, job: Job) -> tuple[ErrorCode, str] | None:

@@ -196,3 +196,20 @@ def test_retry_after_takes_both_formats_of_the_header():
     assert {120_000} == {RetryAfter(delay).values["delay_ms"] for delay in (120, "120", "2m", timedelta(minutes=2))}
     assert 60_000 < RetryAfter(formatdate(time.time() + 120, usegmt=True)).values["delay_ms"] <= 120_000
     assert 0 == RetryAfter("Wed, 21 Oct 2015 07:28:00 GMT").values["delay_ms"]
+
+
+@pytest.mark.slow
+async def test_jobs_that_are_submitted_together_start_by_their_priorities():
+    system, started = System("post"), []
+
+    @system.actor("printer")
+    class Printer:
+        @action(limit=1)
+        async def print_page(self, ctx: Context, page: int) -> None:
+            started.append(page)
+
+    async with ActorTestKit.running(system) as kit:
+        await asyncio.gather(*[kit.submit("post", "printer", "print_page", page, priority=page) for page in range(5)])
+        await kit.advance("1s")
+
+    assert [4, 3, 2, 1, 0] == started

@@ -65,12 +65,22 @@ def test_new_job_does_not_take_a_freed_slot_from_a_waiting_one(monkeypatch):
     assert not cluster.job("a", "new").run.is_running
 
 
-def test_jobs_that_arrive_together_start_by_their_priorities(monkeypatch):
+@pytest.mark.parametrize("first", [{}, {"priority": "0"}, {"priority": "1"}])
+def test_jobs_that_arrive_together_start_by_their_priorities(monkeypatch, first):
     cluster = Cluster("a", limits=(("echo", 1),))
     with monkeypatch.context() as patch:
         patch.setattr(cluster["a"], "flush", lambda: None)
         patch.setattr(cluster["a"], "reply", lambda call: None)
-        for priority in (1, 2):
-            cluster.submit("a", f"j{priority}", priority=str(priority))
-    cluster["a"].flush()
+        cluster.submit("a", "j1", **first)
+        cluster.submit("a", "j2", priority="2")
+    cluster.runtime("a").seal()  # so the start is in the same commit as the submissions
     assert [False, True] == [cluster.job("a", job).run.is_running for job in ("j1", "j2")]
+
+
+def test_lone_job_with_a_priority_needs_no_more_events_than_one_without():
+    cluster = Cluster("a")
+    cluster.submit("a", "plain")
+    cluster.submit("a", "urgent", priority="5")
+    assert cluster.job("a", "urgent").run.is_running
+    plain, urgent = [cluster["a"].replica.read(key_of(job)).version for job in ("plain", "urgent")]
+    assert plain == urgent
