@@ -185,9 +185,10 @@ class Text:
     Changing and reading texts needs the extra: `pip install 'crdtmesh[text]'`. A node without it stores and
     replicates texts, but reads them as null.
 
-    Deleted characters stop counting toward the entry's size limit when the node that wrote them edits the text again.
-    That needs the same run of the node: what it wrote before a restart counts until the next `set` or `clear`. Each
-    edit that does not continue the previous one also leaves about 20 bytes.
+    Deleted characters count toward the entry's size limit until the node that wrote them frees them. It does so in
+    batches, during its later edits, wherever most of a passage is deleted. That needs the same run of the node: what it
+    wrote before a restart counts until the next `set` or `clear`. Each edit that does not continue the previous one
+    also leaves about 20 bytes.
 
     An edit becomes visible once its writer's earlier edits and its neighbouring characters have arrived. Replicas with
     the same edits read the same text, in whatever order the edits arrived.
