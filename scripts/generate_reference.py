@@ -27,6 +27,7 @@ from reference.metrics import metrics  # noqa: E402
 from reference.overload import overload  # noqa: E402
 from reference.platforms import platforms  # noqa: E402
 from reference.python_sdk import python_sdk, python_states  # noqa: E402
+from reference.retries import retries  # noqa: E402
 from reference.rules import rules  # noqa: E402
 from reference.services import services  # noqa: E402
 from reference.simulator import simulator  # noqa: E402
@@ -52,6 +53,7 @@ def pages() -> dict[str, str]:
         "contracts.md": ("Rare cases of contracts", contracts),
         "views.md": ("SQL views", views),
         "durable-work.md": ("Rare cases of durable work", durable_work),
+        "retries.md": ("Rare cases of retries", retries),
         "instance-expiry.md": ("Expiry of instances", instance_expiry),
         "grpc.md": ("gRPC services", services),
         "http.md": ("JSON over HTTP", http),
