@@ -6,7 +6,7 @@ Hosts and clients never see a tag. It is passed on to pipes, forwards and nested
 import re
 from typing import Final, NamedTuple
 
-_ENCODED: Final = re.compile(r"((?:[0-9a-f]{16})?),([0-9]{1,18}),([01])([01])([01])")
+_ENCODED: Final = re.compile(r"((?:[0-9a-f]{16})?),([0-9]{1,18}),([01])([01])([01]),([0-9]{1,18})")
 
 
 class WorkTag(NamedTuple):
@@ -18,6 +18,7 @@ class WorkTag(NamedTuple):
         is_retried: the work has been a dead letter.
         is_forced: an operator has asked to run it even if it may be applied twice.
         wants_result: the work's result is stored or passed to a reply action.
+        inherited_ms: since when another process may have made attempts that left no trace at the sender; 0 for none.
     """
 
     owner: bytes = b""
@@ -25,10 +26,12 @@ class WorkTag(NamedTuple):
     is_retried: bool = False
     is_forced: bool = False
     wants_result: bool = False
+    inherited_ms: int = 0
 
     def encoded(self) -> str:
         """Returns the value of `WORK_METADATA`."""
-        return f"{self.owner.hex()},{self.doubt_ms},{int(self.is_retried)}{int(self.is_forced)}{int(self.wants_result)}"
+        flags = f"{int(self.is_retried)}{int(self.is_forced)}{int(self.wants_result)}"
+        return f"{self.owner.hex()},{self.doubt_ms},{flags},{self.inherited_ms}"
 
 
 NO_WORK: Final = WorkTag()
@@ -39,4 +42,5 @@ def parse_tag(text: str) -> WorkTag:
     match = _ENCODED.fullmatch(text)
     if match is None:
         return NO_WORK
-    return WorkTag(bytes.fromhex(match[1]), int(match[2]), match[3] == "1", match[4] == "1", match[5] == "1")
+    is_retried, is_forced, wants_result = [flag == "1" for flag in match.group(3, 4, 5)]
+    return WorkTag(bytes.fromhex(match[1]), int(match[2]), is_retried, is_forced, wants_result, int(match[6]))

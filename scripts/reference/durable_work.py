@@ -75,17 +75,14 @@ An actor keeps the id of stored work for as long as that work [can run again](..
 | An actor keeps | Up to | Beyond that |
 |---|---|---|
 | Single-writer: the durable calls and messages that it has applied | 4,096 | New work displaces the oldest dead letter, or waits if there is none. A dead letter that may have been displaced runs only if forced. |
-| Single-writer: the routes and nested calls of unfinished work | 1,024 | The oldest is displaced. A nested call is then applied again. Work whose route may have been applied becomes a dead letter that runs only if forced. |
+| Single-writer: the routes and nested calls of unfinished work | 2,048 | The oldest is displaced. A nested call is then applied again. Work whose route may have been applied becomes a dead letter that runs only if forced. After a restart or a takeover, that includes a stateless actor's backlog if it is older than the displaced id. |
 | CRDT: the ids of unfinished work | 4,096 | The oldest falls back to the deduplication window. |
 | Any: the nested calls of jobs | 1,024 | The oldest is applied again. |
+| Any: the unconfirmed calls of one other cluster, for all instances of a template together | 4,096 | The oldest falls back to the deduplication window, and finished calls go first. A single-writer actor still has its [receipt](sites.md#exactly-once). |
 
 Before you run `crdtmesh calls retry --force ID`, check the state of the actor that the dead letter names. If the first actor still has its record, only the route is repeated. Otherwise its handler runs again too.
 
-Some retries get less:
-
-- **After a restart or a takeover**, a durable call or message of a stateless actor does not know of its earlier attempts. If the target has displaced its route's id, the route is applied again.
-- **Another cluster's durable call** has no end that this cluster can see. A target keeps the latest 1,024 routes of tasks. If it has displaced the id, the call becomes a dead letter, or is applied again if the first actor is stateless.
-- **While a member runs version 0.5.0**, ids last as they do in that version.
+While a member runs version 0.5.0, ids last as they do in that version.
 """
 
 

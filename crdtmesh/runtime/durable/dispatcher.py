@@ -460,12 +460,15 @@ class Dispatcher:
         if run.routing:
             metadata = {**metadata, **run.routing}
         may_have_run = failures is not None and failures.may_have_run
-        work = task.work_tag(may_have_run=may_have_run) if kernel.gate_0_6.is_open else NO_WORK
+        is_stateless = task.actor.system not in self._remote.names and not self._instances.has_state(run.queue.actor)
+        is_inherited = is_stateless and self._ownership.is_inherited(run.queue.name, task.at_ms)
+        work = (
+            task.work_tag(may_have_run=may_have_run, is_inherited=is_inherited) if kernel.gate_0_6.is_open else NO_WORK
+        )
         if failures is not None and (failures.attempts or failures.postponed_ms):
             metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
             if failures.raised:
                 metadata[RAISED_METADATA] = str(failures.raised)
-        is_stateless = task.actor.system not in self._remote.names and not self._instances.has_state(run.queue.actor)
         if kernel.gate.is_open and JOB_METADATA not in metadata and is_stateless:
             metadata = {**metadata, SCOPE_METADATA: ""}
         if run.queue.needs_majority and OPERATION_METADATA in metadata:

@@ -1,4 +1,4 @@
-"""Open work: the durable calls, messages and jobs that can still run, including dead letters.
+"""Open work: the durable calls, messages and jobs that can still run, including dead letters and sites' calls.
 
 The record that a state has applied such work is kept for as long as the work is open (`turns.deduplication`). The
 answers come from the stored entries, which every node has, so they survive a restart or a takeover. In doubt, work
@@ -20,6 +20,7 @@ from crdtmesh.runtime.durable.jobs.records import job_in
 from crdtmesh.runtime.messaging.message_blocks import MESSAGES_MAX, head_of, message_key
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
+from crdtmesh.runtime.turns import site_work
 from crdtmesh.runtime.turns.task_pins import pin_of
 
 SLICE: Final = 1_000
@@ -52,6 +53,10 @@ class OpenWork:
         self._messages: set[bytes] = set()
         self._blocks: dict[EntryKey, set[bytes]] = {}
         self._dead: set[bytes] = set()
+        # The open calls of other meshes, also by their set. A changed set is read when the next answer needs it.
+        self._site_calls: set[bytes] = set()
+        self._site_sets: dict[EntryKey, set[bytes]] = {}
+        self._changed_sets: set[EntryKey] = set()
         self._dead_jobs: KeyedHeap[EntryKey] = KeyedHeap()
         # The owners that have records here, but that this node may not have received yet: those that wait for a
         # catch-up to begin, and those of the catch-up `_round`.
@@ -85,11 +90,13 @@ class OpenWork:
             self._fetch_expected()
 
     def changed(self, key: EntryKey, touched: Touched = WHOLE) -> None:
-        """Handles a change of a call, a dead letter or a block of messages."""
+        """Handles a change of a call, a dead letter, a block of messages or a set of other meshes' calls."""
         if is_dead_letter(key):
             self._dead_letter_changed(key)
         elif self._is_started and is_block(key):
             self._block_changed(key, touched)
+        elif self._is_started and site_work.is_site_work(key):
+            self._changed_sets.add(key)
         elif self._is_started:
             _set_member(self._calls, pin_of(key), self._replica.peek(key) is not None)
 
@@ -110,8 +117,19 @@ class OpenWork:
         if not self._is_started:
             self._is_started = True
             self._unread.update(dict.fromkeys([*self._stored_calls(), *self._replica.message_blocks()]))
+            self._changed_sets.update(self._replica.marked(site_work.TYPE, site_work.MARK))
             self._read_some()
-        return owner in self._calls or owner in self._messages or owner in self._dead
+        if owner in self._calls or owner in self._messages or owner in self._dead:
+            return True
+        while self._changed_sets:
+            self._read_site_calls(self._changed_sets.pop())
+        return owner in self._site_calls
+
+    def _read_site_calls(self, key: EntryKey) -> None:
+        self._site_calls -= self._site_sets.pop(key, set())
+        if owners := site_work.open_owners(self._kernel, key):
+            self._site_sets[key] = owners
+            self._site_calls |= owners
 
     def _is_informed(self) -> bool:
         if self._unread:

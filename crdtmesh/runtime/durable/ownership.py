@@ -126,12 +126,14 @@ class _Holding:
         catch_up: the round of fetching peers' writes that must end before the first task starts; 0 once it has ended.
         catch_up_ns: when that round began.
         unwanted_ns: since when rendezvous hashing has preferred another node; None while it prefers this node.
+        since_ms: until when another process may have run the queue's tasks, in Unix milliseconds; 0 if none has.
     """
 
-    __slots__ = ("catch_up", "catch_up_ns", "record", "unwanted_ns")
+    __slots__ = ("catch_up", "catch_up_ns", "record", "since_ms", "unwanted_ns")
 
-    def __init__(self, record: _Record, catch_up: int, now_ns: int) -> None:
+    def __init__(self, record: _Record, catch_up: int, now_ns: int, since_ms: int) -> None:
         self.record = record
+        self.since_ms = since_ms
         self.catch_up = catch_up
         self.catch_up_ns = now_ns
         self.unwanted_ns: int | None = None
@@ -210,6 +212,11 @@ class Ownership:
         """Whether this node has acquired a task queue, and the queue's recorded owner is unchanged since."""
         holding = self._held.get(name)
         return holding is not None and holding.record == self._record(name)
+
+    def is_inherited(self, name: str, due_ms: int) -> bool:
+        """Whether another process may have run a task of a recorded queue that was due at this time."""
+        holding = self._held.get(name)
+        return holding is None or due_ms <= holding.since_ms or not self._kernel.lease.is_current
 
     def changed(self, key: EntryKey) -> str:
         """Handles a changed internal entry. If it records a task queue's owner, returns the queue's name; else ""."""
@@ -372,7 +379,8 @@ class Ownership:
             self._writing.discard(name)
             self._written[name] = self._kernel.now_ns, answer != STATE_CHANGED
             if answer == STATE_CHANGED and owner == self._node:
-                self._held[name] = _Holding(after, self._kernel.lease.begin_catch_up(), self._kernel.now_ns)
+                since_ms = 0 if before is None else self._kernel.agreed_ms
+                self._held[name] = _Holding(after, self._kernel.lease.begin_catch_up(), self._kernel.now_ns, since_ms)
             self._wake(name)
 
         self._held.pop(name, None)
@@ -428,6 +436,7 @@ class Ownership:
             if name in self._held:
                 self._held[name].catch_up = self._kernel.lease.begin_catch_up()
                 self._held[name].catch_up_ns = self._kernel.now_ns
+                self._held[name].since_ms = self._kernel.agreed_ms
             self._wake(name)
 
 

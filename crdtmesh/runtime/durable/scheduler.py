@@ -55,6 +55,7 @@ from crdtmesh.runtime.state.durable_calls import CANCEL_COMMAND, CallDetails, Ca
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
+from crdtmesh.runtime.turns.site_work import is_site_work
 from gossip.timers import NEVER_NS
 
 _WAIT_MS_MAX: Final = 5_000
@@ -277,6 +278,9 @@ class Scheduler:
             self._messages.changed(key, touched)
             self.work.changed(key, touched)
             self._arm()
+            return True
+        if is_site_work(key):
+            self.work.changed(key)
             return True
         self._outbox.pending_routes.piped.changed(key)
         if is_cron(key):

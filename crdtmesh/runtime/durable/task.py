@@ -76,8 +76,13 @@ class ScheduledCall(NamedTuple):
         """The value of the task's entry."""
         return stored_call(self.actor, self.action, self.type_url, self.payload, self.metadata, self.caller, self.about)
 
-    def work_tag(self, *, may_have_run: bool) -> WorkTag:
-        """Returns the tag of an attempt. `may_have_run` says that an earlier one is known to be in doubt."""
+    def work_tag(self, *, may_have_run: bool, is_inherited: bool = False) -> WorkTag:
+        """Returns the tag of an attempt.
+
+        Args:
+            may_have_run: an earlier attempt is known to be in doubt.
+            is_inherited: another process may have made attempts, which neither it nor the first actor has recorded.
+        """
         notes = self.about.notes
         is_retried = FORCED_NOTE in notes
         return WorkTag(
@@ -86,6 +91,7 @@ class ScheduledCall(NamedTuple):
             is_retried=is_retried,
             is_forced=bool(notes.get(FORCED_NOTE)),
             wants_result=self.about.kind is CallKind.JOB or bool(notes.get(ANSWERS)),
+            inherited_ms=max(1, self.asked_ms) if is_inherited else 0,
         )
 
 

@@ -108,7 +108,9 @@ class RouteRunner:
         if call.node:
             metadata[NODE_METADATA] = call.node
         timeout_ms = max(1, (turn.deadline_ns - now_ns) // MS_NS)
-        extra = CallExtra(metadata, turn.actor, hops=hops, work=turn.work._replace(doubt_ms=call.doubt_ms))
+        inherited_ms = 0 if is_stored else turn.work.inherited_ms  # a stored route records its own attempts
+        work = turn.work._replace(doubt_ms=call.doubt_ms, inherited_ms=inherited_ms)
+        extra = CallExtra(metadata, turn.actor, hops=hops, work=work)
         request = (-turn.number, call.actor, call.action, call.type_url, call.payload, timeout_ms, extra)
         self._router.take(self._caller, (request,), now_ns=now_ns)
         attempt = self._caller.calls.get(-turn.number)

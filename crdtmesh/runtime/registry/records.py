@@ -118,6 +118,7 @@ class Turn:
         answer: the result that is stored with the operation id, for retries.
         retry_records: the changes of hidden entries that are written with that id (`turns.retry_records`).
         is_repeat: a client waits for it, and an earlier attempt was applied.
+        is_site_work: it runs another mesh's durable call, whose end must be recorded (`turns.site_work`).
         large_update: its update of a CRDT state, if the update is large enough for a worker thread; None otherwise.
         to_confirm: the history events, projection offsets and view rows in the write that the reply waits for. They are
             marked as confirmed once a majority has that write.
@@ -160,6 +161,7 @@ class Turn:
     answer = NO_ANSWER
     retry_records: "tuple[Part, ...]" = ()
     is_repeat = False
+    is_site_work = False
     large_update: "Update | None" = None
     to_confirm: "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]" = ()
 

@@ -5,6 +5,7 @@ from crdtmesh.common.work_tags import NO_WORK, WorkTag, parse_tag
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Caller
+from crdtmesh.runtime.turns import site_work
 
 
 def tagged(kernel: Kernel, caller: Caller, extra: CallExtra) -> CallExtra:
@@ -35,4 +36,6 @@ def _waiting_owner(kernel: Kernel, waiting: str) -> bytes:
     if run != kernel.replica.replica_id.hex() or not (number.isascii() and number.isdecimal() and len(number) < 19):
         return b""
     turn = kernel.live.get(int(number))
+    if turn is not None and turn.is_site_work:
+        site_work.keep_open(kernel, turn)
     return b"" if turn is None else turn.work.owner

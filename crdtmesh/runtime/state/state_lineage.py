@@ -208,6 +208,11 @@ class Lineage(NamedTuple):
         held, _ = split_held(self.operations)
         return held is not None and held.is_complete_since(since_ms)
 
+    def has_displaced_since(self, since_ms: int) -> bool:
+        """Whether unfinished stored work has lost a hold that it made since this time."""
+        held, _ = split_held(self.operations)
+        return held is not None and held.has_displaced and not held.is_complete_since(since_ms)
+
     def remembers_routes_since(self, since_ms: int, source: IdSource = IdSource.TASK) -> bool:
         """Whether no id of a route has been displaced from its source's window, if it would expire after `since_ms`."""
         others, _, routes = split_held(self.operations)[1].partition(_ROUTES_DIVIDER)
@@ -231,6 +236,8 @@ class Lineage(NamedTuple):
             return self
         held = held.swept(can_run, self.number)
         if owner:
+            if held.is_full:  # the oldest hold is lost only if its work can still run
+                held = held.swept(can_run, 0)
             if held.is_full:
                 evicted[IdSource.TASK] += 1
             held = held.added(owner, _hash(operation_id), now_ms)

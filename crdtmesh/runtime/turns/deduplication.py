@@ -10,6 +10,7 @@
 | Id in the opaque value | A call of an opaque state | 10 minutes, and while it is held | a second id |
 | Pin (`task_pins`) | A durable call or message | until its task is removed | its reversed bytes |
 | Receipt (`state.receipts`) | Another mesh's durable call | until that mesh confirms it | a second copy |
+| Site work (`site_work`) | All else that such a call does | until then, at most eight days | staying open |
 | Offset (`history.offsets`) | A projection's event | permanently | nothing: the route is an outbox call |
 
 An id is *held* for the durable call, message or job that made the call, directly or by routes and nested calls
@@ -46,7 +47,7 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, offset_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
-from crdtmesh.runtime.turns import replays, retry_records
+from crdtmesh.runtime.turns import replays, retry_records, site_work
 from crdtmesh.runtime.turns.pending_routes import FORCE_ADVICE, PendingRoutes, deduplication_ms, is_of_task, marker_of
 from crdtmesh.runtime.turns.site_receipts import receipts_after, site_call
 from crdtmesh.runtime.turns.task_pins import PINS_MAX, Admission, TaskPins, may_have_displaced, routed_pin
@@ -112,6 +113,8 @@ class Deduplication:
         """Returns the verdict on a turn that is about to be dispatched. No earlier attempt may be in flight."""
         if (delivery := delivery_in(turn.operation_id)) is not None:
             return self._find_delivery(activation, turn, delivery)
+        if site_work.begin(self._kernel, turn):
+            return Finding(Verdict.APPLIED)
         if activation.key is None:
             found = self._find_stateless(turn)
         elif activation.claim.has_ballot:
@@ -158,7 +161,7 @@ class Deduplication:
         if turn.operation_id:
             lineage = lineage.with_hold(
                 turn.operation_id,
-                turn.work.owner if extra.guard is None else b"",
+                turn.work.owner if extra.guard is None and not turn.is_site_work else b"",
                 now_ms=self._kernel.agreed_ms,
                 can_run=self._work.can_run,
                 evicted=self._replica.evicted_ids,
@@ -201,9 +204,7 @@ class Deduplication:
             return _refused(*refusal)
         if guard is not None and turn.work.is_retried:
             return self._find_displaced_pin(turn, lineage)
-        if turn.origin is Origin.ROUTE and turn.work.doubt_ms:
-            return self._find_displaced_route(turn, key, lineage)
-        return RUN
+        return self._find_displaced_route(turn, key, lineage) if turn.origin is Origin.ROUTE else RUN
 
     def _find_id(self, turn: Turn, key: EntryKey, lineage: Lineage) -> Finding:
         replica, owner = self._replica, turn.work.owner
@@ -228,8 +229,14 @@ class Deduplication:
         return _unknown(turn) if has_record or may_have_displaced(lineage.pins, turn.work.doubt_ms) else RUN
 
     def _find_displaced_route(self, turn: Turn, key: EntryKey, lineage: Lineage) -> Finding:
-        """Returns the verdict on a route whose id is missing, although an earlier attempt may have been applied."""
-        since_ms = turn.work.doubt_ms - _CLOCK_MARGIN_MS
+        """Returns the verdict on a route whose id is missing. An earlier attempt may still have been applied."""
+        doubt_ms, inherited_ms = turn.work.doubt_ms, turn.work.inherited_ms
+        # Most inherited tasks have never run, so only a hold that was in fact displaced puts them in doubt.
+        if inherited_ms and lineage.has_displaced_since(inherited_ms - _CLOCK_MARGIN_MS):
+            doubt_ms = inherited_ms
+        if not doubt_ms:
+            return RUN
+        since_ms = doubt_ms - _CLOCK_MARGIN_MS
         if turn.work.owner and lineage.holds_all_since(since_ms):
             return RUN
         expiry_ms = since_ms + OPERATION_ID_MS
@@ -284,7 +291,7 @@ class Deduplication:
                 return _refused(ErrorCode.INVALID_REQUEST, _other_action_message(turn, actions[0]))
             turn.is_repeat = True
             if not (actions or any(answer)) and lineage.has_done(known_id, wall_ms=turn.ids_ms):
-                answer = Answer(STATE_REPEATED)  # a majority has sent the value, and its companions may come later
+                answer = Answer(STATE_REPEATED)  # without any record, an empty result cannot be told from a lost one
         type_url, payload = replays.replayed(turn, retry_records.with_result(self._kernel, key, known_id, answer))
         return Finding(Verdict.APPLIED, type_url, payload, has_route)
 

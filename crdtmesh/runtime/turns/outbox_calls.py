@@ -50,7 +50,7 @@ from crdtmesh.runtime.state.durable_calls import (
 )
 from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.opaque_state import lineage_in
-from crdtmesh.runtime.turns import replays, retry_records
+from crdtmesh.runtime.turns import replays, retry_records, site_work
 from crdtmesh.runtime.turns.host_copies import opaque_state
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes, is_stateful
 from crdtmesh.runtime.turns.task_pins import pin_of
@@ -217,12 +217,17 @@ class OutboxCalls:
         """
         if not turn.operation_id:
             return
-        if turn.work.owner and (is_stateful(turn) or turn.outbox_calls):
+        workflow = changes.workflow if isinstance(changes, TurnEffects) else None
+        has_route = workflow is not None and workflow.route is not None
+        if turn.is_site_work:
+            if has_route or (turn.outbox_calls and not is_stateful(turn)):
+                site_work.keep_open(self._kernel, turn)
+                self.pending_routes.work.expect(turn.work.owner)
+        elif turn.work.owner and (is_stateful(turn) or turn.outbox_calls):
             self.pending_routes.work.expect(turn.work.owner)
         if delivery_in(turn.operation_id) is not None:
             self._take_route(turn, type_url, payload, changes)
             return
-        workflow = changes.workflow if isinstance(changes, TurnEffects) else None
         result: Answer | None = Answer(type_url, payload)
         if workflow is not None and workflow.route is not None:
             turn.answer = self.pending_routes.to_store(turn, workflow.route, type_url, payload)

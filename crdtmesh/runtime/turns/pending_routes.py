@@ -10,8 +10,8 @@ may repeat it depends on whether the target can deduplicate that id:
 | CRDT state | Repeated | Repeated at the node that got the first attempt |
 | Stateless | Repeated: tasks run at least once | Fails as `unknown` |
 
-The record and the derived id of stored work are held while that work can run again (`deduplication`). Another mesh's
-work is not visible here, so its records stay for a week, and an expired id counts only for a repetition
+The record and the derived id of stored work are held while that work can run again (`deduplication`). Version 0.5.0
+holds nothing, so a task's records without a hold stay for a week, and such an expired id counts only for a repetition
 (`deduplication_ms`). A repetition says since when an attempt is in doubt, so that an opaque target can tell whether it
 may have displaced the id.
 
@@ -126,7 +126,8 @@ class PendingRoutes:
             return call._replace(operation_id=self._id_after_stateless(turn, call), doubt_ms=turn.work.doubt_ms)
         if RECEIPT_METADATA in turn.metadata and self._kernel.gate_0_6.is_open:
             # The id includes the receipt, which no other call has, so it counts however old it is.
-            return call._replace(operation_id=self._id_after_stateless(turn, call), first_ms=1)
+            operation_id = self._id_after_stateless(turn, call)
+            return call._replace(operation_id=operation_id, first_ms=1, doubt_ms=turn.work.doubt_ms)
         return call
 
     def _id_after_stateless(self, turn: Turn, call: RouteCall) -> str:

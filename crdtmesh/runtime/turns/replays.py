@@ -59,7 +59,8 @@ def may_store(replica: Replica, turn: Turn, type_url: str, payload: bytes) -> bo
 def owner_of_id(turn: Turn) -> bytes:
     """Returns the work for which a turn's id and result are held; empty if there is none, or its pin is enough."""
     extra, activation = turn.extra, turn.activation
-    is_pinned = extra is not None and extra.guard is not None and activation is not None and activation.claim.has_ballot
+    is_task = turn.is_site_work or (extra is not None and extra.guard is not None)
+    is_pinned = is_task and activation is not None and activation.claim.has_ballot
     return b"" if is_pinned and turn.answer.type_url != PENDING_ROUTE else turn.work.owner
 
 

@@ -20,6 +20,7 @@ from crdtmesh.runtime.refusals import as_invalid_argument
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
+from crdtmesh.runtime.turns import site_work
 from crdtmesh.runtime.turns.action_stats import ActionStats
 from crdtmesh.runtime.turns.site_receipts import with_policy
 
@@ -111,6 +112,8 @@ class Replies:
             out = caller.out
             if out is None:
                 out = self.columns(caller)
+            if turn.is_site_work:  # a cancelled turn has no caller, and may not have finished its route
+                site_work.finish(self._kernel, turn)
             if turn.is_repeat:
                 if caller.peer is None:
                     out.repeats.append(turn.id)

@@ -1,7 +1,8 @@
 """The records that make the reply to a retry true: the action of a client's id, and results that the id cannot hold.
 
 Neither proves that a call was applied, and either may be missing, for example if version 0.5.0 ran the first attempt.
-An id without a recorded action matches every action, and a retry without a recorded result is told so.
+An id without a recorded action matches every action, and a retry without a recorded result is told so. A node
+that loads an opaque state also gets the records of its writes, because a quorum read sends whole replication events.
 
 Each kind has a hidden entry of its own, because version 0.5.0 would misread a further field in the record of an id, and
 would count these results against the room of nested calls. Both entries are sets of operation ids (`operation_ids`), so

@@ -47,8 +47,8 @@ async def test_forward_of_a_job_is_applied_again_after_a_failure_only_with_repea
 
 @pytest.mark.slow
 async def test_dead_letter_whose_id_was_displaced_runs_only_if_forced(monkeypatch):
-    for module in (state_lineage, held_ids):
-        monkeypatch.setattr(module, "OPERATION_IDS_PER_KEY_MAX", 1)
+    monkeypatch.setattr(state_lineage, "OPERATION_IDS_PER_KEY_MAX", 1)
+    monkeypatch.setattr(held_ids, "HELD_MAX", 1)
     async with ActorTestKit.running(shop(["a", "b"])) as kit:
         for name in "ab":
             await kit.send("shop", "router", "pass_on", name, call_id=name)

@@ -2,9 +2,9 @@
 
 from collections import Counter
 
-from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS, OPERATION_IDS_PER_KEY_MAX, IdSource
+from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS, IdSource
 from crdtmesh.runtime.state import state_lineage
-from crdtmesh.runtime.state.held_ids import split_held
+from crdtmesh.runtime.state.held_ids import HELD_MAX, split_held
 from crdtmesh.runtime.state.state_lineage import Lineage
 
 NOW_MS = 1_700_000_000_000
@@ -35,13 +35,14 @@ def test_hold_is_dropped_when_its_work_has_ended():
 
 def test_displaced_hold_is_counted_and_makes_earlier_attempts_unknown():
     lineage, evicted = Lineage(), Counter()
-    for number in range(OPERATION_IDS_PER_KEY_MAX + 1):
+    for number in range(HELD_MAX + 1):
         lineage = lineage.with_hold(str(number), OWNER, now_ms=NOW_MS, can_run=lambda _: True, evicted=evicted)
 
     assert not lineage.holds("0", OWNER)
     assert lineage.holds("1", OWNER)
     assert {IdSource.TASK: 1} == evicted
     assert not lineage.holds_all_since(NOW_MS)
+    assert lineage.has_displaced_since(NOW_MS)
     assert lineage.holds_all_since(NOW_MS + 5_000)
 
 

@@ -106,6 +106,12 @@ class RetryMesh(Mesh):
         self[self.books_at].lose(self._hosts.pop((self.books_at, BOOKS)))
         self.deliver()
 
+    def lose_printer(self):
+        """Leaves `PRINTER` without a host until node a restarts."""
+        self["a"].lose(self._hosts["a", FIRST])
+        self._hosts["a", FIRST] = self["a"].connect(self.first, definition(CART))
+        self.deliver()
+
     # --- the operator and the clients
 
     def begin(self, origin, **metadata):

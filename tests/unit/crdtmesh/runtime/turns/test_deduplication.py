@@ -48,20 +48,7 @@ def is_possible(origin, first, does, target, reason, delay):
     )
 
 
-def is_promised(origin, first, does, target, reason, delay):
-    """False for the rows of "Idempotent retries" that promise less: a mesh cannot see when another's work ends."""
-    if origin != "remote":
-        return True
-    # After a restart the other mesh retries at once, and that attempt hangs until its timeout of ten minutes.
-    is_window_over = delay != "minute" or reason == "restart"
-    return target != "busy" and not (is_window_over and (does == "nested" or (does, first) == ("effect", STATELESS)))
-
-
-CELLS = [
-    cell
-    for cell in product(ORIGINS, STATES, DOINGS, TARGETS, REASONS, DELAYS)
-    if is_possible(*cell) and is_promised(*cell)
-]
+CELLS = [cell for cell in product(ORIGINS, STATES, DOINGS, TARGETS, REASONS, DELAYS) if is_possible(*cell)]
 
 
 def covering_pairs(cells):

@@ -7,6 +7,7 @@ from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import NESTED_METADATA, REPLAYED, RESULT_BYTES_MAX, NestedCall
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import LOCAL
+from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.operation_ids import IDS_BYTES_SOFT, OPERATION_ID_MS, Answer, ids_key
@@ -21,6 +22,7 @@ from crdtmesh.runtime.turns.retry_records import actions_key, results_key
 from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime import mesh
 from tests.unit.crdtmesh.runtime.durable.helpers import later
+from tests.unit.crdtmesh.runtime.durable.sites import LEDGER, Office
 from tests.unit.crdtmesh.runtime.mesh import (
     ECHO,
     STOCK,
@@ -44,6 +46,7 @@ ACTORS = (
     definition(ECHO),
 )
 LARGEST = bytes(RESULT_BYTES_MAX)
+CATCH_UP_KINDS = (Kind.DIGEST, Kind.VECTORS, Kind.PUSH, Kind.OFFER, Kind.MARK, Kind.TOLD)
 
 every_state = pytest.mark.parametrize("actor", [STOCK, DESK, NOTES], ids=lambda actor: actor.name)
 
@@ -140,6 +143,45 @@ def test_renamed_action_matches_the_id_of_its_earlier_name(node, host):
     assert b"ok" == node.reply(call(node, STOCK, "put")).payload
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("action", ["add", "remove"])
+@pytest.mark.parametrize("later_writes", [0, 3])
+def test_new_owner_gets_the_records_with_the_value_that_it_loads(action, later_writes, monkeypatch):
+    office = Office("abc")
+    office["a"].call(LEDGER, "add", b"first")
+    office.deliver()
+    old = office.runner
+    office.isolate(old)
+    office.run(15_000)
+    office[min(set("abc") - {old})].call(LEDGER, "add", b"second")
+    office.deliver()
+    new = office.runner
+    (witness,) = set("abc") - {old, new}
+    office.heal()
+    office.isolate(new)
+    office.run(15_000)
+    call(office[old], LEDGER, "add")
+    office.deliver()
+    for _ in range(later_writes):
+        office[old].call(LEDGER, "add", b"later")
+        office.deliver()
+    office.isolate(old)
+
+    with monkeypatch.context() as patch:  # only the load can bring the records
+        receiver = office[new].replica._receiver
+        take = receiver._take
+        patch.setattr(receiver, "_take", lambda frame, peer: frame.kind in CATCH_UP_KINDS or take(frame, peer))
+        office.link(new, witness)
+        retry = call(office[new], LEDGER, action)
+        office.run(2_000)
+
+    assert 3 + later_writes == len(office.runs)
+    if action == "add":
+        assert Reply(TYPE_URL, b"") == office[new].reply(retry)
+    else:
+        assert ErrorCode.INVALID_REQUEST is office[new].failure(retry).code
+
+
 def test_action_of_a_lost_write_does_not_count(node, host):
     call(node, DESK, "add")
     finish(host)
@@ -184,7 +226,7 @@ def test_empty_result_of_an_opaque_state_is_missing_only_without_its_records(nod
     call(node, DESK)
     finish(host, b"", type_url="")
     assert Reply("", b"") == node.reply(call(node, DESK))
-    clear(node, actions_key(DESK_KEY))  # as at a node that has so far received only the value
+    clear(node, actions_key(DESK_KEY))  # as if version 0.5.0 had run the call
     assert STATE_REPEATED == node.reply(call(node, DESK)).type_url
 
 

@@ -19,6 +19,7 @@ from tests.unit.crdtmesh.runtime.turns.retry_mesh import (
     DAY_MS,
     FINAL,
     FIRST,
+    HANG,
     HOUR_MS,
     MINUTE_MS,
     PRINTER,
@@ -40,8 +41,8 @@ WORK_KINDS = [
 
 @pytest.fixture
 def small_windows(monkeypatch):
-    for module in (state_lineage, held_ids):
-        monkeypatch.setattr(module, "OPERATION_IDS_PER_KEY_MAX", WINDOW)
+    monkeypatch.setattr(state_lineage, "OPERATION_IDS_PER_KEY_MAX", WINDOW)
+    monkeypatch.setattr(held_ids, "HELD_MAX", WINDOW)
 
 
 def piped_entries(mesh):
@@ -189,7 +190,7 @@ def test_route_in_doubt_runs_at_a_busy_target_that_has_not_applied_it(first, sma
     assert mesh.is_finished()
 
 
-@pytest.mark.parametrize(("origin", "first"), [*WORK_KINDS, ("remote", SINGLE_WRITER)])
+@pytest.mark.parametrize(("origin", "first"), [*WORK_KINDS, ("remote", SINGLE_WRITER), ("remote", STATELESS)])
 def test_displaced_route_becomes_a_dead_letter_that_only_a_forced_retry_runs(origin, first, small_windows):
     mesh = RetryMesh(first)
     mesh.failure = FINAL if origin != "remote" else "jam"
@@ -208,6 +209,59 @@ def test_displaced_route_becomes_a_dead_letter_that_only_a_forced_retry_runs(ori
 
     assert 2 == mesh.ran[BOOKS]
     assert first == STATELESS or 1 == mesh.ran[FIRST]
+    assert mesh.is_finished()
+
+
+@pytest.mark.parametrize("origin", ["call", "message", "job"])
+@pytest.mark.parametrize("failure", ["jam", HANG])
+def test_displaced_route_of_a_stateless_actor_is_not_applied_again_after_a_restart(origin, failure, small_windows):
+    mesh = RetryMesh(STATELESS, backoff_ms=HOUR_MS)
+    mesh.failure = failure
+    mesh.begin(origin)
+    mesh.pause(True)
+    mesh.crash("a")
+    mesh.wait(MINUTE_MS)
+    fill_books_with_dead_letters(mesh)
+    mesh.failure = None
+    mesh.pause(False)
+    mesh.wait(2 * HOUR_MS)
+
+    assert 1 == mesh.ran[BOOKS]
+    (letter,) = mesh.dead_letters()
+    assert "--force" in letter.reason
+
+
+def test_job_whose_second_route_waited_is_not_applied_again_after_a_restart(small_windows):
+    mesh = RetryMesh(STATELESS)
+    mesh.lose_printer()
+    mesh.begin("job")
+    mesh.pause(True)
+    mesh.crash("a")
+    mesh.wait(MINUTE_MS)
+    fill_books_with_dead_letters(mesh)
+    mesh.pause(False)
+    mesh.wait(HOUR_MS)
+
+    assert 1 == mesh.ran[BOOKS]
+    assert ["--force" in letter.reason for letter in mesh.dead_letters()] == [True]
+
+
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_first_attempt_runs_unless_both_a_restart_and_a_displaced_hold_put_it_in_doubt(has_restarted, small_windows):
+    mesh = RetryMesh(STATELESS)
+    mesh.pause(True)
+    mesh.begin("call")
+    if has_restarted:
+        mesh.crash("a")
+        mesh.wait(MINUTE_MS)
+        for _ in range(2 * WINDOW):
+            mesh.others(1)
+    else:
+        fill_books_with_dead_letters(mesh)
+    mesh.pause(False)
+    mesh.wait(MINUTE_MS)
+
+    assert 1 == mesh.ran[BOOKS]
     assert mesh.is_finished()
 
 
