@@ -15,6 +15,7 @@ from typing import Final
 ROOT: Final = Path(__file__).resolve().parent.parent
 sys.path.append(str(ROOT))  # for `simulations` and `tests`, which are not installed
 
+from reference.actor_host import actor_host  # noqa: E402
 from reference.commands import commands, settings  # noqa: E402
 from reference.contracts import contracts  # noqa: E402
 from reference.data_types import data_types  # noqa: E402
@@ -32,7 +33,7 @@ from reference.rules import rules  # noqa: E402
 from reference.services import services  # noqa: E402
 from reference.simulator import simulator  # noqa: E402
 from reference.sites import sites  # noqa: E402
-from reference.spawn_on_kubernetes import spawn_on_kubernetes  # noqa: E402
+from reference.spawn import spawn  # noqa: E402
 from reference.storage import storage  # noqa: E402
 from reference.value_rules import value_rules  # noqa: E402
 from reference.views import views  # noqa: E402
@@ -65,7 +66,8 @@ def pages() -> dict[str, str]:
         "sites.md": ("Calls between clusters", sites),
         "platforms.md": ("Platforms", platforms),
         "voters.md": ("Rare cases of voters", voters),
-        "spawn-on-kubernetes.md": ("Spawn on Kubernetes", spawn_on_kubernetes),
+        "spawn.md": ("Rare cases of Spawn", spawn),
+        "actor-host.md": ("ActorHost fields", actor_host),
         "rules.md": ("Protocol rules", rules),
         "../internals/simulator.md": ("Simulator faults and checks", simulator),
         "evidence.md": ("Simulation record, attacks and anomalies", evidence),

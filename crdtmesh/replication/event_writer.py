@@ -3,6 +3,8 @@
 Local events are buffered until their commit group (the records that share one fsync) is closed. They are then encoded
 as PUSH messages, and the same bytes are stored as log rows. `Replica` and the components that apply events call this
 module.
+
+The module is long because each way in which an event arrives must log, push and report it in the same order.
 """
 
 from collections import deque

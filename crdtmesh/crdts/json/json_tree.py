@@ -14,6 +14,8 @@ to be encoded.
 
 If replicas concurrently wrote different shapes at one path, all of them are kept. An element without content is absent
 from its list, even if it was moved concurrently.
+
+The module is long because the facts and the tree that is derived from them must change together.
 """
 
 from bisect import bisect_left, insort

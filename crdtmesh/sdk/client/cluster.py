@@ -1,5 +1,8 @@
 # ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
-"""Queries about the mesh and the connected node, and the dataclasses that they return."""
+"""Queries about the mesh and the connected node, and the dataclasses that they return.
+
+The module is long because it has a documented record for each part of a node's status.
+"""
 
 from __future__ import annotations
 

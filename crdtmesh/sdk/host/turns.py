@@ -11,6 +11,8 @@ of the context variables. A large batch is processed in parts, so that the first
 computed.
 
 While a turn is suspended, further turns and state updates of its actor are queued in arrival order.
+
+The module is long because starting, suspending and cancelling a turn all maintain the same tables of running turns.
 """
 
 from __future__ import annotations
