@@ -38,7 +38,7 @@ def test_plans_with_voters_max_have_stocktaking_joins_and_old_disks():
     assert any(plan.messages and plan.messages.has_stocktaking for plan in limited)
     assert any("join" in plan.episodes for plan in limited)
     assert any(plan.old_disk for plan in limited)
-    assert {"", "stop", "suspend"} == {plan.sleep for plan in plans}
+    assert {"", "guest", "stop", "suspend"} == {plan.sleep for plan in plans}
 
 
 def test_mixed_range_includes_full_plans_and_can_be_replayed():
