@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from crdtmesh.common.work_tags import NO_WORK
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure, ReplyColumns
@@ -24,12 +25,15 @@ EXTRAS = st.none() | st.builds(
     by=st.just(""),
     is_kept=st.just(False),
     guard=st.none(),  # not sent to peers, like the three fields before it
+    work=st.just(NO_WORK),  # `work_tagging` puts it into the metadata
 )
 CALLS = st.tuples(
     NUMBERS, ADDRESSES, NAMES, NAMES, st.binary(max_size=16), st.integers(min_value=0, max_value=(1 << 32) - 1), EXTRAS
 )
-# Between nodes, a refusal is encoded in the message text.
-FAILURES = st.builds(CallFailure, NUMBERS, st.sampled_from(ErrorCode), st.sampled_from(Outcome), NAMES, st.just(""))
+# Between nodes, a refusal and the mark of an invalid argument are encoded in the message text.
+FAILURES = st.builds(
+    CallFailure, NUMBERS, st.sampled_from(ErrorCode), st.sampled_from(Outcome), NAMES, st.just(""), st.just(False)
+)
 JUNK = st.recursive(
     st.none()
     | st.booleans()
