@@ -234,7 +234,8 @@ def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
         theirs = _span([line[measure.base_field] for line in best]) + measure.unit
         verdict = _verdict([_advantage(line, measure) for line in best])
         yield title, ours, f"{peers}: {theirs}", verdict, str(len(best))
-    memory = [line for lines in _lines_by_run(runs, "node_memory_bytes") for line in lines]
+    repeated = [run for run in runs if run.step != "memory"]  # that step runs once, and goes on to more keys
+    memory = [line for lines in _lines_by_run(repeated, "node_memory_bytes") for line in lines]
     sizes_mb = [line["subject_rate"] / 1e6 for line in memory if line["subject"] == _HEADLINE_KEYS]
     size = f"{_span(sizes_mb)} MB" if sizes_mb else ABSENT
     yield f"A node's resident memory with {_HEADLINE_KEYS}", size, "", "", str(len(sizes_mb) or "")
