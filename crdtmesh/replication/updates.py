@@ -16,9 +16,11 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, UnknownType
 from crdtmesh.crdts.removals import empties, removal_of, replaces, shrinks
 from crdtmesh.replication.agreement.lifetime import Lifetime
+from crdtmesh.replication.agreement.registers import REGISTER_TYPE, embeds_calls
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError, SnapshotInUse
 from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.offloaded_updates import OffloadedUpdate, view_of
 from crdtmesh.replication.options import (
     COMPANIONS_PER_EVENT_MAX,
@@ -245,7 +247,7 @@ class Updates:
     def snapshot(self, key: EntryKey, *, is_linearizable: bool) -> Snapshot:
         """Opens a stable view of an entry for an actor's turn; see `Replica.snapshot`."""
         entry = self._systems.entry(key)
-        if entry is not None and entry.is_hidden and not is_linearizable:
+        if entry is not None and entry.is_hidden and not is_linearizable and not self.awaits_relay(key):
             self._end_expired(key)
         return Snapshot(entry if entry is not None else self.make_for_turn(key))
 
@@ -337,6 +339,13 @@ class Updates:
             self._expiry.unhide(key)
         else:
             self.remove_expired(key)
+
+    def awaits_relay(self, key: EntryKey) -> bool:
+        """Whether an actor's state embeds outbox calls, which the runtime must relay first (`stranded_outboxes`)."""
+        if key.type_name != REGISTER_TYPE or key.system == MESH_SYSTEM or operation_ids.SEPARATOR in key.key:
+            return False
+        entry = self._systems.entry(key)
+        return entry is not None and embeds_calls(entry.store)
 
     def remove_expired(self, key: EntryKey) -> bool:
         """Removes an expired entry and its hidden companion entries with a replicated observed remove.

@@ -6,15 +6,13 @@ a delay if the entry still exists. A duplicate removal is harmless. Driven by `R
 
 from typing import Final
 
-from crdtmesh.replication.agreement.registers import REGISTER_TYPE, embeds_calls
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.expiry_polls import Polls
 from crdtmesh.replication.quorum.voter_lists import VoterLists
 from crdtmesh.replication.state.expiry import GRACE_MS, TAKEOVER_MS, Expiry
 from crdtmesh.replication.state.keyspace import shard_number
-from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS, SEPARATOR
+from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS
 from crdtmesh.replication.updates import Updates
 
 # Limit on the expired entries that one tick handles. A removal takes about 20 µs.
@@ -35,7 +33,6 @@ class ExpiryRemoval:
     """
 
     def __init__(self, kernel: Kernel, expiry: Expiry, voters: VoterLists, polls: Polls, updates: Updates) -> None:
-        self._systems = kernel.systems
         self._shards = kernel.systems.shards
         self._expiry = expiry
         self._voters = voters
@@ -71,17 +68,13 @@ class ExpiryRemoval:
             expiry.enqueue(key, removal_ms)
         elif not self._polls.allow(key, shard_number(key.key, self._shards), expires_ms + GRACE_MS, wall_ms=wall_ms):
             return  # `Polls` holds the entry and queues it again later
-        elif expiry.has_all_expiry_events(key) and not self._awaits_relay(key) and self._updates.remove_expired(key):
+        elif self._is_removable(key) and self._updates.remove_expired(key):
             self.count += 1
         else:
             expiry.enqueue(key, wall_ms + TAKEOVER_MS)
 
-    def _awaits_relay(self, key: EntryKey) -> bool:
-        """Whether an actor's state embeds outbox calls, which the runtime must relay first (`stranded_outboxes`)."""
-        if key.type_name != REGISTER_TYPE or key.system == MESH_SYSTEM or SEPARATOR in key.key:
-            return False
-        entry = self._systems.entry(key)
-        return entry is not None and embeds_calls(entry.store)
+    def _is_removable(self, key: EntryKey) -> bool:
+        return self._expiry.has_all_expiry_events(key) and not self._updates.awaits_relay(key)
 
     def _check_ids(self, key: EntryKey, rest_ms: int, wall_ms: int) -> None:
         rest_ms += GRACE_MS + self._voters.rank(key) * TAKEOVER_MS

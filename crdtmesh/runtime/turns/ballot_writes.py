@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.replication.agreement.registers import REGISTER_TYPE, embeds_calls
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
@@ -219,6 +220,24 @@ def write_calls_out(replica: Replica, activation: Activation, calls: Sequence[Du
     _write_again(replica, activation, entry, relayed=calls, wall_ms=wall_ms)
 
 
+def relay_without_ballot(replica: Replica, activation: Activation, *, wall_ms: int) -> None:
+    """Relays the outbox calls that a state still embeds from before a release made its actor write without a ballot.
+
+    No majority will confirm that state, so `outbox_relay` never sees it. The write renews an instance's lifetime,
+    because the embedded one ends with the ballots.
+
+    Raises:
+        CrdtError, ReplicationError: no call was relayed.
+    """
+    assert activation.key is not None
+    entry = replica.written(activation.key)
+    if entry is None or activation.key.type_name != REGISTER_TYPE or not embeds_calls(entry.store):
+        return
+    value = opaque.current(entry.store)
+    state, lineage = opaque.from_plain(value), opaque.lineage_of(value)
+    write_state(replica, activation, state, lineage, until_ms=lineage.until_ms, is_change=True, wall_ms=wall_ms)
+
+
 def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> None:
     """Writes a loaded state back under the activation's own ballot, before any reply reveals that state.
 
@@ -247,8 +266,11 @@ def _write_again(
     """Rewrites the unchanged state under the activation's ballot, without invalidating the host's cached copy."""
     kept = opaque.current(entry.store)
     is_host_equal = activation.view is None and activation.copy_version == entry.version
+    lineage = opaque.lineage_of(kept)
+    # A write without a time clears a hidden entry's companion, by which restarts and `instance_expiry` find the expiry.
+    until_ms = lineage.until_ms if entry.is_hidden else None
     activation.unconfirmed = write_state(
-        replica, activation, opaque.from_plain(kept), opaque.lineage_of(kept), relayed=relayed, wall_ms=wall_ms
+        replica, activation, opaque.from_plain(kept), lineage, until_ms=until_ms, relayed=relayed, wall_ms=wall_ms
     )
     if is_host_equal:
         activation.copy_version = activation.seen_version

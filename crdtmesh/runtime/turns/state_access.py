@@ -26,7 +26,7 @@ from crdtmesh.runtime.state.linearizable_registers import ballot_in
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage, stamp
 from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
-from crdtmesh.runtime.turns.ballot_writes import write_state
+from crdtmesh.runtime.turns.ballot_writes import relay_without_ballot, write_state
 from crdtmesh.runtime.turns.deduplication import Verdict, no_state_message
 from crdtmesh.runtime.turns.history_writes import skip_event
 from crdtmesh.runtime.turns.host_copies import opaque_state
@@ -202,6 +202,8 @@ class StateAccess:
                 self._timers.arm_by(TimedTask.RESUME, 0)
                 return
             agreed = {each.key: each for each in own if each.claim.has_ballot} if own else {}
+            if activation is not None and not activation.asks_majority and update.is_read_only:
+                relay_without_ballot(self._replica, activation, wall_ms=wall_ms)
             if update.others or key.type_name == OPAQUE_TYPE:
                 update = self._as_written(update, agreed, wall_ms)
             result = self._replica.apply(update, wall_ms=wall_ms)

@@ -41,9 +41,14 @@ class Shop:
         self.node = Node()
         self.host = self.node.connect(template(key, ttl_s))
 
-    def release(self, ttl_s):
+    def release(self, ttl_s, **changes):
         self.node.lose(self.host)
-        self.host = self.node.connect(template(self.key, ttl_s))
+        self.host = self.node.connect(template(self.key, ttl_s, **changes))
+
+    def read(self):
+        call = self.node.call(ANN, "echo")
+        self.host.run_all()
+        self.node.reply(call)
 
     def change(self):
         call = self.node.call(ANN, "add", str(self.node.calls).encode())
@@ -307,17 +312,40 @@ def test_turn_that_began_before_the_expiry_continues_the_state():
     assert 2 == len(shop.node.value(SET_KEY))
 
 
-def test_expired_state_stays_until_its_outbox_call_is_relayed():
-    shop = Shop(OPAQUE_KEY, 1)
+def shop_with_stranded_call(ttl_s):
+    """Returns a shop whose state embeds an outbox call, as if its writer had crashed before the relay."""
+    shop = Shop(OPAQUE_KEY, ttl_s)
     shop.change()
     node = shop.node
     activation = node.runtime._lifecycle.by_key[OPAQUE_KEY]
     lineage = node.history(OPAQUE_KEY)._replace(calls=(DurableCall(node.wall_ms + 60_000, "ship", b"call"),))
     write_state(node.replica, activation, opaque.OpaqueState("t", b"paid"), lineage, wall_ms=node.wall_ms)
     node.flush()
+    return shop
+
+
+def relayed_calls(node):
+    return [key for key in node.replica.kept_calls() if node.replica.read(key)]
+
+
+def test_expired_state_stays_until_its_outbox_call_is_relayed():
+    shop = shop_with_stranded_call(1)
     shop.run(20)
-    assert node.replica.written(OPAQUE_KEY) is None
-    assert 1 == len([key for key in node.replica.kept_calls() if node.replica.read(key)])
+    assert shop.node.replica.written(OPAQUE_KEY) is None
+    assert 1 == len(relayed_calls(shop.node))
+
+
+@pytest.mark.parametrize("ttl_s", [0, 1])
+@pytest.mark.parametrize("use", [None, Shop.read, Shop.change, Shop.update])
+def test_stranded_outbox_call_is_relayed_after_a_release_makes_the_template_available(ttl_s, use):
+    shop = shop_with_stranded_call(ttl_s)
+    shop.release(ttl_s, is_available=True)
+    shop.run(2)
+    if use is not None:
+        use(shop)
+    shop.run(30)
+    assert 1 == len(relayed_calls(shop.node))
+    assert (set() if ttl_s else {"state", "record"}) == parts(shop.node, OPAQUE_KEY)
 
 
 @pytest.fixture
