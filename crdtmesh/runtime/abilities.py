@@ -50,12 +50,14 @@ class FeatureGate:
     Attributes:
         release: the ability that stands for the release.
         older: the sorted names of the members that are not known to support the features.
+        proven_older: those of them that have advertised an older version. The others may just have joined.
         is_latched: the whole mesh has supported the features, so the gate stays open whatever `older` says.
     """
 
     def __init__(self, release: Ability) -> None:
         self.release: Final = release
         self.older: Sequence[str] = ()
+        self.proven_older: frozenset[str] = frozenset()
         self.is_latched = False
 
     @property

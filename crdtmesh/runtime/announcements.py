@@ -209,6 +209,10 @@ class Announcements:
         concerned = {*self._live, *voters, *(self._entries.keys() & abstaining)} - {self._node}
         return sorted(node for node in concerned if not self._is_able(node, ability))
 
+    def knows_abilities(self, node: str) -> bool:
+        """Whether a node has advertised its features, by gossip or in an announcement."""
+        return node in self._live or node in self._entries
+
     def _is_able(self, node: str, ability: Ability) -> bool:
         if node in self._live:
             return ability in self._abilities.get(node, ABILITIES)

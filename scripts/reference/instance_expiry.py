@@ -26,7 +26,7 @@ The rules of a [template's `ttl`](../guides/actors.md#instances-that-expire). Th
 
 While the hosts of a template differ, the longest ttl applies, and no ttl is the longest. While no host is connected, a direct update renews the ttl of the last change.
 
-No instance expires while a member runs version 0.5.0. The ttl of a change in that period begins when no such member is left. If a node was rolled back to that version and is upgraded again, the older instances with a CRDT or `available` state stop expiring until their next change, because that node may have changed them without renewing their time.
+No instance expires while a member runs version 0.5.0. The ttl of a change in that period begins when no such member is left. If a node is rolled back to that version, or joins with it, the existing instances with a CRDT or `available` state stop expiring until their next change, because that node may change them without renewing their time.
 
 ## How an instance ends
 

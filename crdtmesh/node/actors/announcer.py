@@ -124,6 +124,7 @@ class Announcer:
         voters, non_voters = self._members()
         for gate in self._gates:
             gate.older = self.announcements.without(gate.release, voters, non_voters)
+            gate.proven_older = frozenset(filter(self.announcements.knows_abilities, gate.older))
         replica = self._engine.replica
         replica.succession.removed = frozenset(name for name in non_voters if replica.read(entry_key(name)) is None)
         replica.compact_ended_runs(is_supported=not self._engine.runtime.gate.older)

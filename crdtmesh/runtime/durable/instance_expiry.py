@@ -121,16 +121,22 @@ class InstanceExpiry:
         # The instances that wait to be dated. A long partition or upgrade leaves many, so they share one timer.
         self._undated: dict[EntryKey, None] = {}
         self._unsearched: Iterator[EntryKey] | None = None
-        self._was_rolled_back = was_rolled_back
+        self._has_stale_lifetimes = was_rolled_back
+        self._older: frozenset[str] = frozenset()
         if replica.systems():
             self._unsearched = replica.marked(EXPIRY_TYPE, INSTANCE_SEPARATOR)  # expiry times and deadlines
             kernel.timers.arm_by(TimedTask.EXPIRE, 0)
-        replica.lifetimes.is_supported = lambda: not (kernel.gate_0_6.older or self._was_rolled_back)
+        replica.lifetimes.is_supported = lambda: not (kernel.gate_0_6.older or self._has_stale_lifetimes)
         instances.on_recorded = self._created
 
     def hosts_changed(self) -> None:
-        """Updates the templates' ttls, because hosts have come or gone on some node."""
+        """Updates the templates' ttls and notices a peer's rollback, because hosts or members have come or gone."""
         self._replica.lifetimes.ttls = template_ttls(self._instances.hosts, self._instances.remote_offers)
+        older = self._kernel.gate_0_6.proven_older
+        if older - self._older:  # it cannot lift the lifetimes itself if it is removed instead of upgraded
+            self._has_stale_lifetimes = True
+            self._kernel.timers.arm_by(TimedTask.EXPIRE, 0)
+        self._older = older
 
     def _created(self, instance: ActorAddress) -> None:
         state = self._state_of(instance)
@@ -186,7 +192,7 @@ class InstanceExpiry:
 
     def tick(self, *, now_ns: int) -> None:
         """Searches some of the entries that were stored at the start, and checks the instances that are due."""
-        if self._was_rolled_back:
+        if self._has_stale_lifetimes:
             self._end_lifetimes()
         if self._unsearched is not None:
             keys = list(islice(self._unsearched, _SLICE))
@@ -314,7 +320,7 @@ class InstanceExpiry:
             self.forget(instance)
 
     def _end_lifetimes(self) -> None:
-        """Lifts all lifetimes in companion entries, because version 0.5.0 has changed states without renewing them.
+        """Lifts all lifetimes in companion entries, because version 0.5.0 changes states without renewing them.
 
         A lifetime that is embedded in a state needs no such care, because that version drops it when it writes.
         """
@@ -325,7 +331,7 @@ class InstanceExpiry:
                 lifetime = None if state is None else replica.lifetimes.in_companion(state)
                 if state is not None and lifetime is not None and lifetime.until_ms:
                     self._store_lifetime(state, UNLIMITED)
-        self._was_rolled_back = False
+        self._has_stale_lifetimes = False
 
     # --- deadlines
 

@@ -165,6 +165,7 @@ async def test_gate_waits_for_live_and_absent_older_members(bench: Bench) -> Non
 
     announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.RELEASE_0_3}})
     assert "upgrade 'b', 'laptop', 'silent'" in str(gate.refusal("renaming"))
+    assert {"b", "laptop"} == gate.proven_older
 
     announcer.members_changed(dict.fromkeys(["a", "b", "laptop", "silent"], "02"))
     assert gate.refusal("renaming") is None

@@ -286,6 +286,20 @@ def test_node_that_returns_from_a_rollback_lifts_the_times_that_the_old_version_
     assert {"state", "record"} == parts(shop.node, SET_KEY)
 
 
+def test_instance_outlives_its_old_time_if_a_peer_was_rolled_back_and_then_removed():
+    shop = Shop(SET_KEY, 5)
+    shop.change()
+    runtime = shop.node.runtime
+    for older in (["b"], []):
+        runtime.gate_0_6.older = older
+        runtime.gate_0_6.proven_older = frozenset(older)
+        runtime.remote_offers_changed({})
+        shop.run(20)
+    assert {"state", "record"} == parts(shop.node, SET_KEY)
+    shop.change()
+    shop.lives_for(5)
+
+
 # --- the state and the rest of the instance
 
 
