@@ -96,7 +96,7 @@ class Load:
         await asyncio.gather(*self._tasks)
         deadline = time.monotonic() + SETTLE_S
         broken = []
-        for ledger in LEDGERS:
+        for ledger in self.acknowledged:
             state = await self._settled(ledger, deadline)
             broken += listed(f"{ledger}: acknowledged and lost", self.acknowledged[ledger] - set(state))
             broken += listed(f"{ledger}: applied after not_applied", self.refused[ledger] & set(state))

@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from crdtmesh.sdk import CallError
+from tests.hosts.durable.held_work import HeldWork
 from tests.hosts.durable.load import SETTLE_S, Load, listed
 from tests.hosts.mesh import Mesh
 from tests.hosts.shape import Weather, between
@@ -103,9 +104,9 @@ def burning(count):
         yield
 
 
-async def upgrade(mesh, seconds, seed, say, *, rolls_back=False):
+async def upgrade(mesh, seconds, seed, say, *, make_load=Load, rolls_back=False):
     """Replaces the nodes one by one. Delayed calls and running jobs are pending at each step."""
-    load = Load(mesh.hosts, seed)
+    load = make_load(mesh.hosts, seed)
     first = mesh.hosts[0]
     steps = [(first.update, first), (first.roll_back, first)] if rolls_back else []
     steps += [(host.update, host) for host in mesh.hosts]
@@ -160,13 +161,13 @@ async def running(load):
         await task
 
 
-# For each scenario: its function, the number of nodes, the system of actors.py, and the commit that the nodes run.
+# For each scenario: its function, the number of nodes, the actor system, and the commit that the nodes run.
 SCENARIOS = {
-    "faults": (faults, 3, "system", ""),
-    "saturated": (saturated, 3, "system", ""),
-    "upgrade": (upgrade, 3, "system", RELEASE),
-    "rollback": (partial(upgrade, rolls_back=True), 3, "system", PREVIOUS),
-    "survivor": (survivor, 2, "stateless", ""),
+    "faults": (faults, 3, "actors:system", ""),
+    "saturated": (saturated, 3, "actors:system", ""),
+    "upgrade": (upgrade, 3, "actors:system", RELEASE),
+    "rollback": (partial(upgrade, make_load=HeldWork, rolls_back=True), 3, "held_actors:system", PREVIOUS),
+    "survivor": (survivor, 2, "actors:stateless", ""),
 }
 
 
@@ -178,7 +179,7 @@ async def run(grounds, names, seconds, seed, say, *, burners):
         if scenario is saturated:
             scenario = partial(saturated, burners=burners)
         folder = Path(tempfile.mkdtemp(prefix=f"durable-{name}-"))
-        application = ("--actors", f"tests.hosts.durable.actors:{system}")
+        application = ("--actors", f"tests.hosts.durable.{system}")
         mesh = Mesh(
             size, folder, means=grounds.means, seed=seed, has_disks=False, release=release, application=application
         )
