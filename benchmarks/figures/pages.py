@@ -150,11 +150,12 @@ def _setup(runs: Sequence[Run]) -> str:
     text = f"Measured at commit {commit} on {machine}."
     if versions := sorted({f"{name} {version}" for run in runs for name, version in run.versions.items()}):
         text += f" Other software: {', '.join(versions)}."
+    others = []
     for run in runs:
         if (run.commit, run.machine) != (commit, machine):
             where = "" if run.machine == machine else f" on {run.machine}"
-            text += f" The step `{run.step}` with {run.cores} cores was measured at commit {run.commit}{where}."
-    return text
+            others.append(f"The step `{run.step}` with {run.cores} cores was measured at commit {run.commit}{where}.")
+    return " ".join([text, *dict.fromkeys(others)])  # a headline's step has several runs
 
 
 def _lines(runs: Sequence[Run], case: str, cores: str = COMPILED) -> list[Fields]:
