@@ -26,7 +26,7 @@ The rules of a [template's `ttl`](../guides/actors.md#instances-that-expire). Th
 
 While the hosts of a template differ, the longest ttl applies, and no ttl is the longest. While no host is connected, a direct update renews the ttl of the last change.
 
-No instance expires while a member runs version 0.5.0. The ttl of a change in that period begins when no such member is left. If a node is rolled back to that version, or joins with it, the existing instances with a CRDT or `available` state stop expiring until their next change, because that node may change them without renewing their time.
+No instance expires while a member runs version 0.5.0. The ttl of a change in that period begins when no such member is left. That version changes a CRDT or `available` state without renewing its time. If a node is rolled back to it, the ttl of all such states therefore begins again too. If no newer node saw the rollback, they stop expiring until their next change.
 
 ## How an instance ends
 

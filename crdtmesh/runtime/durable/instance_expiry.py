@@ -121,6 +121,7 @@ class InstanceExpiry:
         # The instances that wait to be dated. A long partition or upgrade leaves many, so they share one timer.
         self._undated: dict[EntryKey, None] = {}
         self._unsearched: Iterator[EntryKey] | None = None
+        self._was_rolled_back = was_rolled_back
         self._has_stale_lifetimes = was_rolled_back
         self._older: frozenset[str] = frozenset()
         if replica.systems():
@@ -133,7 +134,7 @@ class InstanceExpiry:
         """Updates the templates' ttls and notices a peer's rollback, because hosts or members have come or gone."""
         self._replica.lifetimes.ttls = template_ttls(self._instances.hosts, self._instances.remote_offers)
         older = self._kernel.gate_0_6.proven_older
-        if older - self._older:  # it cannot lift the lifetimes itself if it is removed instead of upgraded
+        if older - self._older:  # that member cannot end the lifetimes itself if it is removed instead of upgraded
             self._has_stale_lifetimes = True
             self._kernel.timers.arm_by(TimedTask.EXPIRE, 0)
         self._older = older
@@ -320,7 +321,10 @@ class InstanceExpiry:
             self.forget(instance)
 
     def _end_lifetimes(self) -> None:
-        """Lifts all lifetimes in companion entries, because version 0.5.0 changes states without renewing them.
+        """Ends all dated lifetimes in companion entries, because version 0.5.0 changes states without renewing them.
+
+        After a peer's rollback they become undated, so they begin again when that version is gone. After this node's
+        own rollback they are lifted, because it may be alone, and no host has said yet whether a ttl still applies.
 
         A lifetime that is embedded in a state needs no such care, because that version drops it when it writes.
         """
@@ -330,7 +334,9 @@ class InstanceExpiry:
                 state = expiring_key(key)
                 lifetime = None if state is None else replica.lifetimes.in_companion(state)
                 if state is not None and lifetime is not None and lifetime.until_ms:
-                    self._store_lifetime(state, UNLIMITED)
+                    undated = lifetime._replace(until_ms=0)
+                    self._store_lifetime(state, UNLIMITED if self._was_rolled_back else undated)
+        self._was_rolled_back = False
         self._has_stale_lifetimes = False
 
     # --- deadlines

@@ -286,18 +286,20 @@ def test_node_that_returns_from_a_rollback_lifts_the_times_that_the_old_version_
     assert {"state", "record"} == parts(shop.node, SET_KEY)
 
 
-def test_instance_outlives_its_old_time_if_a_peer_was_rolled_back_and_then_removed():
-    shop = Shop(SET_KEY, 5)
+def test_ttl_begins_again_when_a_rolled_back_peer_is_removed():
+    shop = Shop(SET_KEY, 20)
     shop.change()
     runtime = shop.node.runtime
-    for older in (["b"], []):
-        runtime.gate_0_6.older = older
-        runtime.gate_0_6.proven_older = frozenset(older)
+
+    def advertise_older(*names):
+        runtime.gate_0_6.older = names
+        runtime.gate_0_6.proven_older = frozenset(names)
         runtime.remote_offers_changed({})
-        shop.run(20)
-    assert {"state", "record"} == parts(shop.node, SET_KEY)
-    shop.change()
-    shop.lives_for(5)
+
+    advertise_older("b")
+    shop.run(30)
+    advertise_older()
+    shop.lives_for(22)
 
 
 # --- the state and the rest of the instance
