@@ -31,6 +31,7 @@ def function_calls_of_routes(dead_count, waiting_count):
     mesh.others(10)
     mesh.wait(1_000, step_ms=10)
     assert dead_count == len(mesh.dead_letters())
+    mesh.others(100)  # fills the cache of decoded entries, so that both sides pay for packing
     mesh["a"].events.clear()  # the harness scans them
     with cProfile.Profile() as profile:
         mesh.others(100)
