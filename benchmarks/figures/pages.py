@@ -249,11 +249,11 @@ def _span(figures: Sequence[float], text_of: Callable[[float], str] = number) ->
 
 
 def _verdict(advantages: Sequence[float]) -> str:
-    """Says who is ahead, if every run agrees on that."""
-    if min(advantages) >= _LEVEL_BELOW:
+    """Says who is ahead, if every run agrees on that and some run shows a clear lead."""
+    if min(advantages) > 1 and max(advantages) >= _LEVEL_BELOW:
         return f"ahead by a factor of {_span(advantages, '{:.1f}'.format)}"
     factors = [1 / advantage for advantage in advantages]
-    if min(factors) >= _LEVEL_BELOW:
+    if min(factors) > 1 and max(factors) >= _LEVEL_BELOW:
         return f"behind by a factor of {_span(factors, '{:.1f}'.format)}"
     return "level"
 

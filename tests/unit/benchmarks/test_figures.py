@@ -59,6 +59,7 @@ def test_headline_shows_the_best_peer_and_says_who_is_ahead(rate, verdict):
     [
         ((4100, 6150, 5000), "4,100 to 6,150/s | ahead by a factor of 2.0 to 3.0 | 3 |"),
         ((4100, 24600, 4100), "4,100 to 24,600/s | level | 3 |"),
+        ((12700, 14800, 13500), "12,700 to 14,800/s | behind by a factor of 1.0 to 1.2 | 3 |"),
     ],
 )
 def test_headline_gives_the_range_of_its_runs_and_is_level_if_they_disagree(rates, cells):
