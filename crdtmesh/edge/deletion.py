@@ -99,7 +99,7 @@ class Removal:
                 )
                 return CallFailure(0, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, message)
             # Like any other change, the removal would otherwise renew the lifetime of an instance.
-            ttl_ms = NO_EXPIRY_MS if self._engine.replica.lifetimes.ttl_of(key) else None
+            ttl_ms = NO_EXPIRY_MS if self._engine.replica.lifetimes.last_ttl_of(key) else None
             reply = await self._pending.update(Update(key, (removal,), ttl_ms=ttl_ms))
             if isinstance(reply, CallFailure):
                 return reply

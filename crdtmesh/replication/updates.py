@@ -335,7 +335,7 @@ class Updates:
 
         A turn that writes a hidden state began before it expired, and its changes build on it.
         """
-        if self._lifetimes.of(key) is not None and (is_in_turn or self._lifetimes.may_lack_writes):
+        if self._lifetimes.of(key) is not None and (is_in_turn or self._lifetimes.may_be_in_use(key)):
             self._expiry.unhide(key)
         else:
             self.remove_expired(key)

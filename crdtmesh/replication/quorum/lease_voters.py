@@ -44,3 +44,8 @@ class LeaseVoters:
         lease, kernel = self._lease(), self._kernel
         others = lease.voters - {kernel.node}
         return not others or (lease.whole_ns <= kernel.now_ns - _REPAIR_NS and all(map(lease.has_answered, others)))
+
+    def has_just_healed(self) -> bool:
+        """Whether the last missing link to another voter came up within `_REPAIR_NS`."""
+        lease, now_ns = self._lease(), self._kernel.now_ns
+        return len(lease.voters) > 1 and lease.whole_ns <= now_ns < lease.whole_ns + _REPAIR_NS

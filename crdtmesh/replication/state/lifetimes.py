@@ -10,6 +10,8 @@ The user did not choose these entries one by one, so in doubt they stay:
 - The voters' median clock decides when a state has expired, and only a node that has a majority acts on it.
 - A write normally starts from an empty value if the entry is hidden. While a voter is unreachable, it continues the
   state instead, because that voter may have changed it.
+- Once a template has no ttl, the times in companion entries are *obsolete*. A node that has not received such a time
+  changes the state without replacing it, so the state may be in use. The runtime lifts these times.
 
 `runtime.durable.instance_expiry` ends an instance once its state is gone.
 """
@@ -45,13 +47,16 @@ class Voters(Protocol):
     def has_heard_all(self) -> bool:
         """Whether all voters have been linked for long enough that their earlier writes have arrived."""
 
+    def has_just_healed(self) -> bool:
+        """Whether all voters are linked, but for so short a time that their earlier writes may still be arriving."""
+
 
 class Lifetimes:
     """Decides when the states of instances expire.
 
     Attributes:
         ttls: the ttl of each template that has a host on a live node, or 0 if it has none. The key is that of the
-            template's own state. The runtime replaces the mapping when hosts come or go.
+            template's own state. See `declare`.
         is_supported: returns whether every member renews lifetimes. The runtime sets it; until then nothing expires.
     """
 
@@ -60,15 +65,22 @@ class Lifetimes:
         self._expiry = expiry
         self._voters = voters
         self.ttls: Mapping[EntryKey, int] = {}
+        self._last_ttls: dict[EntryKey, int] = {}
         self.is_supported: Callable[[], bool] = lambda: False
         expiry.delay_ms = self.delay_ms
 
+    def declare(self, ttls: Mapping[EntryKey, int]) -> None:
+        """Replaces `ttls`, because hosts have come or gone."""
+        self.ttls = ttls
+        self._last_ttls.update(ttls)
+
     def ttl_of(self, state: EntryKey) -> int | None:
         """Returns the ttl of a state's template: 0 if it has none, and None if the template is unknown."""
-        template, separator, _ = state.key.partition(INSTANCE_SEPARATOR)
-        if not separator or SEPARATOR in state.key:  # a companion entry may have the type of the state
-            return None
-        return self.ttls.get(EntryKey(state.system, template, state.type_name))
+        return _ttl_in(self.ttls, state)
+
+    def last_ttl_of(self, state: EntryKey) -> int:
+        """Returns the ttl that a state's template had when this node last knew of a host, or 0."""
+        return _ttl_in(self._last_ttls, state) or 0
 
     def of(self, state: EntryKey) -> Lifetime | None:
         """Returns the lifetime of an entry, or None if its template's ttl does not govern it."""
@@ -94,12 +106,17 @@ class Lifetimes:
         found = [lifetime_of(values.decode(canonical)) for canonical in companion.store.values()]
         return [each for each in found if each is not None]
 
+    def is_obsolete(self, state: EntryKey) -> bool:
+        """Whether a companion entry still holds a time for a state whose template has lost its ttl."""
+        lifetime = self.of(state) if self.ttl_of(state) == 0 else None
+        return lifetime is not None and lifetime.until_ms > 0 and lifetime != self._embedded(state)
+
     def start_ms(self, wall_ms: int) -> int | None:
         """Returns the time from which a ttl that begins now counts, or None if it must stay undated."""
         return self._voters.upper_bound_ms(wall_ms) if self.is_supported() else None
 
     def dated(self, state: EntryKey, undated: Lifetime, *, wall_ms: int) -> Lifetime:
-        """Returns the lifetime that replaces an undated one. It is still undated if `start_ms` is unknown.
+        """Returns the lifetime that replaces an undated or obsolete one. It is unchanged if `start_ms` is unknown.
 
         The writer may have missed a release, so the template's present ttl applies if it is longer.
         """
@@ -123,8 +140,8 @@ class Lifetimes:
             until_ms: the explicit expiry time that is embedded in the state, if any.
         """
         template_ms = self.ttl_of(state)
-        if template_ms is None:
-            template_ms = 0 if before is None else before.ttl_ms
+        if template_ms is None:  # its hosts may be behind a partition, and may have stored a time there
+            template_ms = self.last_ttl_of(state) if before is None else before.ttl_ms
         if before is None and not template_ms:
             return None
         if ttl_ms is not None:
@@ -150,18 +167,31 @@ class Lifetimes:
             return 0
         if not lifetime.until_ms and lifetime == self._embedded(state):  # the time is from a concurrent write
             return TAKEOVER_MS
+        if self.is_obsolete(state):
+            return TAKEOVER_MS
         has_majority = self._voters.has_majority()
-        if has_majority is None:
+        if has_majority is None or self._awaits_declarations(state):
             return _CATCH_UP_MS
         if not (has_majority and self.is_supported()):
             return TAKEOVER_MS
         wall_ms = self._expiry.wall_ms
         return max(0, lifetime.until_ms - min(wall_ms, self._voters.agreed_ms(wall_ms)))
 
-    @property
-    def may_lack_writes(self) -> bool:
-        """Whether a hidden state may have been changed at a voter whose writes have not arrived."""
-        return not self._voters.has_heard_all()
+    def _awaits_declarations(self, state: EntryKey) -> bool:
+        """Whether a removal must wait, because a voter that has just returned may have a host without the ttl."""
+        entry = self._systems.entry(state) if self._voters.has_just_healed() else None
+        return entry is not None and entry.is_hidden
+
+    def may_be_in_use(self, state: EntryKey) -> bool:
+        """Whether a hidden state may have a change that its lifetime does not show, or that has not arrived."""
+        return self.is_obsolete(state) or not self._voters.has_heard_all()
+
+
+def _ttl_in(ttls: Mapping[EntryKey, int], state: EntryKey) -> int | None:
+    template, separator, _ = state.key.partition(INSTANCE_SEPARATOR)
+    if not separator or SEPARATOR in state.key:  # a companion entry may have the type of the state
+        return None
+    return ttls.get(EntryKey(state.system, template, state.type_name))
 
 
 def _length(lifetime: Lifetime) -> tuple[bool, bool, bool, int, int]:

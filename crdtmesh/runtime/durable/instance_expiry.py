@@ -12,6 +12,7 @@ entries queues a check, which compares them and repairs the difference:
 | State | Record | Deadline | Step |
 |---|---|---|---|
 | undated | any | any | date the lifetime (`Lifetimes.start_ms`), and likewise an undated deadline |
+| obsolete | any | any | lift the lifetime (`Lifetimes.is_obsolete`) |
 | expires | yes | none | store the deadline |
 | does not expire | yes | yes | remove the deadline |
 | none | any | has passed | end the instance |
@@ -121,6 +122,8 @@ class InstanceExpiry:
         # The instances that wait to be dated. A long partition or upgrade leaves many, so they share one timer.
         self._undated: dict[EntryKey, None] = {}
         self._unsearched: Iterator[EntryKey] | None = None
+        # The expiry times that a release or a peer's rollback may have outdated.
+        self._unreviewed: Iterator[EntryKey] | None = None
         self._was_rolled_back = was_rolled_back
         self._has_stale_lifetimes = was_rolled_back
         self._older: frozenset[str] = frozenset()
@@ -132,11 +135,15 @@ class InstanceExpiry:
 
     def hosts_changed(self) -> None:
         """Updates the templates' ttls and notices a peer's rollback, because hosts or members have come or gone."""
-        self._replica.lifetimes.ttls = template_ttls(self._instances.hosts, self._instances.remote_offers)
+        lifetimes = self._replica.lifetimes
+        ttls = template_ttls(self._instances.hosts, self._instances.remote_offers)
+        if any(ttl_ms == 0 and lifetimes.ttls.get(template) != 0 for template, ttl_ms in ttls.items()):
+            self._begin_review()
+        lifetimes.declare(ttls)
         older = self._kernel.gate_0_6.proven_older
         if older - self._older:  # that member cannot end the lifetimes itself if it is removed instead of upgraded
             self._has_stale_lifetimes = True
-            self._kernel.timers.arm_by(TimedTask.EXPIRE, 0)
+            self._begin_review()
         self._older = older
 
     def _created(self, instance: ActorAddress) -> None:
@@ -193,8 +200,10 @@ class InstanceExpiry:
 
     def tick(self, *, now_ns: int) -> None:
         """Searches some of the entries that were stored at the start, and checks the instances that are due."""
-        if self._has_stale_lifetimes:
-            self._end_lifetimes()
+        if self._was_rolled_back:
+            self._lift_lifetimes()
+        if self._unreviewed is not None:
+            self._review(list(islice(self._unreviewed, _SLICE)))
         if self._unsearched is not None:
             keys = list(islice(self._unsearched, _SLICE))
             if len(keys) < _SLICE:
@@ -210,7 +219,7 @@ class InstanceExpiry:
     def next_ns(self) -> int | None:
         """Returns when to call `tick` next, or None."""
         soon_ns, due_ns = self._kernel.now_ns + _PAUSE_NS, self._checks.next_due()
-        if self._unsearched is not None:
+        if self._unsearched is not None or self._unreviewed is not None:
             return soon_ns
         if self._undated:
             dating_ns = soon_ns if self._can_date() else self._kernel.now_ns + CHECK_NS
@@ -252,16 +261,16 @@ class InstanceExpiry:
         return self._replica.lifetimes.start_ms(self._kernel.wall_ms) is not None
 
     def _date(self, instance: ActorAddress, state: EntryKey) -> bool:
-        """Dates an instance's lifetime and deadline, or waits until it can. Returns False if neither is undated."""
+        """Dates an instance's lifetime and deadline, or waits until it can. Returns False if neither needs it."""
         lifetimes, deadline = self._replica.lifetimes, self._deadline(instance)
         lifetime = lifetimes.of(state)
-        has_undated_lifetime = lifetime is not None and lifetime.is_undated
-        if not has_undated_lifetime and (deadline is None or not deadline.undated_ttl_ms):
+        needs_lifetime = lifetime is not None and (lifetime.is_undated or lifetimes.is_obsolete(state))
+        if not needs_lifetime and (deadline is None or not deadline.undated_ttl_ms):
             return False
         if not self._can_date():
             self._undated[state] = None
             self._kernel.timers.arm_by(TimedTask.EXPIRE, self._kernel.now_ns + CHECK_NS)
-        elif lifetime is not None and has_undated_lifetime:
+        elif lifetime is not None and needs_lifetime:
             with suppress(ReplicationError):
                 self._store_lifetime(state, lifetimes.dated(state, lifetime, wall_ms=self._kernel.wall_ms))
         elif deadline is not None:
@@ -320,24 +329,42 @@ class InstanceExpiry:
             self._channels.end(instance)  # unlike a deletion, it leaves the waiting messages
             self.forget(instance)
 
-    def _end_lifetimes(self) -> None:
-        """Ends all dated lifetimes in companion entries, because version 0.5.0 changes states without renewing them.
+    # --- releases and rollbacks
 
-        After a peer's rollback they become undated, so they begin again when that version is gone. After this node's
-        own rollback they are lifted, because it may be alone, and no host has said yet whether a ttl still applies.
+    def _begin_review(self) -> None:
+        self._unreviewed = self._replica.marked(EXPIRY_TYPE, INSTANCE_SEPARATOR)
+        self._kernel.timers.arm_by(TimedTask.EXPIRE, 0)
 
+    def _review(self, companions: list[EntryKey]) -> None:
+        """Queues a check for each obsolete lifetime. After a peer's rollback, makes each lifetime undated instead.
+
+        Version 0.5.0 changes states without renewing their lifetimes, so these begin again when that version is gone.
         A lifetime that is embedded in a state needs no such care, because that version drops it when it writes.
         """
-        replica = self._replica
-        with suppress(ReplicationError):
-            for key in replica.marked(EXPIRY_TYPE, INSTANCE_SEPARATOR):
-                state = expiring_key(key)
-                lifetime = None if state is None else replica.lifetimes.in_companion(state)
-                if state is not None and lifetime is not None and lifetime.until_ms:
-                    undated = lifetime._replace(until_ms=0)
-                    self._store_lifetime(state, UNLIMITED if self._was_rolled_back else undated)
+        for state in filter(None, map(expiring_key, companions)):
+            if self._has_stale_lifetimes:
+                self._drop_time(state, keeps_ttl=True)
+            elif self._replica.lifetimes.is_obsolete(state):
+                self._queue(state)
+        if len(companions) < _SLICE:
+            self._unreviewed = None
+            self._has_stale_lifetimes = False
+
+    def _lift_lifetimes(self) -> None:
+        """Lifts the lifetimes after this node's own rollback, because no host has said yet whether a ttl still applies.
+
+        It takes one pass at the start, because the next start would not know of the rollback.
+        """
+        for state in filter(None, map(expiring_key, self._replica.marked(EXPIRY_TYPE, INSTANCE_SEPARATOR))):
+            self._drop_time(state, keeps_ttl=False)
         self._was_rolled_back = False
         self._has_stale_lifetimes = False
+
+    def _drop_time(self, state: EntryKey, *, keeps_ttl: bool) -> None:
+        lifetime = self._replica.lifetimes.in_companion(state)
+        if lifetime is not None and lifetime.until_ms:
+            with suppress(ReplicationError):
+                self._store_lifetime(state, lifetime._replace(until_ms=0) if keeps_ttl else UNLIMITED)
 
     # --- deadlines
 

@@ -127,6 +127,26 @@ def test_change_after_a_release_without_the_ttl_lifts_the_old_time(key, write):
     assert shop.node.replica.expires_ms(key) is None
 
 
+def test_release_without_the_ttl_lifts_the_time_of_a_crdt_state_for_good():
+    shop = Shop(SET_KEY, 10)
+    shop.change()
+    shop.run(3)
+    shop.release(0)
+    shop.run(3)
+    restart(shop.node, now_ns=shop.node.now_ns)  # no host says now that the ttl is gone
+    shop.run(20)
+    assert {"state", "record"} == parts(shop.node, SET_KEY)
+
+
+def test_call_continues_a_hidden_state_whose_time_is_about_to_be_lifted():
+    shop = Shop(SET_KEY, 5)
+    shop.change()
+    shop.run(6)
+    shop.release(0)
+    shop.change()
+    assert 2 == len(shop.node.value(SET_KEY))
+
+
 @KEYS
 def test_change_after_a_release_with_a_longer_ttl_gets_that_ttl(key):
     shop = Shop(key, 5)
@@ -286,20 +306,32 @@ def test_node_that_returns_from_a_rollback_lifts_the_times_that_the_old_version_
     assert {"state", "record"} == parts(shop.node, SET_KEY)
 
 
+def advertise_older(node, *names):
+    node.runtime.gate_0_6.older = names
+    node.runtime.gate_0_6.proven_older = frozenset(names)
+    node.runtime.remote_offers_changed({})
+
+
 def test_ttl_begins_again_when_a_rolled_back_peer_is_removed():
     shop = Shop(SET_KEY, 20)
     shop.change()
-    runtime = shop.node.runtime
-
-    def advertise_older(*names):
-        runtime.gate_0_6.older = names
-        runtime.gate_0_6.proven_older = frozenset(names)
-        runtime.remote_offers_changed({})
-
-    advertise_older("b")
+    advertise_older(shop.node, "b")
     shop.run(30)
-    advertise_older()
+    advertise_older(shop.node)
     shop.lives_for(22)
+
+
+def test_rollback_of_a_peer_drops_the_times_in_slices():
+    shop = Shop(SET_KEY, 20)
+    node = shop.node
+    keys = [SET_KEY._replace(key=f"{SET_KEY.key}{number}") for number in range(300)]
+    for key in keys:
+        node.update(key, "add", "x")
+    advertise_older(node, "b")
+    node.advance(1)
+    assert 0 < sum(node.replica.expires_ms(key) is None for key in keys) <= 128
+    shop.run(5)
+    assert {None} == {node.replica.expires_ms(key) for key in keys}
 
 
 # --- the state and the rest of the instance
@@ -395,6 +427,48 @@ def test_call_does_not_empty_an_instance_that_is_in_use_behind_a_partition(clust
     cluster.join("ac", "bc")
     run(cluster, 3)
     assert [2, 2, 2] == [len(node.value(SET_KEY)) for node in cluster.nodes.values()]
+
+
+@pytest.fixture
+def split():
+    """Returns a cluster in which b is partitioned, and has never received the instance."""
+    made = Cluster(template(SET_KEY, 10))
+    run(made, 3)
+    made.cut("ab", "bc")
+    made.nodes["a"].update(SET_KEY, "add", "milk")
+    run(made, 1)
+    return made
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("partition_s", [2, 20], ids=["before the time", "just before a poll"])
+def test_write_without_a_ttl_survives_an_old_time_that_its_node_had_not_received(split, partition_s):
+    writer = split.nodes["b"]
+    writer.lose(split.hosts["b"])
+    writer.connect(template(SET_KEY, 0))
+    writer.update(SET_KEY, "add", "tea")
+    split.advance(900)
+    run(split, partition_s)
+    split.join("ab", "bc")
+    for _ in range(10):  # the new host's declaration may arrive after the write
+        split.advance(100)
+    for name in "ac":
+        split.nodes[name].runtime.remote_offers_changed({"b": writer.runtime.offers()})
+    run(split, 35)
+    assert [{"milk", "tea"}] * 3 == [set(node.value(SET_KEY)) for node in split.nodes.values()]
+
+
+@pytest.mark.slow
+def test_write_at_a_node_without_a_host_outlasts_a_time_that_it_had_not_received(split):
+    writer = split.nodes["b"]
+    writer.lose(split.hosts["b"])
+    run(split, 20)
+    writer.update(SET_KEY, "add", "tea")
+    split.join("ab", "bc")
+    run(split, 8)
+    assert [{"milk", "tea"}] * 3 == [set(node.value(SET_KEY)) for node in split.nodes.values()]
+    run(split, 35)
+    assert [set()] * 3 == [parts(node, SET_KEY) for node in split.nodes.values()]
 
 
 @pytest.mark.slow
