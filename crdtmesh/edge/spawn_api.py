@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from crdtmesh.common.call_metadata import JOB_METADATA, TIMEOUT_METADATA
 from crdtmesh.common.repeats import split_repeat
 from crdtmesh.edge.access import Access, current
-from crdtmesh.edge.adapters.invocations import address_from, invocation_from, set_payload
+from crdtmesh.edge.adapters.invocations import address_from, has_delay, invocation_from, set_payload
 from crdtmesh.edge.adapters.registration import ACCEPTED
 from crdtmesh.edge.site_calls import caller_refusal, with_site
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
@@ -90,7 +90,7 @@ class SpawnApi:
             json_type_url: the type URL that the caller's SDK uses for JSON, for a result whose request was not JSON. If
                 empty, the actor's type URL is kept.
         """
-        wall_ms = self._engine.agreed_ms()
+        wall_ms = await self._engine.await_delay_start_ms() if has_delay(request) else self._engine.agreed_ms()
         asked = invocation_from(request, system=system, wall_ms=wall_ms, is_exact=self._is_exact)
         if JOB_METADATA in asked.metadata and not asked.scheduled_ms:
             asked = asked._replace(scheduled_ms=wall_ms)  # a job begins as a durable call

@@ -71,6 +71,8 @@ delay each other by 3 ms anyway, and a single call is never delayed.
 FEW_CALLS_MAX: Final = 8
 """With more calls in flight, the loop does not wait for a commit, because it can work on other calls meanwhile."""
 
+_CLOCK_POLL_S: Final = 0.05
+
 
 def wall_clock_ms() -> int:
     """Milliseconds since 1970 by this machine's clock."""
@@ -171,10 +173,23 @@ class Engine:
     def agreed_ms(self) -> int:
         """Returns the median of the voters' wall clocks in Unix milliseconds, or this node's clock if that is close.
 
-        Use this time to compute the due time of a delayed call, because the same clock decides when the call runs.
+        This clock decides when a call is due. To compute a due time from a delay, use `delay_start_ms`.
         """
         self._check_sleep()
         return self.replica.lease.clock.median_ms(self._clock_ns(), self._wall_ms())
+
+    def delay_start_ms(self) -> int | None:
+        """Returns the time from which a delay counts. It is None just after a sleep; see `await_delay_start_ms`."""
+        self._check_sleep()
+        return self.replica.lease.clock.delay_start_ms(self._clock_ns(), self._wall_ms())
+
+    async def await_delay_start_ms(self) -> int:
+        """Returns `delay_start_ms` once it is known, which takes at most `voter_clock.WAKING_NS`."""
+        while (start_ms := self.delay_start_ms()) is None:
+            self.replica.lease.want(self._clock_ns())  # its renewals read the voters' clocks
+            self.wake()
+            await asyncio.sleep(_CLOCK_POLL_S)
+        return start_ms
 
     def watch_sleep(self, uptime_ns: Callable[[], int]) -> None:
         """Makes the node catch up after each sleep. `uptime_ns` is a monotonic clock that runs during a suspend."""

@@ -52,6 +52,7 @@ class JobEndpoint:
 
     async def submit(self, node: SimulatedNode, order: Order) -> None:
         """Submits a job. Only the very first submission of a generated id says that it is new."""
+        start_ms = await node.engine.await_delay_start_ms() if order.delay_ms else node.engine.agreed_ms()
         metadata = {JOB_METADATA: order.id, JOB_PRIORITY_METADATA: str(order.priority)}
         if not order.is_named and not order.submitted_at:
             metadata[JOB_NEW_METADATA] = order.id
@@ -61,7 +62,7 @@ class JobEndpoint:
             order.created_at.add(node.name)
         order.submitted_at.setdefault(node.name, self._scheduler.now_ns)
         type_url, payload = payloads.encode(order.number)
-        extra = CallExtra(metadata, None, scheduled_ms=node.engine.agreed_ms() + order.delay_ms)
+        extra = CallExtra(metadata, None, scheduled_ms=start_ms + order.delay_ms)
         reply = await self._calls_of(node).invoke(
             OVEN, BAKE, type_url=type_url, payload=payload, timeout_ms=TIMEOUT_MS, extra=extra
         )

@@ -2,7 +2,7 @@
 
 Only these runs watch for sleep (`crdtmesh.engine.sleep_watch`), because its timer costs time in every run. Without
 other faults, the node must leave a call that came due meanwhile to the majority, and must run a call that it accepts
-after waking.
+after waking. Calls whose delay spans the reconnection must not run early (`tasks.checks`).
 """
 
 import random
@@ -33,6 +33,7 @@ FORMING_NS: Final = 5 * SECOND_NS
 SHARING_NS: Final = 3 * SECOND_NS
 ASLEEP_NS: Final = 12 * SECOND_NS
 OFFLINE_NS: Final = 16 * SECOND_NS
+SPANNING_DELAY_MS: Final = 20_000
 _ALL_NS: Final = FORMING_NS + SHARING_NS + ASLEEP_NS + OFFLINE_NS
 
 
@@ -90,6 +91,9 @@ class Sleep(Workload):
             paths = around(self._name, cluster.names)
             cluster.network.cut(paths)
             self._scheduler.after(ASLEEP_NS, partial(self._submit, self._unshared))
+            for is_relayed in (False, True):
+                delayed = Task(node=self._name, target=TALLY, delay_ms=SPANNING_DELAY_MS, is_relayed=is_relayed)
+                self._scheduler.after(ASLEEP_NS, partial(self._submit, delayed))
             self._scheduler.after(ASLEEP_NS + OFFLINE_NS, partial(self._reconnect, paths))
 
     def _reconnect(self, paths: list[Path]) -> None:

@@ -198,6 +198,11 @@ def date_a_wake_by_the_voters_readings(patch: Patch) -> None:
     patch.setattr(Kernel, "came_due_unseen", came_due_unseen)
 
 
+def count_a_delay_from_the_readings_before_a_pause(patch: Patch) -> None:
+    """Violates: a call that a virtual machine accepts after a pause waits for its whole delay."""
+    patch.setattr(VoterClock, "delay_start_ms", VoterClock.median_ms)
+
+
 def _sleeps(kind: str, seed: int) -> list[str]:
     plan = RunPlan(seed=seed, nodes=3, faulty_ns=0, workload=WorkloadPlan(clients=0), tasks=TaskPlan(think_ns_mean=0))
     return execute(asleep(plan, kind)).failures
@@ -212,6 +217,7 @@ PLANTED: Sequence[Planted] = (
     Planted(overlook_a_sleep, history=partial(_sleeps, "stop")),
     Planted(keep_the_lease_through_a_suspend, history=partial(_sleeps, "suspend")),
     Planted(date_a_wake_by_the_voters_readings, history=partial(_sleeps, "guest")),
+    Planted(count_a_delay_from_the_readings_before_a_pause, history=partial(_sleeps, "guest")),
     Planted(adopt_a_state_without_catching_up, history=stories.next_owner_lacks_a_removal),
     Planted(cancel_without_asking_the_owner, history=stories.running_call_is_cancelled),
     Planted(charge_all_tasks_with_a_lost_host, history=stories.call_kills_its_host),

@@ -164,12 +164,20 @@ class TaskWork(Workload):
         self.task_history.tasks.append(task)
         self._trace.note("task", task.node, task.number, task.target, task.delay_ms)
 
+        async def send_after_waking(caller: _Caller, number: int) -> None:
+            await caller.node.engine.await_delay_start_ms()
+            send(caller, number)
+
         def send(caller: _Caller, number: int) -> None:
             actor, extra = ActorAddress(SYSTEM, actors.RELAY), None
             if not task.is_relayed:
+                start_ms = caller.node.engine.delay_start_ms() if task.delay_ms else caller.node.engine.agreed_ms()
+                if start_ms is None:
+                    caller.node.loop.create_task(send_after_waking(caller, number))
+                    return
                 metadata = {CALL_ID_METADATA: actors.call_id_of(task)} if task.cancel_ms is not None else {}
                 actor = actors.address_of(task.target)
-                extra = CallExtra(metadata, None, scheduled_ms=caller.node.engine.agreed_ms() + task.delay_ms)
+                extra = CallExtra(metadata, None, scheduled_ms=start_ms + task.delay_ms)
             action = actors.FORWARD if task.is_forwarded else actors.WORK
             call = (number, actor, action, *payloads.encode(task.number), TIMEOUT_MS, extra)
             caller.node.engine.woken().invoke(caller.id, [call])

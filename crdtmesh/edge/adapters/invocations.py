@@ -55,6 +55,11 @@ def address_from(actor: actor_pb2.ActorId, system: str) -> ActorAddress:
     return ActorAddress(actor.system or system, actor.name, actor.parent)
 
 
+def has_delay(request: protocol_pb2.InvocationRequest) -> bool:
+    """Returns whether a request gives its due time as a delay."""
+    return _NO_DELAY < request.scheduled_to < RELATIVE_MS_MAX
+
+
 def invocation_from(
     request: protocol_pb2.InvocationRequest, *, system: str, wall_ms: int, is_exact: bool = False
 ) -> Invocation:

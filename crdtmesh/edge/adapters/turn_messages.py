@@ -17,7 +17,7 @@ from google.protobuf.message import DecodeError
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
-from crdtmesh.edge.adapters.invocations import invocation_from, payload_from, templates_of
+from crdtmesh.edge.adapters.invocations import has_delay, invocation_from, payload_from, templates_of
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import NOOP_URL, STATE_VALUE, CallExtra, Operations, StateUpdate, TurnEffects
 from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
@@ -81,7 +81,7 @@ def encode_turn(
 
 
 def decode_answer(
-    data: bytes, *, actor: ActorAddress, state: StateUpdate | None, wall_ms: int
+    data: bytes, *, actor: ActorAddress, state: StateUpdate | None, wall_ms: int, delay_start_ms: int = 0
 ) -> tuple[str, bytes, Operations]:
     """Decodes an `ActorInvocationResponse`.
 
@@ -89,7 +89,7 @@ def decode_answer(
         data: the host's response.
         actor: the actor whose turn it was.
         state: the state that was sent with the turn.
-        wall_ms: the current time, for effects that are scheduled by a delay.
+        wall_ms, delay_start_ms: see `workflow_from`.
 
     Returns:
         The type URL and bytes of the reply, and the turn's operations or effects.
@@ -113,8 +113,9 @@ def decode_answer(
             "theirs, or that the handler failed; see the host's log"
         )
     type_url, payload = payload_from(answer)
-    asked = answer.workflow if answer.HasField("workflow") else None
-    workflow = None if asked is None else workflow_from(asked, system=actor.system, wall_ms=wall_ms)
+    workflow = None
+    if answer.HasField("workflow"):
+        workflow = workflow_from(answer.workflow, system=actor.system, wall_ms=wall_ms, delay_start_ms=delay_start_ms)
     context = answer.updated_context
     if state is not None and state.opaque is not None:
         later = _opaque(context)
@@ -201,13 +202,14 @@ def _is_value(data: bytes, state: StateUpdate) -> bool:
 
 
 def workflow_from(
-    workflow: protocol_pb2.Workflow, *, system: str, wall_ms: int, is_exact: bool = False
+    workflow: protocol_pb2.Workflow, *, system: str, wall_ms: int, delay_start_ms: int, is_exact: bool = False
 ) -> Workflow | None:
     """Returns the effects that a turn requests (Spawn's `Workflow`); None for the empty message that most SDKs send.
 
     Args:
         system: the actor system of actors that name none.
-        wall_ms: the current time, for effects that are scheduled by a delay.
+        wall_ms: the current time, for durable effects without a delay.
+        delay_start_ms: the time from which a delay counts, if it is later than `wall_ms`.
         is_exact: see `invocation_from`.
 
     Raises:
@@ -215,10 +217,11 @@ def workflow_from(
     """
     if len(workflow.effects) > EFFECTS_MAX:
         raise BadAnswer(f"at most {EFFECTS_MAX} effects an answer expected, got {len(workflow.effects)}")
-    effects = [
-        invocation_from(effect.request, system=system, wall_ms=wall_ms, is_exact=is_exact)
-        for effect in workflow.effects
-    ]
+    effects = []
+    for effect in workflow.effects:
+        request = effect.request
+        start_ms = delay_start_ms if delay_start_ms > wall_ms and has_delay(request) else wall_ms
+        effects.append(invocation_from(request, system=system, wall_ms=start_ms, is_exact=is_exact))
     sent = workflow.broadcast
     broadcast = Broadcast(sent.channel_group, sent.action_name, *payload_from(sent)) if sent.channel_group else None
     route = _route(workflow, is_exact=is_exact)

@@ -16,6 +16,7 @@ import grpc
 from crdtmesh.common.state_formats import parse_format
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
+from crdtmesh.edge.adapters.invocations import has_delay
 from crdtmesh.edge.adapters.registration import DefinitionReader, accepted, definitions_from, refused
 from crdtmesh.edge.adapters.rollbacks import STREAM_ITEM, HostResult, with_rollback
 from crdtmesh.edge.adapters.turn_messages import BadAnswer, workflow_from
@@ -230,6 +231,9 @@ class HostStream:
         return host
 
     def _take(self, host: HostId, batch: actors_pb2.HostBatch) -> Awaitable[None] | None:
+        delay_start_ms = self._engine.delay_start_ms() if batch.effects else 0
+        if delay_start_ms is None and _has_delays(batch):
+            return self._take_after_waking(host, batch)
         if batch.bindings:
             self._names.bind(batch.bindings)
         if batch.steps:
@@ -251,7 +255,7 @@ class HostStream:
             turns,
             column(type_urls, count, "", "type_url"),
             column(batch.payload, count, b"", "payload"),
-            _done(batch, column(batch.mutations, count, b"", "mutations"), self._engine.agreed_ms),
+            _done(batch, column(batch.mutations, count, b"", "mutations"), self._engine.agreed_ms, delay_start_ms or 0),
             strict=False,
         )
         if STREAM_ITEM in type_urls:
@@ -268,6 +272,11 @@ class HostStream:
             self._engine.host_answered(host, answers, failures)
         self._engine.runtime.host_started(host, batch.started, batch.busy_us * 1_000)  # the results woke the engine
         return self._let_go(host) if batch.leaving else None
+
+    async def _take_after_waking(self, host: HostId, batch: actors_pb2.HostBatch) -> None:
+        await self._engine.await_delay_start_ms()
+        if (pause := self._take(host, batch)) is not None:
+            await pause
 
     async def _take_long(
         self, host: HostId, answers: Answers, failures: Sequence[TurnFailure], *, is_leaving: bool
@@ -400,8 +409,12 @@ def _merged(items: list[TurnColumns]) -> Iterator[TurnColumns]:
     yield whole
 
 
+def _has_delays(batch: actors_pb2.HostBatch) -> bool:
+    return any(has_delay(effect.request) for turn in batch.effects for effect in turn.workflow.effects)
+
+
 def _done(
-    batch: actors_pb2.HostBatch, mutations: Iterable[bytes], agreed_ms: Callable[[], int]
+    batch: actors_pb2.HostBatch, mutations: Iterable[bytes], agreed_ms: Callable[[], int], delay_start_ms: int
 ) -> Iterator[Operations]:
     """Returns the operations and effects of each turn of a batch."""
     if not batch.effects:
@@ -409,19 +422,27 @@ def _done(
     effects = {effect.turn: effect for effect in batch.effects}
     now_ms = agreed_ms()
     return (
-        _with_effects(_operations(data), effects[turn], now_ms) if turn in effects else _operations(data)
+        _with_effects(_operations(data), effects[turn], now_ms, delay_start_ms)
+        if turn in effects
+        else _operations(data)
         for turn, data in zip(batch.turn, mutations, strict=False)
     )
 
 
 def _with_effects(
-    operations: Sequence[Operation] | InvalidOperation, effects: actors_pb2.TurnEffects, now_ms: int
+    operations: Sequence[Operation] | InvalidOperation,
+    effects: actors_pb2.TurnEffects,
+    now_ms: int,
+    delay_start_ms: int,
 ) -> Operations:
     state = effects.state
     opaque = OpaqueState(state.state.type_url, state.state.value, dict(state.tags))
     try:
-        asked = effects.HasField("workflow")  # most turns request no effects
-        workflow = workflow_from(effects.workflow, system="", wall_ms=now_ms, is_exact=True) if asked else None
+        workflow = None
+        if effects.HasField("workflow"):  # most turns request no effects
+            workflow = workflow_from(
+                effects.workflow, system="", wall_ms=now_ms, delay_start_ms=delay_start_ms, is_exact=True
+            )
         if effects.keeps_broadcast and workflow is not None and workflow.broadcast is not None:
             broadcast = workflow.broadcast._replace(is_kept=True, answers=effects.answers)
             workflow = workflow._replace(broadcast=broadcast)

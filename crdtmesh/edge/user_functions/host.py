@@ -233,9 +233,16 @@ class HttpHost:
         try:
             answer = await self._call(turn)
             self._is_away = False
-            decode = functools.partial(decode_answer, answer, actor=turn.actor, state=turn.state)
-            wall_ms = self._engine.agreed_ms()
-            read = await turn.work(lambda: decode(wall_ms=wall_ms), takes_long=len(answer) > OFFLOAD_BYTES_MIN)
+            delay_start_ms = await self._engine.await_delay_start_ms()
+            decode = functools.partial(
+                decode_answer,
+                answer,
+                actor=turn.actor,
+                state=turn.state,
+                wall_ms=self._engine.agreed_ms(),
+                delay_start_ms=delay_start_ms,
+            )
+            read = await turn.work(decode, takes_long=len(answer) > OFFLOAD_BYTES_MIN)
             await self._engine.take_large(host, (turn.number, *read))
         except BadAnswer as error:
             outcome = self._fail(host, turn, ErrorCode.HANDLER_ERROR, str(error))

@@ -177,7 +177,7 @@ class Lease:
         self._kernel.now_ns = now_ns
         self._requests.clear()
         self._answered.clear()
-        self.clock.advance(suspended_ns)
+        self.clock.slept(suspended_ns, now_ns=now_ns)
         self._count_answers()
 
     def begin_catch_up(self) -> int:

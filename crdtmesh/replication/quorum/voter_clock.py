@@ -21,6 +21,9 @@ READING_NS: Final = 60_000_000_000
 It is advanced by the local monotonic clock, which stops while a machine is suspended, so old readings may be wrong.
 """
 
+WAKING_NS: Final = 2_000_000_000
+"""How long a node that has slept waits for a new reading, before it counts a delay from its own clock."""
+
 _MS_NS: Final = 1_000_000
 
 
@@ -34,14 +37,19 @@ class VoterClock:
         self._is_voter = True
         self._until_ns = 0
         self._previous: int | None = None
+        # When this node last woke, and the voters whose readings are from before then.
+        self._woke_ns = 0
+        self._stale: set[str] = set()
 
     def record(self, voter: str, wall_ms: int, *, now_ns: int) -> None:
         """Records a voter's wall clock. The reading enters the median at the next `follow`."""
         self._readings[voter] = wall_ms - now_ns // _MS_NS, now_ns
         self._until_ns = now_ns + READING_NS
 
-    def advance(self, suspended_ns: int) -> None:
-        """Advances all readings by a time in which this node's monotonic clock stood still."""
+    def slept(self, suspended_ns: int, *, now_ns: int) -> None:
+        """Advances all readings by the time for which this node's monotonic clock is known to have stood still."""
+        self._woke_ns = now_ns
+        self._stale = set(self._readings)
         step_ms = suspended_ns // _MS_NS
         self._readings = {voter: (offset + step_ms, at_ns) for voter, (offset, at_ns) in self._readings.items()}
         self._offsets = [offset + step_ms for offset in self._offsets]
@@ -57,6 +65,24 @@ class VoterClock:
             if voter in voters and now_ns < reading[1] + READING_NS
         }
         self._offsets = [offset for offset, _ in self._readings.values()]
+        if self._stale:
+            self._stale = {voter for voter, (_, at_ns) in self._readings.items() if at_ns <= self._woke_ns}
+
+    def delay_start_ms(self, now_ns: int, wall_ms: int) -> int | None:
+        """Returns the time from which a delay counts, usually the median. None means that it is not known yet.
+
+        After the pause of a virtual machine, the old readings are behind, and a delay from their median would end
+        early. A wall clock that was set ahead by mistake looks the same, so new readings decide. If none arrives, the
+        later time is used.
+        """
+        median_ms = self.median_ms(now_ns, wall_ms)
+        if not self._stale or wall_ms <= median_ms:
+            return median_ms
+        fresh = sorted(offset for voter, (offset, _) in self._readings.items() if voter not in self._stale)
+        if not fresh:
+            return None if now_ns < self._woke_ns + WAKING_NS else wall_ms
+        is_confirmed = wall_ms <= now_ns // _MS_NS + fresh[(len(fresh) - 1) // 2] + TOLERANCE_MS
+        return wall_ms if is_confirmed else median_ms
 
     def upper_bound_ms(self, now_ns: int, wall_ms: int, majority: int) -> int | None:
         """Returns a time that is not behind if most voters' clocks are right, or None without a majority's readings.

@@ -126,6 +126,11 @@ class Kernel:
         return self.replica.lease.clock.median_ms(self.now_ns, self.wall_ms)
 
     @property
+    def delay_start_ms(self) -> int:
+        """The time from which a delay counts, for callers that cannot wait until that is known after a sleep."""
+        return self.replica.lease.clock.delay_start_ms(self.now_ns, self.wall_ms) or self.agreed_ms
+
+    @property
     def is_uninformed(self) -> bool:
         """Whether a majority may have acted while this node was down or asleep, and this node has not caught up."""
         return not (self.lease.has_been_current or self.lease.is_current or self.lease.is_indispensable)

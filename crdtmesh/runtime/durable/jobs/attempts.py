@@ -337,7 +337,7 @@ class Attempts:
             crashes=0 if has_run else job.crashes,
         )
         if wait_in(failure) is not None and self.waiting_routes.has(attempt.turn):
-            self.route_waits[job.id] = RouteWait(self._kernel.agreed_ms + retry.delay_ns // MS_NS, attempt.policy)
+            self.route_waits[job.id] = RouteWait(self._kernel.delay_start_ms + retry.delay_ns // MS_NS, attempt.policy)
         self._wait(record, job, failure, retry.delay_ns)
 
     def recover(self) -> None:
@@ -367,7 +367,7 @@ class Attempts:
                 self._agreement.propose(record, before._replace(ending=_POISON))
 
     def _wait(self, record: Record, job: Job, failure: CallFailure, delay_ns: int) -> None:
-        due_ms = self._kernel.agreed_ms + delay_ns // MS_NS if delay_ns else 0
+        due_ms = self._kernel.delay_start_ms + delay_ns // MS_NS if delay_ns else 0
         job = job._replace(due_ms=due_ms, is_placed=False, reason=reason_of(failure)[:TEXT_CHARS_MAX])
         self._store.write(record, job)
         if delay_ns:

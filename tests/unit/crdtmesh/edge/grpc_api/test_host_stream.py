@@ -23,7 +23,8 @@ from crdtmesh.wire.tags import EFFECTS_MAX
 def test_oversized_result_does_not_affect_other_results() -> None:
     workflow = protocol_pb2.Workflow(effects=[protocol_pb2.SideEffect()] * (EFFECTS_MAX + 1))
     effects = [actors_pb2.TurnEffects(turn=2, workflow=workflow)]
-    before, greedy, after = _done(actors_pb2.HostBatch(turn=[1, 2, 3], effects=effects), [b"", b"", b""], lambda: 0)
+    batch = actors_pb2.HostBatch(turn=[1, 2, 3], effects=effects)
+    before, greedy, after = _done(batch, [b"", b"", b""], lambda: 0, delay_start_ms=0)
     assert [(), ()] == [before, after]
     assert isinstance(greedy, InvalidOperation)
     assert f"at most {EFFECTS_MAX} effects" in str(greedy)

@@ -29,6 +29,9 @@ class Engine:
     def agreed_ms(self) -> int:
         return 1_700_000_000_000
 
+    async def await_delay_start_ms(self) -> int:
+        return self.agreed_ms()
+
     def open_host(self, sink: Any, definitions: Any, *, keeps_state: bool) -> int:
         self.is_offered = True
         return 1

@@ -1,7 +1,9 @@
 """The lease: when a node is current, what it may do without a majority, and the voters' median clock."""
 
+import pytest
+
 from crdtmesh.replication.quorum.lease import LeaseState
-from crdtmesh.replication.quorum.voter_clock import READING_NS, VoterClock
+from crdtmesh.replication.quorum.voter_clock import READING_NS, WAKING_NS, VoterClock
 from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
 from tests.unit.crdtmesh.replication.quorum.test_writes import cut, voting
 
@@ -128,3 +130,26 @@ def test_median_of_two_ignores_the_clock_that_jumped() -> None:
 
 def test_own_clock_decides_once_the_readings_have_expired() -> None:
     assert YEAR_MS == clock_with(b=NOW_MS, c=NOW_MS).median_ms(READING_NS, YEAR_MS)
+
+
+def test_delay_counts_from_the_own_clock_if_no_voter_answers_after_a_step():
+    clock = clock_with(b=NOW_MS, c=NOW_MS)
+    clock.slept(0, now_ns=0)
+    assert clock.delay_start_ms(0, NOW_MS + YEAR_MS) is None
+    assert NOW_MS + YEAR_MS == clock.delay_start_ms(WAKING_NS, NOW_MS + YEAR_MS)
+    assert NOW_MS + 2_000 == clock.median_ms(WAKING_NS, NOW_MS + YEAR_MS)
+
+
+@pytest.mark.parametrize("true_ms", [NOW_MS, NOW_MS + YEAR_MS], ids=["wrong clock", "paused"])
+def test_first_new_reading_after_a_step_decides_from_when_a_delay_counts(true_ms):
+    clock = clock_with(b=NOW_MS, c=NOW_MS, d=NOW_MS, e=NOW_MS)
+    clock.slept(0, now_ns=0)
+    clock.record("b", true_ms, now_ns=1)
+    clock.follow("bcde", is_voter=True, now_ns=1)
+    assert true_ms == clock.delay_start_ms(1, NOW_MS + YEAR_MS)
+
+
+def test_delay_needs_no_new_reading_after_a_suspend_of_known_length():
+    clock = clock_with(b=NOW_MS, c=NOW_MS)
+    clock.slept(YEAR_MS * 1_000_000, now_ns=0)
+    assert NOW_MS + YEAR_MS == clock.delay_start_ms(0, NOW_MS + YEAR_MS)
