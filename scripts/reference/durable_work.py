@@ -11,7 +11,7 @@ The guides to [durable calls](../guides/durable-calls.md), [jobs](../guides/jobs
 - The outbox calls of single-writer actors and cron occurrences belong to no node, so they wait for a majority.
 - A cluster with [exactly two voters](../concepts/majorities.md#two-nodes) has its own rule for work without a majority.
 - A node that starts or wakes without a majority does not run delayed calls and jobs that came due before then and had replicated, because the majority may have run or cancelled them. Sleep is a suspend, ten seconds in which the process did not run, or a forward step of the clock by as much, as when a virtual machine resumes. This does not apply with two voters.
-- After such a step, a new call with a delay waits for up to two seconds until a voter confirms or corrects the time. Without an answer, the delay counts from the node's own clock, so the call may run late, but not early.
+- After such a step, a new call with a delay waits for up to two seconds until a voter confirms or corrects the time. Without an answer, the delay counts from the node's own clock, so the call does not run early. If that clock is wrong, the call may be late by the size of the step. Other results of the same host may wait for those two seconds too.
 - If a node reaches some peers but no majority for ten seconds, the majority takes over its work, and also runs the calls and messages that are submitted there.
 
 ## Tasks that crash their host

@@ -24,7 +24,7 @@ The rules of a [template's `ttl`](../guides/actors.md#instances-that-expire). Th
 | Shortens or lengthens it | Gets the new ttl | Expires at its old time |
 | Removes it | Never expires | A single-writer state expires at its old time. A CRDT or `available` state never expires, because a node that lacked that time may have changed it. |
 
-While the hosts of a template differ, the longest ttl applies, and no ttl is the longest. While no host is connected, a direct update renews the ttl of the last change. A node that lacks that change uses the last ttl that it has seen declared since its start, if any.
+While the hosts of a template differ, the longest ttl applies, and no ttl is the longest. A host without the ttl therefore counts as a release that removes it, even if it connects only briefly. While no host is connected, a direct update renews the ttl of the last change. A node that lacks that change uses the last ttl that it has seen declared since its start, if any.
 
 No instance expires while a member runs version 0.5.0. The ttl of a change in that period begins when no such member is left. That version changes a CRDT or `available` state without renewing its time. If a node is rolled back to it, the ttl of all such states therefore begins again too. If no newer node saw the rollback, they stop expiring until their next change.
 
