@@ -70,7 +70,7 @@ proto: setup  ## regenerate the Python, Go and TypeScript code of proto/; needs 
 	cd sdks/typescript && npm ci
 	$(BIN)/python scripts/generate_sdks.py
 
-reference: setup  ## regenerate docs/reference from the code
+reference: setup  ## regenerate the pages of the manual that come from the code
 	$(BIN)/python scripts/generate_reference.py
 
 docs: setup  ## build the manual as a searchable site in build/docs/site; needs npm

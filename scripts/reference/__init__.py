@@ -1,1 +1,1 @@
-"""The pages of `docs/reference/`, a module for each."""
+"""The generated pages of `docs/reference/`, a module for each."""

@@ -26,18 +26,32 @@ DERIVED = {"name", "data_dir", "socket", "http_socket", "advertise", "api_bind",
 DERIVED |= {"authority", "certificate", "certificate_key", "gossip_keys", "gossip_label"}
 
 
-@pytest.mark.slow
-def test_the_reference_is_what_the_code_says(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture
+def generator(monkeypatch):
     monkeypatch.syspath_prepend(str(ROOT / "scripts"))
     monkeypatch.setattr(sys, "path", [*sys.path])
     for name in [name for name in sys.modules if name.partition(".")[0] in {"generate_reference", "reference"}]:
         monkeypatch.delitem(sys.modules, name)
-    from generate_reference import pages
+    import generate_reference
 
-    reference = DOCS / "reference"
-    committed = {str(path.relative_to(reference)): path.read_text() for path in reference.rglob("*.*")}
-    committed["../internals/simulator.md"] = (DOCS / "internals" / "simulator.md").read_text()
-    assert committed == pages()
+    return generate_reference
+
+
+@pytest.mark.slow
+def test_the_reference_is_what_the_code_says(generator) -> None:
+    committed = {path: path.read_text() for path in generator.generated_files(DOCS)}
+
+    assert committed == {(DOCS / "reference" / name).resolve(): text for name, text in generator.pages().items()}
+
+
+@pytest.mark.slow
+def test_generator_deletes_only_its_own_pages(generator, tmp_path) -> None:
+    (tmp_path / "handwritten.md").write_text("# Handwritten\n\nText.\n")
+    (tmp_path / "outdated.md").write_text(f"# Outdated\n\n{generator.NOTE}\n\nText.\n")
+
+    generator.write(tmp_path, {"new.md": "# New\n"})
+
+    assert ["handwritten.md", "new.md"] == sorted(path.name for path in tmp_path.iterdir())
 
 
 def test_the_help_of_every_flag_names_its_default() -> None:
