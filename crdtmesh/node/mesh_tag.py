@@ -29,7 +29,7 @@ VERSION: Final = "1"
 # Eleven digits stay within the years that a date can have.
 _TIME_S: Final = re.compile(r"[0-9]{1,11}")
 # With these two limits, a tag with all fields fits TAG_SIZE_BYTES_MAX.
-_RELEASE_LENGTH_MAX: Final = 12
+_RELEASE_LENGTH_MAX: Final = 11
 UNLINKED_MAX: Final = 6
 _SHORT_ID: Final = re.compile(r"[0-9a-f]{6}")
 _ABILITIES: Final = {
@@ -41,6 +41,7 @@ _ABILITIES: Final = {
     "f": Ability.RELEASE_0_4,
     "p": Ability.RELEASE_0_5,
     "q": Ability.RELEASE_0_6,
+    "y": Ability.RELEASE_0_7,
 }
 
 

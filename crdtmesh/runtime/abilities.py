@@ -35,6 +35,8 @@ class Ability(enum.Enum):
     """The node supports the features that version 0.5.0 added."""
     RELEASE_0_6 = "0.6"
     """The node supports the features that version 0.6.0 added."""
+    RELEASE_0_7 = "0.7"
+    """The node supports the features that version 0.7.0 added."""
 
 
 ABILITIES: Final = frozenset(Ability)

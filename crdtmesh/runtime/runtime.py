@@ -95,6 +95,7 @@ class Runtime:
         gate_0_4: says whether all members support the features that version 0.3.0 lacks.
         gate_0_5: says whether all members support the features that version 0.4.0 lacks.
         gate_0_6: says whether all members support the features that version 0.5.0 lacks.
+        gate_0_7: says whether all members support the features that version 0.6.0 lacks.
     """
 
     def __init__(
@@ -112,7 +113,8 @@ class Runtime:
         self.gate_0_4 = self._kernel.gate_0_4
         self.gate_0_5 = self._kernel.gate_0_5
         self.gate_0_6 = self._kernel.gate_0_6
-        self.gates = (self.gate, self.gate_0_4, self.gate_0_5, self.gate_0_6)
+        self.gate_0_7 = self._kernel.gate_0_7
+        self.gates = (self.gate, self.gate_0_4, self.gate_0_5, self.gate_0_6, self.gate_0_7)
         self.remote_systems = self._kernel.remote_systems
         self.remote_calls = parts.router.remote_calls
         self.instances = parts.instances

@@ -192,7 +192,7 @@ class SimulatedNode:
         tag = MeshTag(cluster=cluster_hash(CLUSTER), start_id=self.start_id, link_port=LINK_PORT, grpc_port=GRPC_PORT)
         self._is_older = name in world.older
         if self._is_older:
-            newer = {Ability.RELEASE_0_4, Ability.RELEASE_0_5, Ability.RELEASE_0_6}
+            newer = {Ability.RELEASE_0_4, Ability.RELEASE_0_5, Ability.RELEASE_0_6, Ability.RELEASE_0_7}
             tag = replace(tag, abilities=tag.abilities - newer)
         self.gossip = SimulatedGossip(
             name, world=world, loop=self.loop, clock=clock, rng=rng, tag=tag, changed=self._members_changed

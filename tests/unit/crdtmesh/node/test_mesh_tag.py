@@ -29,7 +29,7 @@ def test_tag_with_every_field_at_its_longest_fits() -> None:
     flags = {"is_read_only": True, "has_store_outage": True, "is_uncounted": True}
     numbers = {"grpc_port": 65_535, "expiry_s": 10**11 - 1, "certificate_ends_s": 10**11 - 1}
     tag = dataclasses.replace(TAG, **flags, **numbers, release="1" * 99, unlinked=(TAG.short_id,) * UNLINKED_MAX)
-    assert dataclasses.replace(tag, release="1" * 12) == decode(tag.encode())
+    assert dataclasses.replace(tag, release="1" * 11) == decode(tag.encode())
 
 
 def test_fields_of_a_newer_node_are_skipped() -> None:
