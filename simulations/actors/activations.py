@@ -11,11 +11,11 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.registry.phases import Phase
 from crdtmesh.runtime.runtime import Runtime
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from simulations.actors.clients import Nodes
 from simulations.actors.history import ActorHistory, Overlap
 from simulations.clients.history import History
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 
 POLL_NS: Final = 200 * MILLISECOND_NS
 

@@ -26,12 +26,12 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action, timer
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS, MachineClock
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
 from simulations.actors.history import ActorHistory, TimerRun, TurnRun
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import ActorPlan
-from simulations.world.clocks import WALL_BASE_MS, MachineClock
 from simulations.world.hosts import HandlerFailed
-from simulations.world.scheduler import SECOND_NS, Scheduler
 
 NOTE: Final = "note"
 """The action of all of them."""

@@ -8,6 +8,7 @@ from typing import Final, Protocol
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallExtra, ReplyColumns
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler
 from crdtmesh.wire import payloads
 from simulations.actors.actors import NOTE, addresses
 from simulations.actors.history import ActorCall, ActorHistory
@@ -16,7 +17,6 @@ from simulations.clients.thinking import ThinkingClient
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import ActorPlan
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
 TIMEOUT_MS_MIN: Final = 2_000

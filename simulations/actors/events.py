@@ -9,11 +9,11 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.state.history.reading import events_after
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
 from crdtmesh.wire import payloads
 from simulations.actors.clients import Nodes
 from simulations.actors.history import ActorHistory, Conflict, SettledEvent
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import SECOND_NS, Scheduler
 
 POLL_NS: Final = SECOND_NS
 

@@ -4,8 +4,8 @@ import random
 from dataclasses import replace
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.runs.plan import ActorPlan, HostilePlan, RunPlan, TaskPlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 # Limit on the clients of replicated state. A few keep the mesh busy; most of the run's cost should go to actors.
 STATE_CLIENTS_MAX: Final = 2

@@ -15,13 +15,13 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action, follows
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import MachineClock
 from crdtmesh.wire import payloads
 from simulations.actors.actors import CART, NUMBERS
 from simulations.actors.clients import Nodes
 from simulations.clients.history import History
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import ActorPlan
-from simulations.world.clocks import MachineClock
 from simulations.world.hosts import HandlerFailed
 from simulations.world.node import SimulatedNode
 from simulations.world.workloads import Workload

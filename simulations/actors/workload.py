@@ -12,6 +12,8 @@ from crdtmesh.runtime.registry.kernel import Need
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS, MachineClock
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from crdtmesh.wire import payloads
 from simulations.actors.activations import ActivationSampler
 from simulations.actors.actors import CHIME, CLOCK, GONG, LEDGER, NUMBERS, SHELF, ActorHandlers, addresses
@@ -23,9 +25,7 @@ from simulations.actors.history import ActorHistory, FinalActor, TimerRun
 from simulations.clients.history import History, Outcome
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import ActorPlan
-from simulations.world.clocks import WALL_BASE_MS, MachineClock
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 

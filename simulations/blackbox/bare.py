@@ -34,8 +34,8 @@ from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.state.linearizable_registers import current
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
-from simulations.world.store_image import StoreImage
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 
 NAMES: Final = "abc"
 SEAT: Final = EntryKey("shop", "seat", "LWWRegister")

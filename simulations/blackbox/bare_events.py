@@ -18,9 +18,9 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.reading import events_after
 from crdtmesh.runtime.state.history.recording import Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 from simulations.blackbox.bare import TIMEOUT_MS, BareMesh, BareNode, Call
-from simulations.world.scheduler import MILLISECOND_NS
-from simulations.world.store_image import StoreImage
 
 LEDGER: Final = ActorAddress("shop", "ledger")
 KEY: Final = EntryKey("shop", "ledger", "LWWRegister")

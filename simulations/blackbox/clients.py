@@ -12,11 +12,11 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.state import Session, StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.blackbox.actors import BELL, TALLY
 from simulations.blackbox.record import Kind, Record, Request
 from simulations.clients.history import Outcome
 from simulations.runs.plan import BlackBoxPlan
-from simulations.world.scheduler import SECOND_NS
 
 SET: Final = "ORSet"
 CALL_TIMEOUT_S_MIN: Final = 2.0

@@ -9,8 +9,8 @@ from typing import Any, Final
 from crdtmesh.node.voting.voters import Voters
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import CaughtUp, Changed, Reconciled
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 from simulations.blackbox.bare import BareMesh, BareNode
-from simulations.world.store_image import StoreImage
 
 JOINING: Final = "de"
 

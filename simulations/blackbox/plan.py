@@ -4,8 +4,8 @@ import random
 from dataclasses import replace
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.runs.plan import BlackBoxPlan, FaultPlan, HostilePlan, RunPlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 # Possible numbers of voter list changes during each long partition.
 LIST_CHANGES: Final = (0, 1, 3)

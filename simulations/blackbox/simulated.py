@@ -19,6 +19,10 @@ from crdtmesh.sdk.errors import Outcome as SdkOutcome
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.multiplex import whole
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
+from crdtmesh.testing.cluster.world.network import Path
+from crdtmesh.testing.cluster.world.scheduler import Scheduler, SeedStreams
 from crdtmesh.wire import payloads
 from simulations.blackbox import actors
 from simulations.blackbox.clients import Invocation
@@ -28,12 +32,8 @@ from simulations.blackbox.workload import BlackBox
 from simulations.clients.history import History
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import BlackBoxPlan
-from simulations.world.clocks import MachineClock
 from simulations.world.edge import Aborted, EdgeContext
-from simulations.world.loop import VirtualLoop
-from simulations.world.network import Path
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import Scheduler, SeedStreams
 from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 

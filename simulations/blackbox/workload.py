@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.blackbox.actors import BELL, TALLY
 from simulations.blackbox.agreed_clients import AGREED, LockClient, SeatClient
 from simulations.blackbox.clients import (
@@ -25,7 +26,6 @@ from simulations.blackbox.promises import PROMISES, Clients
 from simulations.blackbox.record import Kind, Record
 from simulations.clients.history import Outcome
 from simulations.runs.plan import BlackBoxPlan
-from simulations.world.scheduler import SECOND_NS
 
 KINDS: Final[dict[Clients, type[Client]]] = {
     Clients.ACTORS: ActorClient,

@@ -6,10 +6,11 @@ from typing import Any, Final
 
 from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.replica import Replica
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from simulations.clients.history import History
 from simulations.flows.endpoint import Nodes
-from simulations.runs.plan import DiskShape, PathShape, RunPlan
-from simulations.world.scheduler import SECOND_NS
+from simulations.runs.plan import RunPlan
 
 _SAMPLE_GAP_NS_MAX: Final = SECOND_NS
 

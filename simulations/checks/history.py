@@ -14,6 +14,7 @@ from crdtmesh.common.lock_tickets import KEY_PREFIX, QUEUE_PREFIX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from gossip.messages import MemberState
 from simulations.checks.operations import operations_of
 from simulations.checks.specifications import SPECIFICATIONS, SUMS_SURVIVE_LOSS
@@ -23,7 +24,6 @@ from simulations.clients.history import Call, FinalState, History, Outcome, Rout
 from simulations.clients.state_clients import is_once
 from simulations.clients.workload import COUNTER, TTL_LONG_MS, TTL_SHORT_MS_MAX, is_brief, is_expiring, is_up_counter
 from simulations.messages.instances import INSTANCE_PREFIXES
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 Checker = Callable[[History, Sequence[FinalState]], list[str]]
 

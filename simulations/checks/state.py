@@ -9,11 +9,11 @@ from typing import Final
 
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
 from simulations.clients.history import Call, FinalState, History, Outcome, Route, holds
 from simulations.clients.state_clients import is_sure
 from simulations.clients.watch_model import WatchModel
 from simulations.clients.workload import is_expiring
-from simulations.world.scheduler import MILLISECOND_NS
 
 QUORUMS: Final = frozenset({"majority", "all"})
 """Levels whose quorums always intersect."""

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
 from simulations.clients.history import Call, FinalState, History, Outcome, Route, StopRecord
-from simulations.world.scheduler import MILLISECOND_NS
 
 COMMIT_NS: Final = 100 * MILLISECOND_NS
 """Allowance for a call's commit, which may happen on another node than the one that was asked to stop the actor."""

@@ -19,14 +19,14 @@ from crdtmesh.runtime.messages import CallerId, CallExtra, CallFailure, ReplyCol
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from crdtmesh.wire import payloads
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import RunPlan
-from simulations.world.clocks import MachineClock
 from simulations.world.cluster import Cluster
-from simulations.world.loop import VirtualLoop
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from simulations.world.workloads import Workload
 
 WORK_NS: Final = 40 * MILLISECOND_NS

@@ -13,15 +13,15 @@ from crdtmesh.replication.levels import READ_LEVEL_METADATA, WRITE_LEVEL_METADAT
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallExtra, HostId, ReplyColumns
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler
 from crdtmesh.wire import payloads, values
 from crdtmesh.wire.gen.crdtmesh.v1.values_pb2 import Value
 from simulations.clients.history import Call, Outcome, Route, outcome_of_failure
 from simulations.clients.workload import Done
 from simulations.world.edge import Aborted, Edge
 from simulations.world.hosts import APPLY, CALL_LABEL
-from simulations.world.loop import VirtualLoop
 from simulations.world.recorder import label, voters_of
-from simulations.world.scheduler import MILLISECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
 READ_ACTION: Final = "get"

@@ -12,8 +12,8 @@ from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.runtime.errors import Outcome as CallOutcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.sdk.client.watch import WatchEvent
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from gossip.outputs import MemberChange
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 Applied = Mapping[tuple[int, bytes], tuple[tuple[int, int], ...]]
 """Events as closed intervals of numbers, by shard and replica id."""

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.testing.cluster.world.scheduler import Scheduler
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 from simulations.actors.actors import CLOCK, addresses
@@ -18,7 +19,6 @@ from simulations.flows.actors import CLERK, PAGE, RUNNER, fan
 from simulations.runs.plan import RunPlan
 from simulations.world.edge import Aborted, EdgeContext
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import Scheduler
 from simulations.world.trace import Trace
 
 

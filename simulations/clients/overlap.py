@@ -18,13 +18,13 @@ from crdtmesh.runtime.messages import CallFailure, ReplyColumns
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
 from crdtmesh.wire import payloads
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import RunPlan
-from simulations.world.clocks import MachineClock
 from simulations.world.cluster import Cluster
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import SECOND_NS, Scheduler
 from simulations.world.workloads import Workload
 
 QUOTES: Final = ActorAddress(SYSTEM, "quotes")

@@ -12,6 +12,7 @@ from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from simulations.clients.history import Call, History, Outcome, Route
 from simulations.clients.thinking import ThinkingClient
 from simulations.clients.workload import (
@@ -25,7 +26,6 @@ from simulations.clients.workload import (
     Target,
 )
 from simulations.runs.plan import StatePlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 
 SURE_PREFIX: Final = "sure-"
 """Names of sets that only grow, which are written and read at levels, and with tokens."""

@@ -4,7 +4,7 @@ import random
 from collections.abc import Sequence
 from typing import Protocol
 
-from simulations.world.scheduler import Scheduler
+from crdtmesh.testing.cluster.world.scheduler import Scheduler
 
 
 class ThinkSettings(Protocol):

@@ -17,17 +17,17 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.sdk.client.watch import WatchEvent, watch_events, watch_request
 from crdtmesh.sdk.errors import CallError
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 from simulations.clients.history import History, WatchRecord
 from simulations.clients.watch_model import WatchModel
 from simulations.clients.workload import SYSTEM, UP_PREFIX
 from simulations.runs.plan import StatePlan
-from simulations.world.clocks import MachineClock
 from simulations.world.edge import Aborted, EdgeContext
 from simulations.world.hosts import Pipe
-from simulations.world.loop import VirtualLoop
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import SECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
 # Number of unread messages that gRPC and the kernel buffer.

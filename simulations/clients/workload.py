@@ -11,11 +11,11 @@ from typing import Final, Protocol
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
 from simulations.clients.history import Call, History, Route
 from simulations.clients.mixes import BATCHED, LOOKALIKES, MIXES, Drawing
 from simulations.clients.thinking import ThinkingClient
 from simulations.runs.plan import BRIEF_PREFIX, WorkloadPlan
-from simulations.world.scheduler import SECOND_NS, Scheduler
 
 SYSTEM: Final = "shop"
 COUNTER: Final = "PNCounter"

@@ -16,10 +16,10 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.scheduler import Scheduler
 from simulations.clients.workload import SYSTEM
 from simulations.flows.history import FlowHistory, Part, Step, Way
 from simulations.world.hosts import HandlerFailed
-from simulations.world.scheduler import Scheduler
 
 TOPIC: Final = "news"
 CLERK: Final = ActorAddress(SYSTEM, "clerk")

@@ -4,13 +4,13 @@ import random
 from collections.abc import Iterator
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler
 from simulations.clients.history import History, Outcome
 from simulations.clients.thinking import ThinkingClient
 from simulations.flows.actors import CLERK, PAGE, RUNNER, fan
 from simulations.flows.endpoint import FlowEndpoint, Nodes
 from simulations.flows.history import Flow, FlowHistory, Part, Way
 from simulations.runs.plan import FlowPlan
-from simulations.world.scheduler import MILLISECOND_NS, Scheduler
 
 JOINS: Final = 0.15
 BROADCAST_SHARE: Final = 0.6

@@ -6,12 +6,12 @@ from typing import Final, Protocol
 
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.testing.cluster.world.network import Network
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler
 from crdtmesh.wire import payloads
 from simulations.clients.history import Outcome, outcome_of_failure
 from simulations.flows.history import Flow
-from simulations.world.network import Network
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
 REFUSAL_NS: Final = MILLISECOND_NS

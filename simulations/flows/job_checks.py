@@ -5,8 +5,8 @@ from itertools import pairwise
 from typing import Final
 
 from crdtmesh.runtime.durable.jobs.attempts import HOST_LOSSES_MAX
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.flows.job_history import ATTEMPTS, CANCELLED, Order
-from simulations.world.scheduler import SECOND_NS
 
 NOTICE_NS: Final = 5 * SECOND_NS
 """How long a change may take to reach a handler: a commit, a network hop and the host's processing."""

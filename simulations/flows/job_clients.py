@@ -12,6 +12,7 @@ from crdtmesh.edge.grpc_api.jobs import job_state
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.runtime.messages import CallExtra, CallFailure
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import JobRequest
 from simulations.clients.thinking import ThinkingClient
@@ -19,7 +20,6 @@ from simulations.flows.endpoint import TIMEOUT_MS, Nodes
 from simulations.flows.job_history import ATTEMPTS, BAKE, OVEN, Order
 from simulations.runs.plan import JobPlan
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
 RESULT_WAIT_MS: Final = 20_000

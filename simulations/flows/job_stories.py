@@ -7,11 +7,11 @@ import contextlib
 from collections.abc import Iterator
 
 from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.testing.cluster.world.network import Path
 from simulations.flows.job_history import Order
 from simulations.flows.jobs import JobWork
 from simulations.runs.plan import JobPlan, RunPlan, WorkloadPlan
 from simulations.runs.run import Run
-from simulations.world.network import Path
 
 
 @contextlib.contextmanager

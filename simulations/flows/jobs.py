@@ -18,6 +18,9 @@ from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.network import Path
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler, SeedStreams
 from crdtmesh.wire import payloads
 from simulations.checks.connectivity import Connectivity, listed_nodes
 from simulations.clients.history import History
@@ -27,10 +30,7 @@ from simulations.flows.job_checks import NOTICE_NS
 from simulations.flows.job_clients import DELAY_MS_MAX, JobClient, JobEndpoint
 from simulations.flows.job_history import ATTEMPTS, BAKE, CANCELLED, OVEN, Execution, Order, Report
 from simulations.runs.plan import RunPlan
-from simulations.world.clocks import MachineClock
-from simulations.world.network import Path
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import SECOND_NS, Scheduler, SeedStreams
 from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 

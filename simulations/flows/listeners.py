@@ -5,6 +5,7 @@ import random
 from collections.abc import Sequence
 from typing import Any, Final
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from simulations.flows.actors import TOPIC
@@ -13,7 +14,6 @@ from simulations.flows.history import FlowHistory, Received, Subscription
 from simulations.runs.plan import FlowPlan
 from simulations.world.edge import Aborted, EdgeContext
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import SECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
 AWAY_NS_MAX: Final = 2 * SECOND_NS

@@ -6,6 +6,8 @@ from typing import Final
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.scheduler import Scheduler, SeedStreams
 from simulations.clients.history import History, Outcome
 from simulations.flows.actors import CLERK, SET, FlowHandlers
 from simulations.flows.checks import check_flows
@@ -14,9 +16,7 @@ from simulations.flows.endpoint import FlowEndpoint, Nodes
 from simulations.flows.history import FlowHistory
 from simulations.flows.listeners import ChannelClient
 from simulations.runs.plan import FlowPlan
-from simulations.world.clocks import MachineClock
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import Scheduler, SeedStreams
 from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 

@@ -22,8 +22,8 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.fingerprints import bucket_of
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.stability import prefixes
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
-from simulations.world.store_image import StoreImage
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 
 NODES: Final = "ab"
 JOINING: Final = "cd"

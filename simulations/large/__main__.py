@@ -5,10 +5,10 @@ import sys
 import time
 from collections import Counter
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.large.costs import IDLE_S, call_cost, start_cost
 from simulations.large.evening import run_evening
 from simulations.runs.run import collect_rarely
-from simulations.world.scheduler import SECOND_NS
 
 
 def main() -> int:

@@ -9,15 +9,16 @@ from typing import Final, NamedTuple
 
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from simulations.blackbox.actors import TALLY
 from simulations.blackbox.clients import Invocation
 from simulations.blackbox.simulated import SimulatedMesh
 from simulations.checks.logs import complaints
 from simulations.large.traffic import Traffic
-from simulations.runs.plan import BlackBoxPlan, DiskShape, PathShape, RunPlan, WorkloadPlan
+from simulations.runs.plan import BlackBoxPlan, RunPlan, WorkloadPlan
 from simulations.runs.run import Run
 from simulations.runs.stories import play
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 FORMING_S: Final = 4.0
 IDLE_S: Final = 2.0

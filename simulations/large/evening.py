@@ -11,6 +11,7 @@ import random
 from collections.abc import Callable
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.blackbox.promises import ALL, chosen
 from simulations.checks.logs import complaints
 from simulations.runs.plan import BlackBoxPlan, JobPlan, RunPlan, WorkloadPlan
@@ -18,7 +19,6 @@ from simulations.runs.run import Run, RunResult
 from simulations.runs.seats import take
 from simulations.voters.choice import stop_in_order, unsettled
 from simulations.world.cluster import Cluster
-from simulations.world.scheduler import SECOND_NS
 
 DAY_S: Final = 2.0
 STOP_GAP_S: Final = 0.05

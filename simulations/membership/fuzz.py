@@ -12,6 +12,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
 from gossip.codec import encode
 from gossip.config import LAN, SwimConfig
 from gossip.identity import Endpoint, NodeName, address_of
@@ -21,7 +22,6 @@ from gossip.packets import PacketLayers, add_crc, compound, wrap_compressed
 from gossip.security import Keyring, add_label
 from gossip.streams import encode_for_stream
 from gossip.swim import Swim
-from simulations.world.scheduler import MILLISECOND_NS
 
 BLOCK_PACKETS: Final = 100_000
 

@@ -13,13 +13,13 @@ from functools import partial
 from random import Random
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from gossip.config import LAN, SwimConfig
 from gossip.identity import Endpoint
 from gossip.kernel import TimerKey, TimerKind
 from gossip.outputs import CloseStream, Event, OpenStream, Outgoing, SendDatagram, SendStream, StreamId
 from gossip.swim import Swim
 from gossip.transport.udp import DRAIN_MAX
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 
 DELAY_NS_MIN: Final = MILLISECOND_NS // 2
 DELAY_NS_MAX: Final = 2 * MILLISECOND_NS

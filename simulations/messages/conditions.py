@@ -6,11 +6,12 @@ from typing import Final
 
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.runtime.messaging.message_blocks import Group, Message, group_of, message_in
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler, SeedStreams
+from crdtmesh.testing.cluster.world.shapes import PathShape
 from simulations.clients.history import History
 from simulations.flows.endpoint import Nodes
-from simulations.runs.plan import FaultPlan, MessagePlan, PathShape, RunPlan
+from simulations.runs.plan import FaultPlan, MessagePlan, RunPlan
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, Scheduler, SeedStreams
 from simulations.world.trace import Trace
 
 SAMPLE_NS: Final = 200 * MILLISECOND_NS

@@ -21,14 +21,14 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action, timer
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS, MachineClock
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.wire import payloads
 from simulations.clients.workload import SYSTEM
 from simulations.messages.clients import NodeClient
 from simulations.messages.conditions import Conditions
-from simulations.world.clocks import WALL_BASE_MS, MachineClock
 from simulations.world.cluster import Cluster
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.world.workloads import Workload
 
 TTL_S: Final = 10

@@ -24,17 +24,17 @@ from crdtmesh.runtime.messaging.message_blocks import head_of
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler, SeedStreams
 from simulations.clients.history import History, Outcome
 from simulations.clients.thinking import ThinkingClient
 from simulations.clients.workload import SYSTEM
 from simulations.flows.endpoint import FlowEndpoint, Nodes
 from simulations.flows.history import Flow, Part
 from simulations.runs.plan import MessagePlan
-from simulations.world.clocks import MachineClock
 from simulations.world.faults import DRIFT_PPM_MAX
 from simulations.world.hosts import HandlerFailed
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, Scheduler, SeedStreams
 from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 

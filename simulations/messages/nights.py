@@ -5,10 +5,10 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.messages.rights import NodeRights
 from simulations.world.cluster import Cluster
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 # The time between two stops: none, less than a handover takes, or more.
 GAPS_NS: Final = (0, 5 * MILLISECOND_NS, 2 * SECOND_NS)

@@ -29,12 +29,12 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS, MachineClock
 from crdtmesh.wire import payloads
 from simulations.clients.workload import SYSTEM
 from simulations.messages.clients import NodeClient
 from simulations.messages.conditions import Conditions, stored_messages
 from simulations.messages.listeners import WAITED_NS
-from simulations.world.clocks import WALL_BASE_MS, MachineClock
 from simulations.world.node import SimulatedNode
 from simulations.world.workloads import Workload
 

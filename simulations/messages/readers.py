@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from typing import Any, Final
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from simulations.messages.conditions import Conditions
 from simulations.world.edge import Aborted, EdgeContext
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import SECOND_NS
 
 AWAY_NS_MAX: Final = 2 * SECOND_NS
 

@@ -8,10 +8,10 @@ from crdtmesh.common.call_metadata import TICK_METADATA
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import timer
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS, MachineClock
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.actors.actors import MINUTES_MAX, ticks_of
 from simulations.messages.conditions import Conditions
-from simulations.world.clocks import WALL_BASE_MS, MachineClock
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.world.workloads import Workload
 
 ALARM: Final = "alarm"

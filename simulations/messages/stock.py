@@ -24,6 +24,7 @@ from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.live.counters import BoundedCounter
+from crdtmesh.testing.cluster.world.clocks import MachineClock
 from crdtmesh.wire import payloads
 from simulations.clients.workload import SYSTEM
 from simulations.messages.clients import NodeClient
@@ -31,7 +32,6 @@ from simulations.messages.conditions import Conditions
 from simulations.messages.nights import Nights
 from simulations.messages.rights import NodeRights
 from simulations.messages.stocktaking import Stocktaking
-from simulations.world.clocks import MachineClock
 from simulations.world.cluster import Cluster
 from simulations.world.node import SimulatedNode
 from simulations.world.workloads import Workload

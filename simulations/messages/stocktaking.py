@@ -21,13 +21,13 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import Outcome, RuntimeRefusal
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.counter_shares import own_rights, rights_in
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import ReclaimRequest
 from simulations.messages.nights import Nights
 from simulations.messages.rights import NodeRights
 from simulations.voters.choice import unsettled
 from simulations.world.cluster import Cluster
 from simulations.world.inspection import have_applied_the_same
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 DELIVERY: Final = 300
 WARNING_NS: Final = 3 * SECOND_NS

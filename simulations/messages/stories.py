@@ -6,13 +6,13 @@ from typing import Any
 
 from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
 from simulations.messages.instances import TTL_S
 from simulations.messages.listeners import BILLS, MessageWork
 from simulations.runs.plan import MessagePlan, RunPlan, WorkloadPlan
 from simulations.runs.run import Run
 from simulations.world.node import SimulatedNode
 from simulations.world.partitions import around
-from simulations.world.scheduler import MILLISECOND_NS
 
 
 @contextlib.contextmanager

@@ -17,6 +17,7 @@ from typing import Final
 from crdtmesh.edge.grpc_api.pubsub import subscription_of
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.runtime.workflow import Broadcast
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from simulations.clients.workload import SYSTEM
@@ -25,7 +26,6 @@ from simulations.messages.conditions import Conditions
 from simulations.messages.readers import Reader
 from simulations.world.edge import Aborted, EdgeContext
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import SECOND_NS
 from simulations.world.workloads import Workload
 
 PARCELS: Final = "parcels"

@@ -11,11 +11,12 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from simulations.checks.connectivity import Connectivity, has_good_links
-from simulations.runs.plan import DiskShape, FaultPlan, PathShape, RunPlan
+from simulations.runs.plan import FaultPlan, RunPlan
 from simulations.world.cluster import Cluster
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import SECOND_NS
 from simulations.world.workloads import Workload
 
 # From a hiccup that must change nothing to an outage in which the node drops its peers' updates.

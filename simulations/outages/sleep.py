@@ -10,16 +10,16 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from crdtmesh.testing.cluster.world.network import Path
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.runs.plan import RunPlan
 from simulations.tasks.actors import TALLY
 from simulations.tasks.history import Task
 from simulations.tasks.workload import TaskWork
 from simulations.voters.plans import calm
 from simulations.world.cluster import Cluster
-from simulations.world.network import Path
 from simulations.world.node import SimulatedNode
 from simulations.world.partitions import around
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.world.workloads import Workload
 
 SLEEPY_RUNS: Final = 0.2

@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.outages.hanging_disks import HangingDisks
 from simulations.runs.plan import FaultPlan, RunPlan, TaskPlan, WorkloadPlan
 from simulations.runs.run import Run
 from simulations.tasks.actors import TALLY, VAULT
 from simulations.tasks.stories import Story
-from simulations.world.scheduler import SECOND_NS
 
 
 class Outage(Story):

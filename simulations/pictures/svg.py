@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from typing import Final
 from xml.sax.saxutils import escape, quoteattr
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.pictures.picture import Arrow, Band, Moment, Operation, Picture
 from simulations.pictures.window import ARROWS_MAX, Window, arrows_in
-from simulations.world.scheduler import SECOND_NS
 
 WIDTH: Final = 1600
 LEFT: Final = 90

@@ -4,8 +4,8 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.pictures.picture import Arrow, Picture
-from simulations.world.scheduler import SECOND_NS
 
 BEFORE: Final = 0.25
 """Share of the window that precedes the call or instant of interest."""

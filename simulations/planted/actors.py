@@ -16,12 +16,12 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.state_access import StateAccess
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.actors.plan import with_actors
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import ActorPlan, FaultPlan, RunPlan
 from simulations.tasks.stories import owner_returns_during_a_long_call
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def begin_without_asking_a_majority(patch: Patch) -> None:

@@ -20,12 +20,12 @@ from crdtmesh.sdk.entries.sessions import Session
 from crdtmesh.sdk.entries.swaps import Swapped
 from crdtmesh.sdk.handles.locks import KEY_PREFIX, Lock
 from crdtmesh.sdk.transport.unary import Unary
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.blackbox.plan import with_blackbox
 from simulations.planted.actors import acknowledge_a_majority_with_one_disk, begin_without_asking_a_majority
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import BlackBoxPlan, FaultPlan, RunPlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def take_nodes_off_without_a_majority(patch: Patch) -> None:

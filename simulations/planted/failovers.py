@@ -14,10 +14,10 @@ from crdtmesh.runtime.registry import records
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.routing.peer_requests import Response
 from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.tasks import failovers
-from simulations.world.scheduler import SECOND_NS
 
 
 def move_actors_on_one_report(patch: Patch) -> None:

@@ -15,10 +15,10 @@ from crdtmesh.runtime.registry.records import Peer, Turn
 from crdtmesh.runtime.routing.peer_requests import Done, PeerRequests, Received, Request, Response
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.workflow import Route
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import FaultPlan, FlowPlan, RunPlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def begin_flows_before_the_commit(patch: Patch) -> None:

@@ -18,11 +18,12 @@ from crdtmesh.runtime.registry.crash_blame import CrashBlame
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.records import Host
 from crdtmesh.sdk.host.job_turns import JobHandlers
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from simulations.flows import job_stories
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
-from simulations.runs.plan import DiskShape, FaultPlan, JobPlan, PathShape, RunPlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+from simulations.runs.plan import FaultPlan, JobPlan, RunPlan
 
 
 def start_jobs_before_catching_up(patch: Patch) -> None:

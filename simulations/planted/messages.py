@@ -27,11 +27,12 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.workflow import Workflow
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import PathShape
 from simulations.messages.stories import publisher_restarts_before_its_push
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
-from simulations.runs.plan import FaultPlan, MessagePlan, PathShape, RunPlan, WorkloadPlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+from simulations.runs.plan import FaultPlan, MessagePlan, RunPlan, WorkloadPlan
 
 
 def note_each_try_in_the_message(patch: Patch) -> None:

@@ -12,6 +12,7 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from crdtmesh.testing.cluster.world.scheduler import SeedStreams
 from simulations.planted.actors import PLANTED as PLANTED_ACTORS
 from simulations.planted.agreement import PLANTED as PLANTED_AGREEMENT
 from simulations.planted.blackbox import PLANTED as PLANTED_BLACKBOX
@@ -42,7 +43,6 @@ from simulations.runs.drawing import draw_plan
 from simulations.runs.rerun import elsewhere
 from simulations.runs.run import RunResult, collect_rarely, execute
 from simulations.scenarios import SCENARIOS
-from simulations.world.scheduler import SeedStreams
 
 SECONDS: Final = 20.0
 NODES: Final = 4

@@ -25,11 +25,12 @@ from crdtmesh.runtime.turns.ballot_writes import write_state
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.workflow import Workflow
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import PathShape
 from simulations.planted.actors import busy
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
-from simulations.runs.plan import FaultPlan, PathShape, RunPlan, WorkloadPlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+from simulations.runs.plan import FaultPlan, RunPlan, WorkloadPlan
 
 
 def leave_outbox_calls_stranded(patch: Patch) -> None:

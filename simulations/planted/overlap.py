@@ -4,10 +4,10 @@ from collections.abc import Sequence
 
 from crdtmesh.runtime.registry.records import CallSlots, Host
 from crdtmesh.runtime.routing.targets import TargetSelector
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import RunPlan, WorkloadPlan
-from simulations.world.scheduler import SECOND_NS
 
 
 def give_each_instance_its_own_slots(patch: Patch) -> None:

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from crdtmesh.runtime.registry.queue_times import Shedder
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.turns.fair_order import FairOrder
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import RunPlan, WorkloadPlan
-from simulations.world.scheduler import SECOND_NS
 
 
 def queue_calls_that_cannot_end_in_time(patch: Patch) -> None:

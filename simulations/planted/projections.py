@@ -7,11 +7,11 @@ from typing import Any
 from crdtmesh.runtime.durable import projection_tracks
 from crdtmesh.runtime.turns import event_pipeline
 from crdtmesh.runtime.turns.deduplication import RUN, Deduplication
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.actors import busy
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import FaultPlan, RunPlan
-from simulations.world.scheduler import SECOND_NS
 
 
 def take_events_as_they_come(patch: Patch) -> None:

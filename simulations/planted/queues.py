@@ -6,11 +6,11 @@ from crdtmesh.runtime.durable.dispatcher import Dispatcher
 from crdtmesh.runtime.durable.jobs.pacing import Pacing
 from crdtmesh.runtime.registry.pauses import Pauses
 from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import RunPlan, WorkloadPlan
 from simulations.runs.run import execute
-from simulations.world.scheduler import SECOND_NS
 
 
 def operator_controls_a_queue(seed: int) -> list[str]:

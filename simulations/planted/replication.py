@@ -27,6 +27,8 @@ from crdtmesh.replication.state.own_dots import OwnDots
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.turnless_updates import TurnlessUpdates
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from gossip.refutation import Refuter
 from gossip.rules import Rules
 from simulations.planted.cores import (
@@ -44,9 +46,8 @@ from simulations.planted.cores import (
     take_late_acks,
 )
 from simulations.planted.patching import Patch, Plant
-from simulations.runs.plan import BRIEF_PREFIX, DiskShape, FaultPlan, PathShape, RunPlan, WorkloadPlan
+from simulations.runs.plan import BRIEF_PREFIX, FaultPlan, RunPlan, WorkloadPlan
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 Focus = Callable[[RunPlan], RunPlan]
 

@@ -28,10 +28,11 @@ from crdtmesh.replication.update import Update, UpdateResult
 from crdtmesh.replication.updates import Updates
 from crdtmesh.replication.watch.subscription import Watch
 from crdtmesh.runtime.turns import state_access
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Focus, Planted, many_chunks
-from simulations.runs.plan import DiskShape, FaultPlan, PathShape, RunPlan, StatePlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+from simulations.runs.plan import FaultPlan, RunPlan, StatePlan
 
 # --- levels and tokens
 

@@ -12,10 +12,10 @@ from crdtmesh.runtime.messaging.rights_fetcher import RightsFetcher
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.turns import rights_waits
 from crdtmesh.runtime.turns.rights_waits import RightsWaits
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import FaultPlan, MessagePlan, RunPlan, WorkloadPlan
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def refuse_sales_without_fetching(patch: Patch) -> None:

@@ -10,10 +10,10 @@ from crdtmesh.runtime.node_commands import Commands
 from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import RunPlan, StatePlan, WorkloadPlan
-from simulations.world.scheduler import MILLISECOND_NS
 
 
 def stop_in_the_middle_of_a_turn(patch: Patch) -> None:

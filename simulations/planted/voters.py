@@ -11,11 +11,11 @@ from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.quorum.voter_registrations import VoterList
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import RunPlan, WorkloadPlan
 from simulations.voters.plans import limited
-from simulations.world.scheduler import SECOND_NS
 
 
 def stop_without_handing_over_the_vote(patch: Patch) -> None:

@@ -12,8 +12,8 @@ from crdtmesh.replication.levels import MESH_SYSTEM, NON_VOTERS_KEY, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Committed, EntryKey, Event, EventRun, Persist
 from crdtmesh.replication.replica import Replica
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
-from simulations.world.store_image import StoreImage
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 
 
 @dataclass

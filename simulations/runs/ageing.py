@@ -4,8 +4,8 @@ import random
 from dataclasses import replace
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
 from simulations.runs.plan import RunPlan
-from simulations.world.scheduler import MILLISECOND_NS
 
 FOLDING_RUNS: Final = 0.5
 OLD_DISK_RUNS: Final = 0.5

@@ -12,24 +12,23 @@ from typing import Final, TypeVar
 from crdtmesh.common.durations import NEVER_MS
 from crdtmesh.links.options import LinkOptions
 from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, SeedStreams
+from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from simulations.blackbox.plan import draw_blackbox
 from simulations.blackbox.promises import chosen
 from simulations.clients.mixes import MIXES
 from simulations.runs.plan import (
     BRIEF_PREFIX,
     BlackBoxPlan,
-    DiskShape,
     FaultPlan,
     FlowPlan,
     HostilePlan,
     JobPlan,
     MessagePlan,
-    PathShape,
     RunPlan,
     StatePlan,
     WorkloadPlan,
 )
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, SeedStreams
 
 NODES_MIN: Final = 3
 NODES_MAX: Final = 6

@@ -5,8 +5,8 @@ from typing import Final
 from crdtmesh.engine.ports import LevelUnreached
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.runs.run import Run
-from simulations.world.scheduler import SECOND_NS
 
 KEY: Final = EntryKey("shop", "list", "ORSet")
 

@@ -18,9 +18,10 @@ from typing import Any, Final
 
 import click
 
-from simulations.runs.plan import PathShape, RunPlan, WorkloadPlan
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
+from crdtmesh.testing.cluster.world.shapes import PathShape
+from simulations.runs.plan import RunPlan, WorkloadPlan
 from simulations.runs.run import Run, collect_rarely
-from simulations.world.scheduler import MILLISECOND_NS
 
 NODES: Final = 5
 WARM_UP_S: Final = 5.0

@@ -4,12 +4,12 @@ import hashlib
 from collections import Counter
 from typing import Any, Final
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.pictures.trace_file import named_calls
 from simulations.runs.fault_kinds import FAULT_KINDS
 from simulations.runs.marks import MARKS
 from simulations.runs.rerun import replay_command
 from simulations.runs.run import RunOptions, RunResult
-from simulations.world.scheduler import SECOND_NS
 
 LOST: Final = "no_lost_update:"
 """The prefix of failures that report a lost acknowledged update."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSH_BATCH_NS
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from simulations.actors.plan import draw_actors, with_actors, with_tasks
 from simulations.actors.projections import ProjectionWork
 from simulations.actors.workload import ActorWork
@@ -51,7 +52,6 @@ from simulations.voters.choice import VoterChoice, await_formation
 from simulations.voters.plans import sometimes_limited
 from simulations.world.cluster import Cluster
 from simulations.world.inspection import all_reports, digests, final_states, have_applied_the_same, member_tables
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from simulations.world.trace import Observer, Trace
 from simulations.world.workloads import Workload
 

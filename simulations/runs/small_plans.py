@@ -8,9 +8,9 @@ import random
 from dataclasses import replace
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.runs.drawing import draw_flows, draw_jobs, draw_messages, draw_state
 from simulations.runs.plan import RunPlan
-from simulations.world.scheduler import SECOND_NS
 
 SIZES: Final = ("full", "small", "mixed")
 SECONDS: Final = 20.0

@@ -5,10 +5,10 @@ import random
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
 from simulations.blackbox.simulated import SimulatedMesh
 from simulations.runs.run import Run
-from simulations.world.clocks import MachineClock
-from simulations.world.loop import VirtualLoop
 
 T = TypeVar("T")
 

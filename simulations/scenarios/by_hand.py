@@ -10,7 +10,7 @@ from crdtmesh.replication.outputs import EntryKey, Persist, SendTo
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.stability import prefixes
 from crdtmesh.replication.update import Update
-from simulations.world.scheduler import SECOND_NS
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 
 SYSTEM = "shop"
 WALL_MS = 1_750_000_000_000

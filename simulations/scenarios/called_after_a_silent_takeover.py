@@ -9,6 +9,7 @@ import contextlib
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.actors.history import ActorCall
 from simulations.actors.plan import with_actors
 from simulations.actors.workload import ActorWork
@@ -16,7 +17,6 @@ from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import ActorPlan, RunPlan
 from simulations.runs.run import Run
 from simulations.scenarios.outbox_call_of_a_lost_turn import call_ledger
-from simulations.world.scheduler import SECOND_NS
 
 
 def run() -> list[str]:

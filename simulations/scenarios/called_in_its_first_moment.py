@@ -8,10 +8,10 @@ In a partition it may grant the seat, because it cannot know of the others. That
 
 import contextlib
 
+from crdtmesh.testing.cluster.world.network import Path
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run
 from simulations.runs.seats import take
-from simulations.world.network import Path
 from simulations.world.partitions import around
 
 

@@ -7,12 +7,12 @@ bert's value lost there, and bert would be told that he holds the seat.
 import contextlib
 from dataclasses import replace
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run
 from simulations.runs.seats import take
 from simulations.runs.stories import first_staged
 from simulations.world.partitions import around
-from simulations.world.scheduler import SECOND_NS
 
 
 def run() -> list[str]:

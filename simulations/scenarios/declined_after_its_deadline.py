@@ -9,11 +9,11 @@ from typing import Final
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from crdtmesh.wire import payloads
 from simulations.tasks.actors import PORTER, WORK, address_of
 from simulations.tasks.stories import open_story
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import SECOND_NS
 
 # The peer responds after three seconds, and the node stalls during the fourth.
 TIMEOUT_MS: Final = 3_500

@@ -4,8 +4,8 @@ The turn's value loses, and its event must lose too. When the event was archived
 majority's event with the same sequence number, and the history showed a refused call.
 """
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.blackbox.bare_events import LedgerMesh
-from simulations.world.scheduler import SECOND_NS
 
 
 def run() -> list[str]:

@@ -6,8 +6,8 @@ behind, the node gave new events timestamps for which the next node truncated th
 
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.blackbox.bare_events import LedgerMesh
-from simulations.world.scheduler import SECOND_NS
 
 YEAR_NS: Final = 365 * 86_400 * SECOND_NS
 

@@ -6,10 +6,10 @@ before the voter was started again, and so never started it.
 
 import contextlib
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.runs.plan import MessagePlan, RunPlan, WorkloadPlan
 from simulations.runs.run import Run
 from simulations.world.partitions import around
-from simulations.world.scheduler import SECOND_NS
 
 
 def run() -> list[str]:

@@ -13,7 +13,7 @@ from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
-from simulations.world.store_image import StoreImage
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 
 BASKET = EntryKey("shop", "basket", "ORSet")
 PRICE = EntryKey("shop", "price", "LWWRegister")

@@ -11,8 +11,8 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.ended_runs.succession import LAG_STARTS
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.restarts.mesh import RestartingMesh
-from simulations.world.scheduler import SECOND_NS
 
 KEY: Final = EntryKey("shop", "takings", "PNCounter")
 

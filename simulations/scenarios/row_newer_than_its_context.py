@@ -11,7 +11,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
-from simulations.world.store_image import StoreImage
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 
 SETS = (EntryKey("shop", "basket", "RWSet"), EntryKey("shop", "gone", "TwoPhaseSet"))
 WALL_MS = 1_750_000_000_000

@@ -7,9 +7,10 @@ partition, that mesh claimed cron occurrences, whose results were discarded when
 import contextlib
 
 from crdtmesh.replication.outputs import EntryKey
-from simulations.runs.plan import PathShape, RunPlan
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import PathShape
+from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run
-from simulations.world.scheduler import SECOND_NS
 
 
 def run() -> list[str]:

@@ -18,10 +18,10 @@ from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.scheduler import Scheduler
 from simulations.clients.workload import SYSTEM
 from simulations.tasks.history import Task, TaskHistory, TaskRun
 from simulations.world.hosts import HandlerFailed
-from simulations.world.scheduler import Scheduler
 
 TALLY: Final = "scorer"
 SHARE: Final = "share"

@@ -5,10 +5,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.clients.history import History, Outcome
 from simulations.tasks.actors import ATTEMPTS, HERMIT, PORTER, VAULT
 from simulations.tasks.history import Task, TaskHistory, TaskRun
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 IN_FLIGHT_NS: Final = 10 * SECOND_NS
 """How long before its handler begins a task may have been handed to the host, behind others and a slow disk."""

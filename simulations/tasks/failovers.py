@@ -12,6 +12,7 @@ from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.runtime.durable.handoffs import MOVING_NS
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.blackbox.clients import Invocation
 from simulations.blackbox.simulated import SimulatedMesh
 from simulations.flows.job_stories import job_verdict, open_job_story
@@ -21,7 +22,6 @@ from simulations.tasks.actors import TALLY, VAULT, address_of
 from simulations.tasks.history import Task
 from simulations.tasks.stories import Story, open_story
 from simulations.world.partitions import around, between
-from simulations.world.scheduler import SECOND_NS
 
 _STEP_S: Final = 0.05
 

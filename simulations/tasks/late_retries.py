@@ -19,6 +19,7 @@ from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.runtime.state import state_lineage
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import MachineClock
 from crdtmesh.wire import payloads
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import RunPlan, TaskPlan, WorkloadPlan
@@ -27,7 +28,6 @@ from simulations.tasks import late_actors
 from simulations.tasks.actors import TALLY
 from simulations.tasks.late_actors import ANNEX, FRONT, LEDGER, PRINTER, TILL
 from simulations.tasks.stories import Story
-from simulations.world.clocks import MachineClock
 from simulations.world.workloads import Workload
 
 _Replies = list[Reply | CallFailure]

@@ -27,15 +27,15 @@ from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.retry import RetryAfter
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.wire import payloads
 from simulations.checks.connectivity import has_good_links
 from simulations.clients.history import History
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import RunPlan
-from simulations.world.clocks import MachineClock
 from simulations.world.cluster import Cluster
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.world.workloads import Workload
 
 CONTROLLED_RUNS: Final = 0.3

@@ -13,6 +13,8 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.messages import STATE_CHANGED, CallExtra, ReplyColumns
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler, SeedStreams
 from crdtmesh.wire import payloads
 from simulations.checks.connectivity import has_good_links
 from simulations.clients.history import History, Outcome, outcome_of_failure
@@ -21,10 +23,8 @@ from simulations.runs.plan import RunPlan
 from simulations.tasks import actors
 from simulations.tasks.checks import Finals, check_tasks, unfinished
 from simulations.tasks.history import Task, TaskHistory
-from simulations.world.clocks import MachineClock
 from simulations.world.cluster import Cluster
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, Scheduler, SeedStreams
 from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 

@@ -15,11 +15,12 @@ from typing import Final
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.voter_registrations import LIST_KEY
-from simulations.runs.plan import PathShape, RunPlan
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import PathShape
+from simulations.runs.plan import RunPlan
 from simulations.voters.plans import is_calm
 from simulations.world.cluster import Cluster
 from simulations.world.node import REPLACE_AFTER_S, SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.world.workloads import Workload
 
 SAMPLE_S: Final = 0.25

@@ -4,7 +4,8 @@ import random
 from dataclasses import replace
 from typing import Final
 
-from simulations.runs.plan import DiskShape, FaultPlan, PathShape, RunPlan
+from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
+from simulations.runs.plan import FaultPlan, RunPlan
 
 LIMITED_RUNS: Final = 0.15
 # Share of these runs whose only faults are the stops and outages of `voters.choice`. Only they can require progress.

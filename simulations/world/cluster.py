@@ -16,29 +16,30 @@ from crdtmesh.persistence.errors import StorageError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.key_rules import KeyRules
 from crdtmesh.runtime.options import RuntimeOptions
+from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS
+from crdtmesh.testing.cluster.world.loop import HEALTHY_WORK_S_MAX, WORK_S_MAX, VirtualLoop
+from crdtmesh.testing.cluster.world.network import Network, Path
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
+from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
+from crdtmesh.testing.cluster.world.storage import SimulatedDisk
+from crdtmesh.testing.cluster.world.tcp import TcpFabric
 from gossip.config import SwimConfig
 from gossip.identity import Endpoint
 from simulations.clients.history import Call, History, Outcome, Restored
 from simulations.clients.state_clients import state_actors
 from simulations.clients.watchers import Reader
 from simulations.clients.workload import SYSTEM, Done, actors_of, is_brief
-from simulations.runs.plan import DiskShape, PathShape, RunPlan
-from simulations.world.clocks import WALL_BASE_MS
+from simulations.runs.plan import RunPlan
 from simulations.world.faults import FaultInjector
 from simulations.world.hostile import Hostile
 from simulations.world.hosts import HostProcess, system_of
-from simulations.world.loop import HEALTHY_WORK_S_MAX, WORK_S_MAX, VirtualLoop
 from simulations.world.lost_disks import LostDisks
 from simulations.world.machines import REFUSED_DAMAGES, Machine
-from simulations.world.network import Network, Path
 from simulations.world.node import SimulatedNode
 from simulations.world.old_disks import OldDisks
 from simulations.world.partitions import around
 from simulations.world.recorder import applied_of
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
-from simulations.world.storage import SimulatedDisk
 from simulations.world.streams import StreamFabric
-from simulations.world.tcp import TcpFabric
 from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 
@@ -111,7 +112,9 @@ class Cluster:
         self.replication_options = plan.replication
         self._rules = KeyRules(plan.replication.durability_rules)
         self.link_options = plan.links
-        self.network = Network(scheduler, streams.stream("network"), trace=trace, counts=counts, shape=plan.datagrams)
+        self.network = Network(
+            scheduler, streams.stream("network"), counts=counts, shape=plan.datagrams, remark=trace.remark
+        )
         self.links = TcpFabric(scheduler, self.network, streams.stream("links"), shape=plan.segments)
         self.payload_loss = plan.payload_loss
         self.streams = StreamFabric(scheduler, self.network)

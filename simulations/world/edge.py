@@ -19,6 +19,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.announcements import Announcements
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, state_pb2, values_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
@@ -26,7 +27,6 @@ from crdtmesh.wire.levels import level_to_proto
 from simulations.clients.history import Call, Route
 from simulations.clients.workload import SYSTEM
 from simulations.world.recorder import SERVED, RecordedReplica, label, seen_by
-from simulations.world.scheduler import SECOND_NS, Scheduler
 
 
 class Aborted(Exception):

@@ -10,10 +10,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, Protocol
 
+from crdtmesh.testing.cluster.world.network import Network, Path
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from simulations.runs.plan import FaultPlan
-from simulations.world.network import Network, Path
 from simulations.world.partitions import PARTITIONS, around, between, halves
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
 # Share of the crashes that wait for a write, because most crash bugs show within milliseconds of a write.

@@ -30,12 +30,12 @@ from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.live.mixed_maps import MixedMap
 from crdtmesh.sdk.live.registry import live_type
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1.shortcuts_pb2 import OpenShortcutResponse
 from simulations.runs.plan import WorkloadPlan
-from simulations.world.loop import VirtualLoop
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 
 APPLY: Final = "apply"
 """The action that applies the operations in its payload to the state."""

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler
 from simulations.clients.history import History
 from simulations.world.node import SimulatedNode
-from simulations.world.scheduler import MILLISECOND_NS, Scheduler
 
 SAMPLE_NS: Final = 250 * MILLISECOND_NS
 

@@ -12,11 +12,11 @@ from typing import Final
 
 from crdtmesh.node.data.backups import OWN_ROWS
 from crdtmesh.persistence.errors import CorruptRecord
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.scheduler import Scheduler, SeedStreams
+from crdtmesh.testing.cluster.world.shapes import DiskShape
+from crdtmesh.testing.cluster.world.storage import SimulatedDisk
 from gossip.identity import Endpoint
-from simulations.runs.plan import DiskShape
-from simulations.world.clocks import MachineClock
-from simulations.world.scheduler import Scheduler, SeedStreams
-from simulations.world.storage import SimulatedDisk
 
 GOSSIP_PORT: Final = 7946
 

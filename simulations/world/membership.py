@@ -7,6 +7,10 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from crdtmesh.node.mesh_tag import TAG, MeshTag, decode
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
+from crdtmesh.testing.cluster.world.network import Network
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
 from gossip import GossipError
 from gossip.config import SwimConfig
 from gossip.identity import Endpoint
@@ -25,10 +29,6 @@ from gossip.outputs import (
 from gossip.serf import encode_tags
 from gossip.swim import Swim
 from simulations.clients.history import Conclusion, History, ProbeAnswer
-from simulations.world.clocks import MachineClock
-from simulations.world.loop import VirtualLoop
-from simulations.world.network import Network
-from simulations.world.scheduler import SECOND_NS, Scheduler
 from simulations.world.streams import StreamFabric
 from simulations.world.trace import Trace
 

@@ -42,19 +42,19 @@ from crdtmesh.runtime.messages import HostId, TurnEffects
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
+from crdtmesh.testing.cluster.world.scheduler import Scheduler
+from crdtmesh.testing.cluster.world.shapes import PathShape
+from crdtmesh.testing.cluster.world.storage import SimulatedDisk, SimulatedStore
+from crdtmesh.testing.cluster.world.tcp import TcpFabric
 from crdtmesh.wire import values
 from simulations.clients.calls import CallServer
 from simulations.clients.history import Applied, Call, FinalState, History
 from simulations.clients.workload import SYSTEM, Done
-from simulations.runs.plan import PathShape
-from simulations.world.clocks import MachineClock
 from simulations.world.hostile import Hostile
-from simulations.world.loop import VirtualLoop
 from simulations.world.membership import Neighbourhood, SimulatedGossip
 from simulations.world.recorder import RecordedReplica, applied_of, label
-from simulations.world.scheduler import Scheduler
-from simulations.world.storage import SimulatedDisk, SimulatedStore
-from simulations.world.tcp import TcpFabric
 from simulations.world.trace import Field
 
 CLUSTER: Final = "simulated"

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Final, Protocol
 
+from crdtmesh.testing.cluster.world.network import Network, Path
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.storage import SimulatedDisk
 from simulations.runs.plan import RunPlan
-from simulations.world.network import Network, Path
 from simulations.world.partitions import around
-from simulations.world.scheduler import SECOND_NS, Scheduler
-from simulations.world.storage import SimulatedDisk
 
 # The range of the time between two steps. It is usually enough for a node to link, and to have its claim confirmed.
 PAUSE_S: Final = (0.5, 2.5)

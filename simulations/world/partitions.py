@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from simulations.world.network import Path
+from crdtmesh.testing.cluster.world.network import Path
 
 Partition = Callable[[Sequence[str]], list[Path]]
 

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Protocol
 
+from crdtmesh.testing.cluster.world.network import Network
+from crdtmesh.testing.cluster.world.scheduler import Scheduler
 from gossip.outputs import StreamId
-from simulations.world.network import Network
-from simulations.world.scheduler import Scheduler
 
 
 class StreamOwner(Protocol):

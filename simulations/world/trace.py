@@ -27,7 +27,7 @@ from typing import NamedTuple
 
 import msgpack
 
-from simulations.world.scheduler import SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
 
 Field = str | int | bytes
 

@@ -8,7 +8,7 @@ import random
 from collections.abc import Mapping
 
 from crdtmesh.sdk.actors.system import System
-from simulations.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.clocks import MachineClock
 from simulations.world.node import SimulatedNode
 
 

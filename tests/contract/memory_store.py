@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from crdtmesh.persistence.base import Completion, Loaded, Record, StoreMeta
 from crdtmesh.persistence.errors import StoreInUse
 from crdtmesh.persistence.meta_checks import check_meta
-from simulations.world.store_image import StoreImage
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 
 
 @dataclass(slots=True)

@@ -11,10 +11,10 @@ import pytest
 from crdtmesh.persistence.base import LogRecord, Record, StateRecord, Store, TrimLog
 from crdtmesh.persistence.errors import StoreForeign, StoreInUse
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
-from simulations.runs.plan import DiskShape
-from simulations.world.scheduler import SECOND_NS, Scheduler
-from simulations.world.storage import SimulatedDisk, SimulatedStore
-from simulations.world.store_image import records_of
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.shapes import DiskShape
+from crdtmesh.testing.cluster.world.storage import SimulatedDisk, SimulatedStore
+from crdtmesh.testing.cluster.world.store_image import records_of
 from tests.contract.memory_store import MemoryDisk, MemoryStore
 
 

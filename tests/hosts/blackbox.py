@@ -15,13 +15,13 @@ from typing import Any, Final
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
 from simulations.blackbox.clients import Invocation
 from simulations.blackbox.promises import ALL, PROMISES, Clients, broken, chosen
 from simulations.blackbox.record import Kind, Record, Request
 from simulations.blackbox.workload import BlackBox
 from simulations.clients.history import Outcome
 from simulations.runs.plan import BlackBoxPlan
-from simulations.world.scheduler import MILLISECOND_NS
 from tests.hosts.actors import system
 from tests.interop.released import ROOT, unpack
 

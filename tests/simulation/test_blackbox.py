@@ -2,10 +2,10 @@
 
 import pytest
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.blackbox.promises import PROMISES, Clients
 from simulations.runs.plan import BlackBoxPlan, RunPlan
 from simulations.runs.run import RunOptions, execute, simulate
-from simulations.world.scheduler import SECOND_NS
 
 
 @pytest.mark.parametrize("seed", [1, 2])

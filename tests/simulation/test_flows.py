@@ -2,9 +2,9 @@
 
 import pytest
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.runs.plan import FlowPlan, MessagePlan, RunPlan
 from simulations.runs.run import execute
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 @pytest.mark.parametrize("seed", [1, 2])

@@ -4,11 +4,11 @@ from contextlib import closing
 
 import pytest
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run
 from simulations.runs.seats import take
 from simulations.world.partitions import around, between
-from simulations.world.scheduler import SECOND_NS
 
 
 def test_single_node_writes_a_register_two_seconds_after_its_start() -> None:

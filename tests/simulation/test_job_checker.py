@@ -6,10 +6,11 @@ import pytest
 
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.runtime.durable.jobs.store import JobStore
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
+from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from simulations.flows.jobs import JobWork
-from simulations.runs.plan import DiskShape, JobPlan, PathShape, RunPlan, WorkloadPlan
+from simulations.runs.plan import JobPlan, RunPlan, WorkloadPlan
 from simulations.runs.run import Run
-from simulations.world.scheduler import MILLISECOND_NS
 
 
 @pytest.mark.stand_in

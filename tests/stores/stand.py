@@ -10,7 +10,7 @@ from crdtmesh.persistence.sql.leases import LeaseTimes
 from crdtmesh.persistence.sql.store import SqlOptions, SqlStore
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
-from simulations.world.store_image import records_of
+from crdtmesh.testing.cluster.world.store_image import records_of
 
 PATIENT = LeaseTimes(renewal_s=0.05, watch_s=30, expiry_s=30)
 """Nobody waits this long for a live holder, and a loaded machine does not make it look dead."""

@@ -6,7 +6,7 @@ import pytest
 
 from crdtmesh.persistence.base import LogRecord, RequireFormat, StateRecord, TrimLog
 from crdtmesh.persistence.sql.tables import PART_BYTES
-from simulations.world.store_image import StoreImage, records_of
+from crdtmesh.testing.cluster.world.store_image import StoreImage, records_of
 from tests.contract import test_store as contract
 from tests.stores.stand import NEW_KEY
 

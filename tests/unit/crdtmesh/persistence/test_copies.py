@@ -14,7 +14,7 @@ from crdtmesh.persistence.copies import copy_store
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreTooNew, StoreUnusable
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
-from simulations.world.store_image import records_of
+from crdtmesh.testing.cluster.world.store_image import records_of
 
 
 class Opened:

@@ -14,7 +14,7 @@ import pytest
 
 from crdtmesh.persistence.base import LogRecord
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
-from simulations.world.store_image import records_of
+from crdtmesh.testing.cluster.world.store_image import records_of
 
 PROGRAM = """
 import os, pathlib, queue, signal, sys

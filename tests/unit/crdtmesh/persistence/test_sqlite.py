@@ -19,7 +19,7 @@ from crdtmesh.persistence.directory_lock import LOCK_NAME
 from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, StoreForeign, StoreInUse, StoreTooNew, StoreTooOld
 from crdtmesh.persistence.sqlite import LOG_FILE_BYTES_KEPT, SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME, PAGE_SIZE_BYTES, log_of, read_meta
-from simulations.world.store_image import records_of
+from crdtmesh.testing.cluster.world.store_image import records_of
 
 LEAVES = (0x0A, 0x0D)
 """The first byte of a page that holds rows, of a table without row ids and of one with them."""

@@ -33,7 +33,7 @@ from crdtmesh.replication.state.keyspace import shard_number
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.stability import prefixes
 from crdtmesh.replication.update import UpdateResult
-from simulations.world.store_image import StoreImage
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 
 E = TypeVar("E", bound=Event)
 

@@ -7,10 +7,10 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.sdk.client.watch import SetChange, WatchEvent
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.checks import history as checkers
 from simulations.checks import state
 from simulations.clients.history import Call, FinalState, History, Outcome, Route, WatchRecord
-from simulations.world.scheduler import SECOND_NS
 
 A = b"a" * 16
 B = b"b" * 16

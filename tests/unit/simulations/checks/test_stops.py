@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.checks.stops import check_fault_free, stops_answered
 from simulations.clients.history import Call, History, Outcome, Route, StopRecord
-from simulations.world.scheduler import SECOND_NS
 
 CALL = Call(
     number=0,

@@ -3,11 +3,11 @@
 from types import SimpleNamespace
 from typing import Any
 
+from crdtmesh.testing.cluster.world.scheduler import Scheduler
 from simulations.clients.history import History, Outcome
 from simulations.flows.actors import fan
 from simulations.flows.clients import ListenerCheck
 from simulations.flows.history import Flow, FlowHistory, Part, Step
-from simulations.world.scheduler import Scheduler
 
 
 def test_an_instance_is_not_waited_for_while_the_node_is_down_that_alone_may_know_of_it() -> None:

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from crdtmesh.testing.cluster.world.scheduler import Scheduler
 from simulations.pictures import trace_file as tracefile
 from simulations.pictures.trace_file import Header, TraceFileError, TraceRecorder, as_fields, named_calls, read, write
-from simulations.world.scheduler import Scheduler
 from simulations.world.trace import Note, Trace
 
 

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.pictures.trace_file import read
 from simulations.runs import rerun, workers
 from simulations.runs.plan import RunPlan
 from simulations.runs.rerun import replay_command, trace_path, write_trace
 from simulations.runs.run import RunOptions, RunResult, execute
 from simulations.runs.workers import WorkerOptions, attempt
-from simulations.world.scheduler import SECOND_NS
 
 PLAN = RunPlan(seed=4, nodes=2, faulty_ns=SECOND_NS)
 

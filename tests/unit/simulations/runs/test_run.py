@@ -2,10 +2,10 @@ import random
 
 import pytest
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import Run, may_be_forged
 from simulations.world.cluster import LEAVING_NS
-from simulations.world.scheduler import SECOND_NS
 
 REFUSED = "raised: n2: StreamError('actor shop/flag-1: a set expected, as node n1 has it, got a flag')"
 

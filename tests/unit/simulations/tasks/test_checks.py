@@ -2,11 +2,11 @@
 
 import pytest
 
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.clients.history import History, Outcome
 from simulations.tasks.actors import PORTER, TALLY, VAULT
 from simulations.tasks.checks import Finals, starts_in_time
 from simulations.tasks.history import Task, TaskHistory, TaskRun
-from simulations.world.scheduler import SECOND_NS
 
 LATE = ["call 0 of vault waited for 25 s in a healthy mesh"]
 

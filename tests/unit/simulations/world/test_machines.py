@@ -6,9 +6,9 @@ import pytest
 
 from crdtmesh.persistence.base import StoreMeta
 from crdtmesh.persistence.errors import CorruptRecord
-from simulations.runs.plan import DiskShape
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler, SeedStreams
+from crdtmesh.testing.cluster.world.shapes import DiskShape
 from simulations.world.machines import Machine
-from simulations.world.scheduler import SECOND_NS, Scheduler, SeedStreams
 
 
 def test_disk_that_has_rotted_is_not_backed_up_and_the_last_copy_stays() -> None:

@@ -23,7 +23,7 @@ from crdtmesh.replication.log.checkpoint import PEERS_KEY, PeersRow
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
-from simulations.world.store_image import records_of
+from crdtmesh.testing.cluster.world.store_image import records_of
 from tests.unit.crdtmesh.replication.mesh import with_all_features
 
 WALL_MS = 1_700_000_000_000

@@ -15,7 +15,7 @@ from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.rows import write_row
-from simulations.world.store_image import StoreImage
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, increment
 
 KEY = EntryKey("shop", "letter", "YDocument")

@@ -12,7 +12,7 @@ from crdtmesh.persistence.base import StateRecord, StateRows
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
-from simulations.world.store_image import records_of
+from crdtmesh.testing.cluster.world.store_image import records_of
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, add, increment, remove
 
 

@@ -21,7 +21,7 @@ from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.state import opaque_state as opaque
-from simulations.world.store_image import StoreImage
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.mesh import CALLER, TYPE_URL, Node, Reply, definition
 

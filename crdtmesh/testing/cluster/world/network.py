@@ -1,6 +1,6 @@
 """Simulated network: reachability and packet delays. It carries the membership datagrams.
 
-A *path* is one direction between two nodes, so a partition can be one-way. `tcp` and `streams` build ordered streams on
+A *path* is one direction between two nodes, so a partition can be one-way. `tcp` builds ordered streams on
 the same paths. All randomness comes from one stream of the seed.
 """
 
@@ -10,10 +10,9 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final
 
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.shapes import PathShape
 from gossip.messages import MessageType
-from simulations.runs.plan import PathShape
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
-from simulations.world.trace import Trace
 
 Path = tuple[str, str]
 """From a node to a node, by name."""
@@ -35,19 +34,28 @@ TIMELY_NS_MAX: Final = 150 * MILLISECOND_NS
 class Network:
     """All paths of one run.
 
+    Args:
+        remark: called with a kind and its details for each datagram that is sent, and each path that closes or opens.
+
     Attributes:
         shape: the current loss and delay of datagrams; replaced when the faults end.
         counts: faults that happened, by kind.
     """
 
     def __init__(
-        self, scheduler: Scheduler, rng: random.Random, *, trace: Trace, counts: Counter[str], shape: PathShape
+        self,
+        scheduler: Scheduler,
+        rng: random.Random,
+        *,
+        counts: Counter[str],
+        shape: PathShape,
+        remark: Callable[..., None] = lambda *_: None,
     ) -> None:
         self.shape = shape
         self.counts = counts
         self._scheduler = scheduler
         self._rng = rng
-        self._trace = trace
+        self._remark = remark
         self._receivers: dict[str, Receiver] = {}
         # Number of partitions that block each path. A path reopens when all of them have ended.
         self._cuts: Counter[Path] = Counter()
@@ -153,7 +161,7 @@ class Network:
 
     def send_datagram(self, source: str, destination: str, data: bytes) -> None:
         """Sends a datagram. It is lost if the path is blocked now; a later partition does not affect it."""
-        self._trace.remark("datagram_sent", source, destination, data)
+        self._remark("datagram_sent", source, destination, data)
         if not self.is_open(source, destination):
             self.counts["cut_datagrams"] += 1
             return
@@ -182,6 +190,6 @@ class Network:
             receiver(data, source)
 
     def _notify(self, path: Path, *, is_open: bool) -> None:
-        self._trace.remark("open" if is_open else "cut", *path)
+        self._remark("open" if is_open else "cut", *path)
         for watcher in self._watchers:
             watcher(path, is_open)

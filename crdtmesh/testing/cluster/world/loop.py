@@ -20,8 +20,8 @@ from collections.abc import Callable, Coroutine, Generator
 from functools import partial
 from typing import Any, Final, Protocol
 
-from simulations.world.clocks import MachineClock
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 
 # Maximum delay before an idle process handles an input.
 WAKE_NS_MAX: Final = MILLISECOND_NS

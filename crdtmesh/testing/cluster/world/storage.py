@@ -16,9 +16,9 @@ from crdtmesh.persistence.base import Completion, Loaded, Record, StoreMeta
 from crdtmesh.persistence.errors import CorruptRecord, StoreInUse
 from crdtmesh.persistence.meta_checks import check_meta
 from crdtmesh.persistence.threaded import COMMIT_S
-from simulations.runs.plan import DiskShape
-from simulations.world.scheduler import SECOND_NS, Scheduler
-from simulations.world.store_image import StoreImage
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.shapes import DiskShape
+from crdtmesh.testing.cluster.world.store_image import StoreImage
 
 # Probability that the transaction in flight at a crash is complete on disk.
 IN_FLIGHT_SURVIVES: Final = 0.5

@@ -5,11 +5,10 @@ from collections import Counter
 
 import pytest
 
-from simulations.runs.plan import PathShape
-from simulations.world.network import Network
+from crdtmesh.testing.cluster.world.network import Network
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.shapes import PathShape
 from simulations.world.partitions import PARTITIONS
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
-from simulations.world.trace import Trace
 
 
 class Bench:
@@ -19,7 +18,6 @@ class Bench:
         self.network = Network(
             self.scheduler,
             random.Random(1),
-            trace=Trace(self.scheduler),
             counts=self.counts,
             shape=shape or PathShape(),
         )

@@ -5,13 +5,12 @@ import random
 from collections import Counter
 
 from crdtmesh.links.dialling import dial
-from simulations.runs.plan import PathShape
-from simulations.world.clocks import MachineClock
-from simulations.world.loop import VirtualLoop
-from simulations.world.network import Network
-from simulations.world.scheduler import SECOND_NS, Scheduler
-from simulations.world.tcp import KERNEL_BYTES, TcpFabric
-from simulations.world.trace import Trace
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
+from crdtmesh.testing.cluster.world.network import Network
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.shapes import PathShape
+from crdtmesh.testing.cluster.world.tcp import KERNEL_BYTES, TcpFabric
 
 
 class Side(asyncio.Protocol):
@@ -43,7 +42,7 @@ class Bench:
         self.scheduler = Scheduler()
         rng = random.Random(1)
         counts: Counter[str] = Counter()
-        self.network = Network(self.scheduler, rng, trace=Trace(self.scheduler), counts=counts, shape=PathShape())
+        self.network = Network(self.scheduler, rng, counts=counts, shape=PathShape())
         self.fabric = TcpFabric(self.scheduler, self.network, rng, shape=shape or PathShape())
         self.loops = {name: self._loop(name) for name in ("a", "b")}
         self.a, self.b = Side(), Side()

@@ -7,9 +7,9 @@ import random
 from collections.abc import Coroutine
 from typing import Any
 
-from simulations.world.clocks import MachineClock
-from simulations.world.loop import VirtualLoop
-from simulations.world.scheduler import SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
 
 
 class Bench:

@@ -7,9 +7,9 @@ import pytest
 
 from crdtmesh.persistence.base import LogRecord, Record
 from crdtmesh.persistence.errors import CorruptRecord
-from simulations.runs.plan import DiskShape
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
-from simulations.world.storage import SimulatedDisk, SimulatedStore
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.shapes import DiskShape
+from crdtmesh.testing.cluster.world.storage import SimulatedDisk, SimulatedStore
 
 
 class Bench:

@@ -6,7 +6,7 @@ differently.
 
 from typing import Final
 
-from simulations.world.scheduler import MILLISECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler
 
 WALL_BASE_MS: Final = 1_750_000_000_000
 _MILLION: Final = 1_000_000

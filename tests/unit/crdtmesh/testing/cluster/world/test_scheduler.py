@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from simulations.world.scheduler import Scheduler, SeedStreams, TimeStandsStillError
+from crdtmesh.testing.cluster.world.scheduler import Scheduler, SeedStreams, TimeStandsStillError
 
 
 def test_events_happen_in_order_of_time_then_of_scheduling() -> None:

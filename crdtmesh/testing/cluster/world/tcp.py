@@ -15,10 +15,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from simulations.runs.plan import PathShape
-from simulations.world.loop import VirtualLoop
-from simulations.world.network import Network, Path
-from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.loop import VirtualLoop
+from crdtmesh.testing.cluster.world.network import Network, Path
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
+from crdtmesh.testing.cluster.world.shapes import PathShape
 
 # The send and receive buffers of both kernels together, at Linux's initial sizes.
 KERNEL_BYTES: Final = 256 << 10

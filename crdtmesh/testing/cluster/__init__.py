@@ -1,0 +1,1 @@
+"""A cluster of production nodes in virtual time."""
