@@ -667,7 +667,10 @@ type HostBatch struct {
 	// With `applies_parts`: the host applies `ChangedParts.edits` to documents. Other hosts get a changed list whole.
 	AppliesEdits bool `protobuf:"varint,51,opt,name=applies_edits,json=appliesEdits,proto3" json:"applies_edits,omitempty"`
 	// With `register`: the host obeys `TurnExtra.after_turn`. A projection then gets many events of one source at once.
-	ChainsTurns   bool `protobuf:"varint,70,opt,name=chains_turns,json=chainsTurns,proto3" json:"chains_turns,omitempty"`
+	ChainsTurns bool `protobuf:"varint,70,opt,name=chains_turns,json=chainsTurns,proto3" json:"chains_turns,omitempty"`
+	// With `register`: the host has no classes for users' messages. An argument whose type is in the node's contract then
+	// arrives as JSON, in protobuf's mapping and with default values. A `BytesValue` stays as it is.
+	WantsJson     bool `protobuf:"varint,122,opt,name=wants_json,json=wantsJson,proto3" json:"wants_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -845,6 +848,13 @@ func (x *HostBatch) GetAppliesEdits() bool {
 func (x *HostBatch) GetChainsTurns() bool {
 	if x != nil {
 		return x.ChainsTurns
+	}
+	return false
+}
+
+func (x *HostBatch) GetWantsJson() bool {
+	if x != nil {
+		return x.WantsJson
 	}
 	return false
 }
@@ -1317,8 +1327,10 @@ type TurnBatch struct {
 	// With `registered`: the node has applied the tag `crdtmesh.concurrent`, and enforces its limit. The host then starts
 	// each turn of such an actor at once, except for actions in `crdtmesh.in-order`. Otherwise it warns, and keeps the order.
 	KnowsConcurrent bool `protobuf:"varint,60,opt,name=knows_concurrent,json=knowsConcurrent,proto3" json:"knows_concurrent,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// With `registered`: the node's name, for handlers.
+	NodeName      string `protobuf:"bytes,122,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TurnBatch) Reset() {
@@ -1503,6 +1515,13 @@ func (x *TurnBatch) GetKnowsConcurrent() bool {
 		return x.KnowsConcurrent
 	}
 	return false
+}
+
+func (x *TurnBatch) GetNodeName() string {
+	if x != nil {
+		return x.NodeName
+	}
+	return ""
 }
 
 type TurnExtra struct {
@@ -4608,7 +4627,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
 	"\arefusal\x18\x05 \x01(\tR\arefusal\x12.\n" +
-	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\"\xf6\x06\n" +
+	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\"\x95\a\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -4631,7 +4650,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\abusy_us\x18  \x01(\x04R\x06busyUs\x12#\n" +
 	"\rapplies_parts\x182 \x01(\bR\fappliesParts\x12#\n" +
 	"\rapplies_edits\x183 \x01(\bR\fappliesEdits\x12!\n" +
-	"\fchains_turns\x18F \x01(\bR\vchainsTurns\x1a?\n" +
+	"\fchains_turns\x18F \x01(\bR\vchainsTurns\x12\x1d\n" +
+	"\n" +
+	"wants_json\x18z \x01(\bR\twantsJson\x1a?\n" +
 	"\x11StateFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x01\n" +
@@ -4668,7 +4689,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\vis_returned\x18\f \x01(\bR\n" +
 	"isReturned\x12#\n" +
 	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\x12.\n" +
-	"\x13is_invalid_argument\x18\r \x01(\bR\x11isInvalidArgument\"\xbe\x06\n" +
+	"\x13is_invalid_argument\x18\r \x01(\bR\x11isInvalidArgument\"\xdb\x06\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +
@@ -4696,7 +4717,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\rknows_renames\x18\x14 \x01(\bR\fknowsRenames\x12=\n" +
 	"\aaliases\x18\x15 \x03(\v2#.crdtmesh.v1.TurnBatch.AliasesEntryR\aaliases\x12!\n" +
 	"\fwants_report\x18\x1e \x01(\bR\vwantsReport\x12)\n" +
-	"\x10knows_concurrent\x18< \x01(\bR\x0fknowsConcurrent\x1a:\n" +
+	"\x10knows_concurrent\x18< \x01(\bR\x0fknowsConcurrent\x12\x1b\n" +
+	"\tnode_name\x18z \x01(\tR\bnodeName\x1a:\n" +
 	"\fAliasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x02\n" +
