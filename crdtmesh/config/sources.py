@@ -30,7 +30,7 @@ from crdtmesh.config.settings import (
     NodeConfig,
     nearest,
 )
-from crdtmesh.config.spawn_store import store_settings
+from crdtmesh.config.spawn_store import CA_VARIABLE, store_settings
 from crdtmesh.errors import ConfigError
 
 # Variables that are not settings, and must not be rejected as unknown.
@@ -186,7 +186,7 @@ def _meant(variable: str, value: str) -> str:
     # These two may be any text. The label must also stay equal on all nodes, including those of earlier versions.
     if key == "gossip_label" or variable == "PROXY_DATABASE_SECRET":
         return value
-    return saved_path(value) if key in _PATHS else saved_value(value)
+    return saved_path(value) if key in _PATHS or variable == CA_VARIABLE else saved_value(value)
 
 
 def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:

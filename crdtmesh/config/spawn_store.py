@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from typing import Any, Final
 
 from crdtmesh.common.database_urls import DEFAULT_PORTS, SCHEMES, DatabaseUrl
+from crdtmesh.common.text_files import saved_value
 from crdtmesh.errors import ConfigError
 
 _PREFIX: Final = "PROXY_DATABASE_"
+CA_VARIABLE: Final = f"{_PREFIX}SSL_CA"
 
 
 def store_settings(environment: Mapping[str, str]) -> dict[str, Any]:
@@ -28,7 +31,6 @@ def store_settings(environment: Mapping[str, str]) -> dict[str, Any]:
         raise ConfigError(f"{_PREFIX}TYPE: expected postgres, mariadb or native, got {type_name!r:.64}")
     if port and not (port.isascii() and port.isdigit() and 0 < int(port[:6]) <= 65_535):
         raise ConfigError(f"{_PREFIX}PORT: expected a port number, got {port!r:.64}")
-    uses_tls, verifies = (given.get(name, "").lower() == "true" for name in ("SSL", "SSL_VERIFY"))
     url = DatabaseUrl(
         kind=kind,
         host=given.get("HOST", "127.0.0.1"),
@@ -36,7 +38,7 @@ def store_settings(environment: Mapping[str, str]) -> dict[str, Any]:
         database=given.get("NAME", "eigr-functions-db"),
         user=given.get("USERNAME", "admin"),
         password=given.get("SECRET", "admin"),
-        options={"sslmode": "verify-full" if verifies else "require"} if uses_tls else {},
+        options=_tls_options(environment),
     ).text(with_password=True)
     try:
         DatabaseUrl.parse(url)
@@ -45,3 +47,24 @@ def store_settings(environment: Mapping[str, str]) -> dict[str, Any]:
     # Spawn's operator gives all systems and applications one database, so each gets its own pool of stores.
     pool = ".".join(filter(None, (environment.get(name) for name in ("PROXY_ACTOR_SYSTEM_NAME", "PROXY_APP_NAME"))))
     return {"store": url, **({"store_pool": pool[:128]} if pool else {})}
+
+
+def ignores_ssl_verify(environment: Mapping[str, str]) -> bool:
+    """Returns True if the variables ask to verify the database's certificate, but not for TLS. Spawn ignores it too."""
+    return _is_true(environment, "SSL_VERIFY") and not _is_true(environment, "SSL")
+
+
+def _tls_options(environment: Mapping[str, str]) -> dict[str, str]:
+    authority = environment.get(CA_VARIABLE)
+    if not _is_true(environment, "SSL"):
+        if authority:
+            raise ConfigError(f"{CA_VARIABLE}: a CA needs {_PREFIX}SSL=true")
+        return {}
+    options = {"sslmode": "verify-full" if _is_true(environment, "SSL_VERIFY") else "require"}
+    if authority:
+        options["sslrootcert"] = os.path.expanduser(authority)
+    return options
+
+
+def _is_true(environment: Mapping[str, str], name: str) -> bool:
+    return saved_value(environment.get(_PREFIX + name, "")).lower() == "true"

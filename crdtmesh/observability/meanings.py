@@ -66,6 +66,10 @@ store.spawn_not_imported
     The database has states of Spawn's proxy, which a node does not read.
   > Run `crdtmesh import spawn URL` before you start the hosts.
 
+store.not_verified
+    `PROXY_DATABASE_SSL_VERIFY` is set, but has no effect, because `PROXY_DATABASE_SSL` is not.
+  > Set both.
+
 store.unsafe
     The database runs with a setting under which its crash can lose acknowledged writes.
   > Change the setting that the warning names.

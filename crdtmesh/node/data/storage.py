@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import dataclasses
 import logging
+import os
 import shlex
 from collections.abc import Callable, Iterator
 from typing import Final
@@ -17,6 +18,7 @@ from typing import Final
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.common.entry_keys import MESH_SYSTEM, SPAWN_IMPORTED
 from crdtmesh.config.settings import NodeConfig, how_to_set
+from crdtmesh.config.spawn_store import ignores_ssl_verify
 from crdtmesh.engine.engine import Engine
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.node.data.backups import OWN_ROWS
@@ -131,6 +133,8 @@ class NodeStorage:
         self._write_note()
         if meta.is_set_back:
             self._warn(Condition.STORE_SET_BACK, url=url)
+        if ignores_ssl_verify(os.environ) and not url.options.get("sslmode", "").startswith("verify"):
+            self._warn(Condition.STORE_NOT_VERIFIED, url=url)
         if store.unsafe_setting:
             self._warn(Condition.STORE_UNSAFE, url=url, setting=store.unsafe_setting)
 

@@ -125,6 +125,11 @@ class Condition(Enum):
     STORE_UNSAFE = _Row(
         "{url} runs with {setting}, so a crash of that server can lose acknowledged writes", event="store.unsafe"
     )
+    STORE_NOT_VERIFIED = _Row(
+        "PROXY_DATABASE_SSL_VERIFY is ignored without PROXY_DATABASE_SSL=true, so the certificate of {url} is not "
+        "verified",
+        event="store.not_verified",
+    )
     SPAWN_NOT_IMPORTED = _Row(
         "the database has Spawn's table snapshots, whose actors start empty until their states are imported. Before "
         "you start the hosts, run: crdtmesh import spawn {url} --dry-run. If the states are not needed, rename the "

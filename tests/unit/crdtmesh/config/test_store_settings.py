@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.config.sources import load
+from crdtmesh.config.spawn_store import ignores_ssl_verify
 from crdtmesh.errors import ConfigError
 
 SPAWN = {"PROXY_DATABASE_TYPE": "mariadb", "PROXY_ACTOR_SYSTEM_NAME": "shops", "PROXY_APP_NAME": "till"}
@@ -90,6 +91,24 @@ def test_spawns_secret_is_taken_as_it_is_and_tls_is_verified_if_asked():
     values = {"TYPE": "postgres", "SECRET": '"a b" #c', "SSL": "true", "SSL_VERIFY": "TRUE"}
     url = load(environment={f"PROXY_DATABASE_{name}": value for name, value in values.items()}).database
     assert (5432, '"a b" #c', {"sslmode": "verify-full"}) == (url.port, url.password, url.options)
+
+
+@pytest.mark.parametrize(("verifies", "mode"), [("true", "verify-full"), ("false", "require")])
+def test_spawns_variables_name_the_ca_of_the_database(verifies, mode):
+    values = {"SSL": "true", "SSL_VERIFY": verifies, "SSL_CA": '"/etc/my db/ca&1.pem"'}
+    url = load(environment=SPAWN | {f"PROXY_DATABASE_{name}": value for name, value in values.items()}).database
+
+    assert {"sslmode": mode, "sslrootcert": "/etc/my db/ca&1.pem"} == url.options
+
+
+def test_ca_without_tls_is_refused_but_verification_without_tls_is_only_ignored():
+    with pytest.raises(ConfigError, match="PROXY_DATABASE_SSL_CA: a CA needs PROXY_DATABASE_SSL=true"):
+        load(environment={**SPAWN, "PROXY_DATABASE_SSL_CA": "/ca.pem"})
+
+    verifying = {**SPAWN, "PROXY_DATABASE_SSL_VERIFY": "true"}
+    assert {} == load(environment=verifying).database.options
+    assert ignores_ssl_verify(verifying)
+    assert not ignores_ssl_verify({**verifying, "PROXY_DATABASE_SSL": "true"})
 
 
 def test_node_with_a_given_name_does_not_claim_a_store():
