@@ -146,6 +146,7 @@ class Engine:
         self._flushed: list[asyncio.Future[None]] = []
         self._drained = asyncio.Event()
         self.own_host = OwnHost()
+        self._local_hosts: set[HostId] = set()
         self.shutdown_begun = asyncio.Event()
         self._reports = Reports(self.hooks, self.counters)
         self.client_rejected = self._reports.client_rejected
@@ -242,8 +243,9 @@ class Engine:
         *,
         keeps_state: bool = True,
         is_reader: bool = False,
+        is_local: bool = False,
     ) -> HostId:
-        """Registers a host and returns its id. The arguments are those of `Runtime.host_connected`.
+        """Registers a host and returns its id. See `Runtime.host_connected`, and `local_hosts` for `is_local`.
 
         Raises:
             RegistrationRefused: a definition was rejected. The host was not registered.
@@ -251,6 +253,8 @@ class Engine:
         host = HostId(self._sinks.new_id())
         self.woken().host_connected(host, definitions, keeps_state=keeps_state, is_reader=is_reader)
         self._sinks.hosts[host] = sink
+        if is_local:
+            self._local_hosts.add(host)
         return host
 
     def host_answered(self, host: HostId, answers: Answers, failures: Answers) -> None:
@@ -265,6 +269,7 @@ class Engine:
 
     def close_host(self, host: HostId) -> None:
         """Unregisters a host whose stream has ended."""
+        self._local_hosts.discard(host)
         if self._sinks.hosts.pop(host, None) is not None:
             self.woken().host_lost(host)
 
@@ -277,6 +282,12 @@ class Engine:
     def hosts(self) -> int:
         """How many hosts are connected."""
         return len(self._sinks.hosts)
+
+    @property
+    def local_hosts(self) -> int:
+        """How many hosts serve actors and run beside this node, as the application in its pod does."""
+        hosts = map(self.runtime.instances.hosts.get, self._local_hosts)
+        return sum(host is not None and bool(host.definitions) for host in hosts)
 
     # --- peers and the disk
 

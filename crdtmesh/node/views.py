@@ -153,6 +153,16 @@ def voter_gauges(replica: Replica, present: Collection[str], unable: Collection[
     return VoterGauges(len(listed.voters), missing, able - listed.majority, listed.configuration_id)
 
 
+def awaited_members(engine: Engine) -> dict[str, str]:
+    """Returns the members that run an older version, each with the earliest version whose features wait for it."""
+    found: dict[str, str] = {}
+    for gate in engine.runtime.gates:
+        if not gate.is_open:
+            for name in gate.proven_older:
+                found.setdefault(name, gate.version)
+    return found
+
+
 def warnings_of(
     engine: Engine,
     security: NodeSecurity,

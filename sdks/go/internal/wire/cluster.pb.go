@@ -342,9 +342,14 @@ type StatusResponse struct {
 	Hints  []string       `protobuf:"bytes,41,rep,name=hints,proto3" json:"hints,omitempty"`
 	Pauses []*PauseStatus `protobuf:"bytes,50,rep,name=pauses,proto3" json:"pauses,omitempty"`
 	// The node applies the tag `crdtmesh.rates`. A host that declares a rate must not register without it.
-	KnowsRates    bool `protobuf:"varint,51,opt,name=knows_rates,json=knowsRates,proto3" json:"knows_rates,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KnowsRates bool `protobuf:"varint,51,opt,name=knows_rates,json=knowsRates,proto3" json:"knows_rates,omitempty"`
+	// Those of `hosts` that serve actors and run beside the node: they connected without credentials, or are called on
+	// loopback. Nodes up to 0.6.0 set neither this field nor the next.
+	LocalHosts *uint32 `protobuf:"varint,70,opt,name=local_hosts,json=localHosts,proto3,oneof" json:"local_hosts,omitempty"`
+	// The members that run an older version, each with the earliest version whose features wait for it.
+	AwaitedMembers map[string]string `protobuf:"bytes,71,rep,name=awaited_members,json=awaitedMembers,proto3" json:"awaited_members,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -557,6 +562,20 @@ func (x *StatusResponse) GetKnowsRates() bool {
 		return x.KnowsRates
 	}
 	return false
+}
+
+func (x *StatusResponse) GetLocalHosts() uint32 {
+	if x != nil && x.LocalHosts != nil {
+		return *x.LocalHosts
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetAwaitedMembers() map[string]string {
+	if x != nil {
+		return x.AwaitedMembers
+	}
+	return nil
 }
 
 // Queued work that an operator has paused.
@@ -2616,7 +2635,8 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
 	"\rStatusRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x01(\bR\adigests\"\xcc\b\n" +
+	"\adigests\x18\x01 \x01(\bR\adigests\"\x9f\n" +
+	"\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
@@ -2645,10 +2665,17 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x05hints\x18) \x03(\tR\x05hints\x120\n" +
 	"\x06pauses\x182 \x03(\v2\x18.crdtmesh.v1.PauseStatusR\x06pauses\x12\x1f\n" +
 	"\vknows_rates\x183 \x01(\bR\n" +
-	"knowsRates\x1a;\n" +
+	"knowsRates\x12$\n" +
+	"\vlocal_hosts\x18F \x01(\rH\x00R\n" +
+	"localHosts\x88\x01\x01\x12X\n" +
+	"\x0fawaited_members\x18G \x03(\v2/.crdtmesh.v1.StatusResponse.AwaitedMembersEntryR\x0eawaitedMembers\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x86\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aA\n" +
+	"\x13AwaitedMembersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
+	"\f_local_hosts\"\x86\x01\n" +
 	"\vPauseStatus\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05actor\x18\x02 \x01(\tR\x05actor\x12\x16\n" +
@@ -2825,7 +2852,7 @@ func file_crdtmesh_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_cluster_proto_rawDescData
 }
 
-var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*MembersRequest)(nil),       // 0: crdtmesh.v1.MembersRequest
 	(*MembersResponse)(nil),      // 1: crdtmesh.v1.MembersResponse
@@ -2862,8 +2889,9 @@ var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*SourceLag)(nil),            // 32: crdtmesh.v1.SourceLag
 	nil,                          // 33: crdtmesh.v1.Member.TagsEntry
 	nil,                          // 34: crdtmesh.v1.StatusResponse.CountersEntry
-	(*StateKey)(nil),             // 35: crdtmesh.v1.StateKey
-	(*Value)(nil),                // 36: crdtmesh.v1.Value
+	nil,                          // 35: crdtmesh.v1.StatusResponse.AwaitedMembersEntry
+	(*StateKey)(nil),             // 36: crdtmesh.v1.StateKey
+	(*Value)(nil),                // 37: crdtmesh.v1.Value
 }
 var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.MembersResponse.members:type_name -> crdtmesh.v1.Member
@@ -2880,44 +2908,45 @@ var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	32, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
 	6,  // 12: crdtmesh.v1.StatusResponse.remotes:type_name -> crdtmesh.v1.RemoteStatus
 	5,  // 13: crdtmesh.v1.StatusResponse.pauses:type_name -> crdtmesh.v1.PauseStatus
-	8,  // 14: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
-	18, // 15: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
-	35, // 16: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
-	35, // 17: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
-	36, // 18: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
-	25, // 19: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
-	24, // 20: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
-	26, // 21: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
-	26, // 22: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
-	26, // 23: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
-	35, // 24: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
-	35, // 25: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
-	29, // 26: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
-	30, // 27: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
-	36, // 28: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
-	36, // 29: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
-	36, // 30: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
-	0,  // 31: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
-	3,  // 32: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
-	14, // 33: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
-	19, // 34: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
-	16, // 35: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
-	23, // 36: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
-	27, // 37: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
-	21, // 38: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
-	1,  // 39: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
-	4,  // 40: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
-	15, // 41: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
-	20, // 42: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
-	17, // 43: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
-	24, // 44: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
-	28, // 45: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
-	22, // 46: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
-	39, // [39:47] is the sub-list for method output_type
-	31, // [31:39] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	35, // 14: crdtmesh.v1.StatusResponse.awaited_members:type_name -> crdtmesh.v1.StatusResponse.AwaitedMembersEntry
+	8,  // 15: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
+	18, // 16: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
+	36, // 17: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
+	36, // 18: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
+	37, // 19: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
+	25, // 20: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
+	24, // 21: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
+	26, // 22: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
+	26, // 23: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
+	26, // 24: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
+	36, // 25: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
+	36, // 26: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
+	29, // 27: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
+	30, // 28: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
+	37, // 29: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
+	37, // 30: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
+	37, // 31: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
+	0,  // 32: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
+	3,  // 33: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
+	14, // 34: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
+	19, // 35: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
+	16, // 36: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
+	23, // 37: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
+	27, // 38: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
+	21, // 39: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
+	1,  // 40: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
+	4,  // 41: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
+	15, // 42: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
+	20, // 43: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
+	17, // 44: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
+	24, // 45: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
+	28, // 46: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
+	22, // 47: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
+	40, // [40:48] is the sub-list for method output_type
+	32, // [32:40] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_cluster_proto_init() }
@@ -2927,13 +2956,14 @@ func file_crdtmesh_v1_cluster_proto_init() {
 	}
 	file_crdtmesh_v1_state_proto_init()
 	file_crdtmesh_v1_values_proto_init()
+	file_crdtmesh_v1_cluster_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_cluster_proto_rawDesc), len(file_crdtmesh_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
