@@ -75,9 +75,13 @@ class Agent:
     Args:
         config: the options.
         transport: carries packets and streams; sockets by default.
+        clock: returns monotonic nanoseconds.
     """
 
-    def __init__(self, config: AgentConfig, *, transport: Transport | None = None) -> None:
+    def __init__(
+        self, config: AgentConfig, *, transport: Transport | None = None, clock: Callable[[], int] = time.monotonic_ns
+    ) -> None:
+        self._clock = clock
         self._config = config
         self._transport: Transport = SocketTransport(config.bind) if transport is None else transport
         self._swim: Swim | Serf | None = None
@@ -121,7 +125,7 @@ class Agent:
             bound = self._transport.endpoint
             advertise = self._config.advertise or bound
             self._swim = self._make_core(Endpoint(advertise.host, advertise.port or bound.port))
-            self._driver = CoreDriver(self._swim, carry_out=self._carry_out, on_event=self._on_event)
+            self._driver = CoreDriver(self._swim, carry_out=self._carry_out, on_event=self._on_event, clock=self._clock)
             self._seeker = Seeker(self._swim, self._driver, self._seeds, is_leaving=lambda: self._left is not None)
             self._driver.flush()
             await self._start_discoveries()
@@ -145,7 +149,7 @@ class Agent:
             name=config.name,
             endpoint=endpoint,
             rng=rng,
-            now_ns=time.monotonic_ns(),
+            now_ns=self._clock(),
             # Serf agents show metadata in any other format as a `role` tag, so encode the tags even if there are none.
             meta=encode_tags(config.tags) if config.tags or config.serf is not None else b"",
             entropy=secrets.token_bytes,

@@ -16,11 +16,9 @@ from crdtmesh.edge.documents.endpoint import EditorEndpoint
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.cluster import ClusterView
 from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
-from crdtmesh.edge.grpc_api.server import GrpcServer
 from crdtmesh.edge.grpc_api.services import services_of
 from crdtmesh.edge.grpc_api.state_fast_path import StateFastPath
 from crdtmesh.edge.http_api.api import HttpApi, HttpView
-from crdtmesh.edge.http_api.server import HttpServer
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.edge.user_functions.addresses import CallbackPolicy
@@ -29,6 +27,7 @@ from crdtmesh.edge.user_functions.registrations import Registrations
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.node.background import start_task
+from crdtmesh.node.platform import Platform
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.warnings.member_warnings import is_here
 from crdtmesh.ui.own_node import OwnPage
@@ -47,12 +46,18 @@ class Endpoints:
     """
 
     def __init__(
-        self, config: NodeConfig, engine: Engine, security: NodeSecurity, closing: contextlib.AsyncExitStack
+        self,
+        config: NodeConfig,
+        engine: Engine,
+        security: NodeSecurity,
+        closing: contextlib.AsyncExitStack,
+        platform: Platform,
     ) -> None:
         self._config = config
         self._engine = engine
         self._security = security
         self._closing = closing
+        self._platform = platform
         self.pending = PendingCalls(engine)
         security.access.aliases = engine.runtime.instances.aliases
         engine.runtime.remote_systems.policy = security.access.check_effect
@@ -77,7 +82,7 @@ class Endpoints:
             large=large,
         )
         self._page = OwnPage(config.name, services, engine.runtime.instances)
-        self.grpc = GrpcServer(
+        self.grpc = self._platform.grpc_server(
             services,
             on_rejected=engine.client_rejected,
             access=access,
@@ -91,7 +96,7 @@ class Endpoints:
             socket_path=config.socket_path,
             credentials=credentials,
             has_http=self.contracts is not None,
-            is_absent=not is_here(config.api_address),
+            is_absent=self._is_address_absent(),
         )
         self._closing.push_async_callback(self.grpc.stop, grace_s=15.0)
         if self.contracts is not None:
@@ -124,13 +129,13 @@ class Endpoints:
         api = HttpApi(
             node, self._spawn, hosts, on_rejected=rejected, access=access, contracts=self.contracts, page=editors
         )
-        self.http = HttpServer(api, on_rejected=rejected, sockets=editors)
+        self.http = self._platform.http_server(api, on_rejected=rejected, sockets=editors)
         await self.http.start(
             host=config.api_address,
             port=config.http_port,
             socket_path=config.http_socket_path,
             context=context,
-            is_absent=not is_here(config.api_address),
+            is_absent=self._is_address_absent(),
         )
         self._closing.push_async_callback(self.http.stop)
         if access.has_loopback:
@@ -140,3 +145,6 @@ class Endpoints:
         readiness = start_task(self.grpc.follow_readiness(lambda: node.is_ready), name="readiness")
         self._closing.callback(readiness.cancel)
         await hosts.restore()
+
+    def _is_address_absent(self) -> bool:
+        return self._platform.is_monitored and not is_here(self._config.api_address)

@@ -23,12 +23,10 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from crdtmesh.common.networks import joined
-from crdtmesh.common.operating_system import uptime_ns
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.grpc_api.cluster import ClusterView
 from crdtmesh.edge.grpc_api.entry_changes import ChangesView
 from crdtmesh.edge.user_functions.registrations import Registrations
-from crdtmesh.engine.commits import COMMIT_WAIT_S
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.links.errors import CloseReason
@@ -44,7 +42,6 @@ from crdtmesh.node.cores import make_replica, make_runtime
 from crdtmesh.node.data import document_compaction
 from crdtmesh.node.data.location import has_store, missed_data
 from crdtmesh.node.data.refusal import require_not_refused, store_refusal
-from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.departure import depart, depart_together, handed_over, heirs, leave, remove_member, remove_revoked
 from crdtmesh.node.endpoints import Endpoints
 from crdtmesh.node.entry_changes import changes_of
@@ -56,6 +53,7 @@ from crdtmesh.node.members.own_address import OwnAddress, link_port_taken
 from crdtmesh.node.members.version_check import VersionCheck
 from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
 from crdtmesh.node.phases import Phase
+from crdtmesh.node.platform import Platform
 from crdtmesh.node.remote.gateway import Gateway
 from crdtmesh.node.rights import counter_rights
 from crdtmesh.node.rights.own_rights import NeverCopied, OwnRights, begin_run, forget_run, predecessors
@@ -113,6 +111,7 @@ class Node:
         awaits_host: a host is about to connect, so calls to unknown actors wait for it.
         cuts: the simulated network partitions of a node in a local trial cluster.
         make_host: creates the supervisor of the node's own actor host.
+        platform: the disk, network and clocks; those of this machine by default.
 
     Attributes:
         start_id: 16 random bytes, new for each run.
@@ -127,10 +126,12 @@ class Node:
         awaits_host: bool = False,
         cuts: InjectedPartitions | None = None,
         make_host: Callable[..., HostProcess] = HostProcess,
+        platform: Platform | None = None,
     ) -> None:
         self.config = config
         self.name = config.name
         self._cuts = cuts
+        self._platform = platform or Platform()
         self._awaits_host = awaits_host or config.actors is not None
         self.start_id = secrets.token_bytes(16)
         self.failure: str | None = None
@@ -156,7 +157,8 @@ class Node:
         Raises:
             MeshError: a port is taken, the data directory is refused, or the address needs an identity.
         """
-        raise_limit()
+        if self._platform.is_monitored:
+            raise_limit()
         try:
             await self._start()
         except BaseException:
@@ -180,6 +182,11 @@ class Node:
     def own_actors(self) -> OwnActors:
         """The actors that this node hosts in a child process."""
         return self._actors
+
+    @property
+    def engine(self) -> Engine:
+        """The driver of the cores. It exists once the node has started."""
+        return self._engine
 
     def request_stop(self) -> None:
         """Asks the owner of the node to call `stop`."""
@@ -388,15 +395,17 @@ class Node:
 
     async def _start(self) -> None:
         self.config.require_sockets()
-        self._storage = storage = NodeStorage(self.config)
+        platform = self._platform
+        self._storage = storage = platform.storage(self.config)
         if storage.claims:  # first, because the node takes its name from the store
             await self._open_store()
         config = self.config
         self._security = NodeSecurity(config)
-        self._address = OwnAddress(config, has_data=has_store(config))
+        self._address = OwnAddress(config, has_data=has_store(config), is_checked=platform.is_monitored)
         self._closing.push_async_callback(self._actors.stop)
         self._actors.start()
-        self._stalls.start()
+        if platform.is_monitored:
+            self._stalls.start()
         self._closing.callback(self._stalls.stop)
         if not storage.claims:
             await self._open_store()
@@ -409,14 +418,17 @@ class Node:
         runtime.remember_runs([*map(bytes.fromhex, earlier_runs), replica.replica_id])
         self._versions = VersionCheck(storage.store.write)
         self._engine = Engine(
-            replica, runtime, write=self._versions.write, send=self._send, commit_wait_s=COMMIT_WAIT_S
+            replica,
+            runtime,
+            write=self._versions.write,
+            send=self._send,
+            clock_ns=platform.clock_ns,
+            commit_wait_s=platform.commit_wait_s,
         )
         self._closing.callback(self._engine.close)
         self._closing.callback(self._engine.settle)
         self._closing.callback(start_task(storage.watch(self._engine, self._store_lost), name="store").cancel)
-        self._memory = MemoryWatch((config.memory_mb_max << 20) or default_bytes_max(), self._engine.relieve)
-        self._memory.start()
-        self._closing.callback(self._memory.stop)
+        self._watch_memory()
         self._announcer = Announcer(
             config.name, self.start_id, self._engine, wall_ms=wall_clock_ms, refused=log_refusal
         )
@@ -429,7 +441,7 @@ class Node:
             self._versions.hold_writes()
         self._closing.callback(document_compaction.start(self._engine, config.name, key))
         await self._start_links()
-        self._endpoints = Endpoints(config, self._engine, self._security, self._closing)
+        self._endpoints = Endpoints(config, self._engine, self._security, self._closing, platform)
         await self._endpoints.start_grpc(self._whole, self._announcer)
         await self._actors.tried(is_stopping=self._stop_requested.is_set, has_peers=self._has_other_voters)
         await self._start_membership()
@@ -446,6 +458,12 @@ class Node:
         await self._start_actors()
         self._versions.finish_start()
         logs.event(_LOG, logging.INFO, "node.ready", node=config.name, cluster=config.cluster)
+
+    def _watch_memory(self) -> None:
+        self._memory = MemoryWatch((self.config.memory_mb_max << 20) or default_bytes_max(), self._engine.relieve)
+        if self._platform.is_monitored:
+            self._memory.start()
+        self._closing.callback(self._memory.stop)
 
     async def _start_actors(self) -> None:
         """Waits for the node's own actors to register, and for its first state."""
@@ -508,7 +526,7 @@ class Node:
         return own_rights
 
     def _set_hooks(self) -> None:
-        self._engine.watch_sleep(uptime_ns)
+        self._engine.watch_sleep(self._platform.uptime_ns)
         self._engine.hooks.changed = self._entry_changed
         self._engine.hooks.rights_wanted = self._rights.ask
         self._engine.hooks.caught_up = lambda system: self._bootstrapper.register(self._voters.caught_up, system)
@@ -575,6 +593,7 @@ class Node:
             on_message=self._peer_message,
             on_silence=lambda peer, silence: self._engine.woken().peer_silent(peer, silence),
             security=self._security.links,
+            clock_ns=self._platform.network_clock_ns,
         )
         self._trust = Trust(self._security, is_member=lambda name: name in self._voters.enrolled())
         self._links.greeter = TrustGreeter(self._trust, self._admitted)
@@ -590,7 +609,8 @@ class Node:
         self._closing.push_async_callback(security.aclose)
         host = self._address.listen_host
         await security.start(lambda: self.gossip_address, members.has, trust_changed=self._relink, host=host)
-        members.follow_address(self._rebind)
+        if self._platform.is_monitored:
+            members.follow_address(self._rebind)
         self._lockout = Lockout(
             self._trust, members, self._links, enrolled=self._voters.enrolled, older=lambda: gate.older
         )
@@ -625,6 +645,8 @@ class Node:
             files=self._storage.files,
             address=self._address,
             trust=self._trust,
+            sockets=self._platform.gossip_transport,
+            clock_ns=self._platform.network_clock_ns,
         )
         self._closing.push_async_callback(self._membership.aclose)
         await self._membership.start()

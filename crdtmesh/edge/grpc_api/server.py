@@ -232,8 +232,7 @@ class GrpcServer:
         open_states: OpenStates | None = None,
         queue_stats: QueueStats | None = None,
     ) -> None:
-        # `opentelemetry-instrument` replaces `grpc.aio.server`, to add an interceptor that breaks streaming coroutines.
-        self._server = original_server(options=_OPTIONS)
+        self._server = self._new_server()
         self._health = _Health()
         self._services = services
         self._access = access
@@ -260,6 +259,10 @@ class GrpcServer:
         self._socket: Path | None = None
         self._shared: SharedPort | None = None
         self.port = 0
+
+    def _new_server(self) -> Any:
+        # `opentelemetry-instrument` replaces `grpc.aio.server`, to add an interceptor that breaks streaming coroutines.
+        return original_server(options=_OPTIONS)
 
     async def start(
         self,

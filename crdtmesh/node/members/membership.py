@@ -69,6 +69,8 @@ class Membership:
         cuts: the injected partitions of a trial node.
         address: chooses this node's address.
         trust: responds to the trust exchanges that arrive at the gossip port.
+        sockets: creates the gossip transport for an address, unless there are `cuts`.
+        clock_ns: the monotonic clock of gossip, which the links share.
     """
 
     def __init__(  # noqa: PLR0913 - most are optional
@@ -83,7 +85,10 @@ class Membership:
         files: NodeFiles | None = None,
         address: OwnAddress | None = None,
         trust: Trust | None = None,
+        sockets: Callable[[gossip.Endpoint], gossip.Transport] = gossip.SocketTransport,
+        clock_ns: Callable[[], int] = time.monotonic_ns,
     ) -> None:
+        self._clock_ns = clock_ns
         self._own = address or OwnAddress(config)
         self._failed_joins: set[gossip.Endpoint] = set()
         self._address_task: asyncio.Task[None] | None = None
@@ -105,15 +110,17 @@ class Membership:
         timing = gossip.LAN if cuts is None else gossip.LOCAL
         agent_config = _agent_config(config, tag, security.keyring, self._remembered, timing=timing, own=self._own)
         self._discoveries = agent_config.discoveries
-        sockets = gossip.SocketTransport if cuts is None else cuts.transport
+        if cuts is not None:
+            sockets = cuts.transport
         self._port = GossipPort(agent_config.bind, sockets, None if security.links is None else trust)
         self._port.is_silent = security.is_isolated
-        self._agent = gossip.Agent(agent_config, transport=self._port)
+        self._agent = gossip.Agent(agent_config, transport=self._port, clock=clock_ns)
         self._replica = replica
         if replica is None:
             self._lags = Lags(lambda _: {}, self._ask)
         else:
-            self._lags = Lags(replica.applied_by_run, self._ask, own_runs=replica.succession.own_runs)
+            own_runs = replica.succession.own_runs
+            self._lags = Lags(replica.applied_by_run, self._ask, own_runs=own_runs, clock_s=lambda: clock_ns() / 1e9)
         # Time of the last contact with each member, from probes and from links that have closed.
         self._heard_ns: dict[str, int] = {}
         self._reader: asyncio.Task[None] | None = None
@@ -278,7 +285,7 @@ class Membership:
         Args:
             linked: for each node with a link, the time of its last message, in monotonic nanoseconds.
         """
-        now_ns, wall_ms = time.monotonic_ns(), time.time_ns() // _MS_NS
+        now_ns, wall_ms = self._clock_ns(), time.time_ns() // _MS_NS
         own = {self._config.name: now_ns}
         names = {tag.short_id: member.name for member, tag in self._present()}
         views = []
@@ -378,7 +385,7 @@ class Membership:
                     names = {member.name for member in self._agent.members()}
                     self._heard_ns = {name: at_ns for name, at_ns in self._heard_ns.items() if name in names}
             elif isinstance(event, gossip.ProbeFinished) and event.outcome is not gossip.ProbeOutcome.FAILED:
-                self._heard(event.target, time.monotonic_ns())
+                self._heard(event.target, self._clock_ns())
             elif isinstance(event, gossip.Query) and event.name == QUERY:
                 # Any member can send this query, so a failed response is ignored.
                 with contextlib.suppress(gossip.GossipError):

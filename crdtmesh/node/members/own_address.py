@@ -32,6 +32,7 @@ class OwnAddress:
     Args:
         has_data: whether the node has run before. It then starts on loopback if there is no address. A new node is
             refused instead, because its settings are probably wrong, and it would bootstrap a mesh of its own.
+        is_checked: whether the machine must have the addresses that the settings name.
 
     Attributes:
         host: the address in use.
@@ -42,7 +43,8 @@ class OwnAddress:
         ConfigError: there is no address, and the node can't start without one.
     """
 
-    def __init__(self, config: NodeConfig, *, has_data: bool = False) -> None:
+    def __init__(self, config: NodeConfig, *, has_data: bool = False, is_checked: bool = True) -> None:
+        self._is_checked = is_checked
         self._config = config
         self._target = BindTarget.parse(config.bind)
         self._interface: str | None = None
@@ -55,7 +57,7 @@ class OwnAddress:
                 raise
             self.host = LOOPBACK if self._target.version == 4 else "::1"
             self.is_missing = True
-        if not (has_data and CAN_BIND_ABSENT):
+        if is_checked and not (has_data and CAN_BIND_ABSENT):
             _require_own("api_bind", config.api_address)
 
     @property
@@ -108,7 +110,8 @@ class OwnAddress:
         if target.is_wildcard:
             return config.advertise or guess_address(target.version)
         if target.address is not None:
-            _require_own("bind", config.bind)
+            if self._is_checked:
+                _require_own("bind", config.bind)
             return config.bind
         known = addresses()
         matching = [host for host, interface in known.items() if target.matches(host, interface) and is_here(host)]

@@ -15,6 +15,7 @@ from collections.abc import Coroutine
 from typing import Any, Final, TypeVar
 
 from crdtmesh.sdk.modes import open_iterators
+from crdtmesh.sdk.transport import in_process
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable
 
 T = TypeVar("T")
@@ -101,6 +102,9 @@ def run_in_background(call: Coroutine[Any, Any, T]) -> T:
     Raises:
         ClientUnusable: the loop has ended with the program, or this is the loop's own thread.
     """
+    if (simulated := in_process.running.process) is not None:
+        call.close()
+        simulated.refuse("crdtmesh.sdk.sync.Client", "use the async Client, or ctx.blocking_client in a handler")
     process = os.getpid()
     background = _backgrounds.get(process)
     if background is None:

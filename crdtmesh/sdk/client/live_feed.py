@@ -37,6 +37,7 @@ from crdtmesh.sdk.errors import (
     NotConnected,
     NotTrusted,
 )
+from crdtmesh.sdk.transport import in_process
 from crdtmesh.sdk.transport.node_stream import NodeStream
 from crdtmesh.sdk.transport.resuming import Dialer, Resumed
 from crdtmesh.wire import values
@@ -297,9 +298,10 @@ class LiveFeed:
 
     async def _follow_actors(self) -> None:
         watch = self._tasks[0]
-        while not watch.done():
-            await asyncio.sleep(ACTORS_INTERVAL_S)
-            await self._read_actors()
+        with in_process.polling():
+            while not watch.done():
+                await asyncio.sleep(ACTORS_INTERVAL_S)
+                await self._read_actors()
 
     async def _read_actors(self) -> None:
         request = actors_pb2.ListActorsRequest(system=self._request.system)

@@ -27,12 +27,13 @@ from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.lock_tickets import KEY_PREFIX
 from crdtmesh.sdk.errors import CallError, InvalidRequest, LockLost, LockTaken
 from crdtmesh.sdk.handles.lock_queue import LockQueue, Watch, is_refusal
+from crdtmesh.sdk.transport import in_process
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.entries.swaps import Swapped
     from crdtmesh.sdk.modes import Runner
     from crdtmesh.sdk.state import StateClient
-    from crdtmesh.sdk.transport.unary import Unary
+from crdtmesh.sdk.transport.unary import Unary
 
 __all__ = ["KEY_PREFIX", "TTL_S", "TTL_S_MIN", "Lock"]
 
@@ -53,7 +54,7 @@ _MOVE_S: Final = 0.05
 
 _RELEASE_S: Final = 2.0
 
-_RANDOM: Final = random.Random()  # noqa: S311 - for jitter and holder names, which are not secret
+_RANDOM: Final = random.SystemRandom()  # it has no state that a fork or a simulated run could inherit
 
 
 class Lock:
@@ -93,7 +94,7 @@ class Lock:
         self._others = others or (lambda: itertools.repeat(state))
         self._system, self._name = names
         self._ttl, self._wait = ttl_s, None if wait is None else seconds("wait", wait)
-        self._me = f"{place or f'{socket.gethostname()}/{os.getpid()}'}/{rng.getrandbits(64):016x}"
+        self._me = f"{place or _own_place()}/{rng.getrandbits(64):016x}"
         self._watch = watch
         self._node = node
         self._is_taking = False
@@ -319,3 +320,8 @@ class Lock:
         with contextlib.suppress(CallError, TimeoutError):
             async with asyncio.timeout(_RELEASE_S):
                 await self._write(self._me, None)
+
+
+def _own_place() -> str:
+    simulated = in_process.running.process
+    return f"{socket.gethostname()}/{os.getpid()}" if simulated is None else simulated.label

@@ -72,7 +72,7 @@ class BlockingWatch:
     def _count(self, stopped: threading.Event) -> None:
         while not stopped.wait(self._limit_s / _CHECKS):
             self._missed += 1
-            if self._allows_debugger and _is_in_debugger(self._loop_thread):
+            if self._allows_debugger and is_in_debugger(self._loop_thread):
                 self._missed = 0
                 self._disarm()
             if self._missed > _CHECKS and not self._is_armed:
@@ -81,6 +81,7 @@ class BlockingWatch:
                 os._exit(1)
 
 
-def _is_in_debugger(thread: int) -> bool:
+def is_in_debugger(thread: int) -> bool:
+    """Whether the thread with this identifier waits at a breakpoint."""
     frames = traceback.walk_stack(sys._current_frames().get(thread))
     return any(os.path.basename(frame.f_code.co_filename) in _DEBUGGERS for frame, _ in frames)

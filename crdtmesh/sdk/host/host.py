@@ -102,6 +102,11 @@ class Host:
         self._backoff = Backoff()
         self._warned_at = -_WARN_PERIOD_S
 
+    @property
+    def is_serving(self) -> bool:
+        """Whether the node has accepted the actors on the current stream, and the host is not stopping."""
+        return self._session is not None and self._session.is_registered and not self._stopping.is_set()
+
     async def run(self) -> None:
         """Serves turns until `stop`, and connects again whenever the stream ends.
 

@@ -250,7 +250,7 @@ async def open_channel(
         NotConnected: no node responds at the address. The subclass `NotTrusted` means that retrying won't help.
         Forbidden: the node rejects this client's credentials.
     """
-    if (channel := in_process.channel_to(address)) is not None:
+    if (channel := await in_process.channel_to(address, timeout_s)) is not None:
         return channel
     claim_process()
     # gRPC reads this at startup. Its fork handlers do not work with its asyncio API, and crash some forked processes.

@@ -31,6 +31,7 @@ from crdtmesh.sdk.errors import (
     NotConnected,
     StorageFailed,
 )
+from crdtmesh.sdk.transport import in_process
 from crdtmesh.sdk.transport.calls import Calls, PendingCall, is_refused_for_store, is_refused_while_draining
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable, ConnectFailures
 from crdtmesh.sdk.transport.connection import (
@@ -126,6 +127,8 @@ class NodeStream:
         # The last channel that was left as silent, and the address that responded instead, until it is tried.
         self._silent_channel: Any = None
         self._replacement: str | None = None
+        if (simulated := in_process.running.process) is not None:
+            simulated.observe(self)
 
     def start(self) -> None:
         """Begins to connect."""
@@ -381,7 +384,8 @@ class NodeStream:
                 continue
             self._replacement = None
             try:
-                channel = await open_channel(address, timeout_s=_CONNECT_TIMEOUT_S)
+                with in_process.polling():
+                    channel = await open_channel(address, timeout_s=_CONNECT_TIMEOUT_S)
             except (NotConnected, Forbidden) as error:
                 self._failures.add(address, error)
                 if (rejection := self._failures.take_rejection()) is not None:
@@ -407,7 +411,8 @@ class NodeStream:
                     backoff.reset()
                     continue
             if (attempt + 1) % len(self._addresses) == 0:
-                await asyncio.sleep(backoff.next_s())
+                with in_process.polling():
+                    await asyncio.sleep(backoff.next_s())
 
     async def _reject(self, rejection: CallError) -> None:
         """Fails the waiting calls, and returns when another call needs a connection.
@@ -462,7 +467,8 @@ class NodeStream:
                 has_calls=self._has_calls,
                 has_watches=lambda: self._lock_waits > 0 or any(not call.done() for call in self.watches),
             )
-            self._replacement = await detector.wait_for_replacement(others)
+            with in_process.polling():
+                self._replacement = await detector.wait_for_replacement(others)
             self._silent_channel, self._reason = channel, "the node stopped answering"
             self._is_connected.clear()
             self._stream.cancel()

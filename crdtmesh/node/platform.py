@@ -1,0 +1,39 @@
+"""What a node gets from its machine: the disk, the network, the clocks and the process."""
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import gossip
+from crdtmesh.common import operating_system
+from crdtmesh.config.settings import NodeConfig
+from crdtmesh.edge.grpc_api.server import GrpcServer
+from crdtmesh.edge.http_api.server import HttpServer
+from crdtmesh.engine.commits import COMMIT_WAIT_S
+from crdtmesh.node.data.storage import NodeStorage
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Platform:
+    """The defaults are the real machine. A simulated cluster replaces all of them, and the links use its event loop.
+
+    Attributes:
+        storage: creates the store and the auxiliary files.
+        commit_wait_s: how long the loop may block for the store's thread; see `Commits`.
+        gossip_transport: creates the gossip sockets for an address.
+        grpc_server, http_server: the classes of the endpoints.
+        clock_ns: the engine's monotonic clock.
+        uptime_ns: a monotonic clock that also runs during a suspend.
+        network_clock_ns: the monotonic clock of the links and of gossip.
+        is_monitored: whether the node checks its process (open files, memory, stalls) and the machine's addresses.
+    """
+
+    storage: Callable[[NodeConfig], NodeStorage] = NodeStorage
+    commit_wait_s: float = COMMIT_WAIT_S
+    gossip_transport: Callable[[gossip.Endpoint], gossip.Transport] = gossip.SocketTransport
+    grpc_server: Callable[..., GrpcServer] = GrpcServer
+    http_server: Callable[..., HttpServer] = HttpServer
+    clock_ns: Callable[[], int] = time.monotonic_ns
+    uptime_ns: Callable[[], int] = operating_system.uptime_ns
+    network_clock_ns: Callable[[], int] = time.monotonic_ns
+    is_monitored: bool = True
