@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from crdtmesh.sdk import Context, System, action
 from crdtmesh.sdk.actors.typescript import declarations
 from tests.interop.npm import needs_node, node
 from tests.interop.typed import system
@@ -33,10 +35,46 @@ export async function use(home: HomeAffairs): Promise<void> {
 }
 """
 
+USE_RESERVED = """
+import type { SystemPromise } from "./reserved";
+export async function use({ limits }: SystemPromise): Promise<number | undefined> {
+  await limits.delete(1);
+  await limits.keep({ size: 1 });
+  return (await limits.new(2)).latest?.new;
+}
+"""
+
+reserved = System("promise")
+
+
+@dataclass
+class Record:
+    new: int
+
+
+@dataclass
+class string:  # noqa: N801
+    size: int
+
+
+@reserved.actor("limits")
+class Limits:
+    @action
+    def new(self, ctx: Context[None], new: int) -> dict[str, Record]:
+        return {"latest": Record(new)}
+
+    @action
+    def delete(self, ctx: Context[None], this: int) -> None: ...
+
+    @action
+    def keep(self, ctx: Context[None], default: string) -> None: ...
+
 
 def test_compiler_checks_the_arguments_and_results_of_actions(tmp_path: Path) -> None:
     (tmp_path / "home.ts").write_text(declarations(system), encoding="utf-8")
     (tmp_path / "use.ts").write_text(USE, encoding="utf-8")
+    (tmp_path / "reserved.ts").write_text(declarations(reserved), encoding="utf-8")
+    (tmp_path / "use_reserved.ts").write_text(USE_RESERVED, encoding="utf-8")
 
     # If the compiler finds an error, it exits with a failure, which fails the test.
-    node("node_modules/typescript/bin/tsc", "--noEmit", "--strict", "--target", "es2022", tmp_path / "use.ts")
+    node("node_modules/typescript/bin/tsc", "--noEmit", "--strict", "--target", "es2022", *tmp_path.glob("use*.ts"))

@@ -24,13 +24,15 @@ def command(protos: Path, folder: Path, with_clients: bool) -> None:
     crdtmesh classes ./protos --python_out=.
 
     PROTOS is the same as for `up --protos`. Each file becomes NAME_pb2.py, at the same relative path. Unlike the output
-    of protoc, it can be imported beside the SDK even if it uses Spawn's options. No running node is needed.
+    of protoc, it can be imported beside the SDK even if it uses Spawn's options, and from inside a package. No running
+    node is needed.
     """
     from crdtmesh.edge.contracts.proto_files import read_protos
     from crdtmesh.edge.contracts.python_classes import generated
     from crdtmesh.errors import ConfigError
 
-    for name, text in generated(read_protos(protos), with_clients=with_clients).items():
+    is_package = (folder / "__init__.py").exists()
+    for name, text in generated(read_protos(protos), with_clients=with_clients, is_package=is_package).items():
         path = folder / name
         try:
             path.parent.mkdir(parents=True, exist_ok=True)

@@ -3,13 +3,16 @@
 Protobuf allows one declaration of each type in a process, and the SDK has loaded Spawn's types already. Generated code
 must therefore not import classes of its own for Spawn's files. Their imports are removed: options need none, because
 they stay in the descriptors as unknown fields. A file that uses one of Spawn's types imports it from the SDK.
+
+Protoc's modules import each other by absolute names, which fails inside a package. Each module therefore checks under
+which name it was loaded, and uses relative imports if that name has a prefix.
 """
 
 from __future__ import annotations
 
 import re
 import tempfile
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Final
 
@@ -30,16 +33,20 @@ _SPAWN_FILES: Final = frozenset(
 _SDK_IMPORT: Final = re.compile(
     rf"^from {re.escape(_SPAWN)}(?= import (?:actor|healthcheck|protocol)_pb2)", re.MULTILINE
 )
+_IMPORT: Final = re.compile(
+    r"^(?:from (?P<source>[\w.]+) )?import (?P<name>\w+|\*)(?P<alias>(?: as \w+)?)$", re.MULTILINE
+)
 # The classes of these files are in the packages `protobuf` and `googleapis-common-protos`.
 _INSTALLED: Final = tuple(f"google/{name}/" for name in ("api", "longrunning", "protobuf", "rpc", "type"))
 
 
-def generated(files: FileDescriptorSet, *, with_clients: bool = False) -> dict[Path, str]:
+def generated(files: FileDescriptorSet, *, with_clients: bool = False, is_package: bool = False) -> dict[Path, str]:
     """Returns the modules of a contract's messages and their type stubs, by relative path.
 
     Args:
         files: the descriptors, each after the files that it imports.
         with_clients: whether to add the modules of gRPC clients.
+        is_package: whether the target folder is a package. Type stubs cannot decide that when they are loaded.
 
     Raises:
         ConfigError: the classes cannot be generated.
@@ -57,10 +64,35 @@ def generated(files: FileDescriptorSet, *, with_clients: bool = False) -> dict[P
         done = run_protoc([*flags, *own], Path(folder))
         if done.returncode != 0:
             raise ConfigError(f"protos: the classes can't be generated: {done.stderr.strip()}")
-        return {
+        texts = {
             path.relative_to(folder): _SDK_IMPORT.sub(f"from {gen.__name__}.{_SPAWN}", path.read_text(encoding="utf-8"))
             for path in sorted(Path(folder).rglob("*.py*"))
         }
+    modules = set(map(_module_name, texts))
+    return {path: _for_packages(path, text, modules, is_package=is_package) for path, text in texts.items()}
+
+
+def _module_name(path: Path) -> str:
+    return ".".join(path.with_suffix("").parts)
+
+
+def _for_packages(path: Path, text: str, modules: Container[str], *, is_package: bool) -> str:
+    """Rewrites a generated file so that its imports of the other generated `modules` work inside a package too."""
+    own_name = _module_name(path)
+    root = "." * len(path.parts)
+
+    def rewritten(statement: re.Match[str]) -> str:
+        source, name = statement["source"] or "", statement["name"]
+        if source not in modules and f"{source}.{name}".lstrip(".") not in modules:
+            return statement[0]
+        relative = f"from {root}{source} import {name}{statement['alias']}"
+        if path.suffix == ".pyi":
+            return relative if is_package else statement[0]
+        return f"if __name__.endswith({f'.{own_name}'!r}):\n  {relative}\nelse:\n  {statement[0]}"
+
+    # The classes get the real name of their module, by which `pickle` finds them.
+    text = text.replace(f"(DESCRIPTOR, {own_name!r}, _globals)", "(DESCRIPTOR, __name__, _globals)")
+    return _IMPORT.sub(rewritten, text)
 
 
 def _is_spawns(file: FileDescriptorProto) -> bool:

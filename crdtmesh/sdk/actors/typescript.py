@@ -12,6 +12,16 @@ from crdtmesh.sdk.actors.system import ActionSpec, ActorSpec, System
 
 _PLAIN: Final = {"string": "string", "boolean": "boolean", "integer": "number", "number": "number", "null": "null"}
 _NAME: Final = re.compile(r"[A-Za-z_$][\w$]*", re.ASCII)
+# Words that cannot name a parameter or a type in a module. A parameter `this` would compile, but take no argument.
+_RESERVED: Final = frozenset(
+    """arguments await break case catch class const continue debugger default delete do else enum eval export extends
+    false finally for function if implements import in instanceof interface let new null package private protected
+    public return static super switch this throw true try typeof var void while with yield""".split()  # noqa: SIM905
+)
+_TYPE_WORDS: Final = frozenset(
+    {"Uint8Array", "any", "bigint", "boolean", "never", "number", "object", "string", "symbol", "undefined", "unknown"}
+)
+_GENERICS: Final = ("Array", "AsyncIterable", "Promise", "Record")
 
 
 def declarations(system: System) -> str:
@@ -20,14 +30,22 @@ def declarations(system: System) -> str:
     A method takes the call's payload: the value itself if the action has one parameter, or an object if it has several.
     An instance of a template is named `TEMPLATE/NAME`. Actions with a timer or a cron schedule are left out.
     """
+    text = _module(system, _RESERVED | _TYPE_WORDS)
+    # A class may have the name of a built-in generic type, unless the module needs that type.
+    needed = {name for name in _GENERICS if re.search(rf"\b{name}<", text)}
+    return _module(system, _RESERVED | _TYPE_WORDS | needed)
+
+
+def _module(system: System, taken: frozenset[str]) -> str:
+    """Returns the module. A class whose name is `taken` gets a number."""
     words = "".join(word[:1].upper() + word[1:] for word in re.findall(r"[A-Za-z0-9]+", system.name))
-    name = words if words[:1].isalpha() else f"System{words}"
+    name = words if words[:1].isalpha() and words not in taken else f"System{words}"
     found = Definitions(place="")
-    found.found[name] = {}  # reserves the name, so that no dataclass gets it
+    reserved = taken | {name}
+    found.found.update({each: {} for each in reserved})
     actors = [line for spec in system.actors.values() for line in _actor(spec, found)]
-    del found.found[name]
     head = f"// The actors of the system {json.dumps(system.name)}, as `crdtmesh types` found them in Python.\n"
-    interfaces = [_declaration(each, schema) for each, schema in found.found.items()]
+    interfaces = [_declaration(each, schema) for each, schema in found.found.items() if each not in reserved]
     return "\n\n".join([head + "\n".join([f"export interface {name} {{", *actors, "}"]), *interfaces]) + "\n"
 
 
@@ -45,8 +63,9 @@ def _actor(spec: ActorSpec, found: Definitions) -> Iterator[str]:
         if not action.is_timed:
             answer = _type(answer_of(action, found))
             yield from _comment(action.call, "    ")
+            name = '"new"' if action.name == "new" else _key(action.name)  # without quotes, it declares a constructor
             yield (
-                f"    {_key(action.name)}({_argument(action, found)}): "
+                f"    {name}({_argument(action, found)}): "
                 f"{'AsyncIterable' if action.is_stream else 'Promise'}<{answer}>;"
             )
     yield "  };"
@@ -58,8 +77,8 @@ def _argument(action: ActionSpec, found: Definitions) -> str:
     if schema is None:
         return ""
     if "title" in schema:
-        name = schema["title"]
-        return f"{name if _NAME.fullmatch(name) else 'argument'}{'?' * ('default' in schema)}: {_type(schema)}"
+        name = schema["title"] if _NAME.fullmatch(schema["title"]) else "argument"
+        return f"{name}{'_' * (name in _RESERVED)}{'?' * ('default' in schema)}: {_type(schema)}"
     return f"named{'?' * (not schema['required'])}: {{ {'; '.join(_members(schema))} }}"
 
 

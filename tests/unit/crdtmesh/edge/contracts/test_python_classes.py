@@ -34,6 +34,14 @@ package shop.v1;
 import "spawn/actors/extensions.proto";
 message Item { string sku = 1 [(spawn.actors.searchable) = true]; }
 """
+UNITS = 'syntax = "proto3"; message Price { int32 cents = 1; }'
+TILL = """
+syntax = "proto3";
+import "units.proto";
+import public "shop/v1/cart.proto";
+message Sale { Price price = 1; shop.v1.Put put = 2; }
+service Till { rpc Sell(Sale) returns (Price); }
+"""
 BELL = """
 syntax = "proto3";
 import "spawn/actors/protocol.proto";
@@ -67,6 +75,24 @@ print(Put(item=Item(sku="tea"), kind="TASK").kind)
 """
     assert "False\n5" == run_with_classes(tmp_path, {"shop/v1/cart.proto": CART, "shop/v1/item.proto": ITEM}, program)
     assert (tmp_path / "out/shop/v1/cart_pb2.pyi").exists()
+
+
+@pytest.mark.parametrize(("prefix", "path"), [("", "."), ("out.", "..")], ids=["top level", "in a package"])
+def test_classes_that_import_each_other_load_beside_an_init_file(tmp_path: Path, prefix: str, path: str) -> None:
+    (tmp_path / "out").mkdir()
+    (tmp_path / "out" / "__init__.py").touch()
+    files = {"shop/v1/cart.proto": CART, "shop/v1/item.proto": ITEM, "till-one.proto": TILL, "units.proto": UNITS}
+    program = f"""
+import pickle, sys
+sys.path[0] = {path!r}
+from {prefix}till_one_pb2 import Item, Sale
+from {prefix}till_one_pb2_grpc import TillStub
+from {prefix}shop.v1.cart_pb2_grpc import CartStub
+sale = pickle.loads(pickle.dumps(Sale(price={{"cents": 5}}, put={{"item": Item(sku="tea")}})))
+print(sale.price.cents, sale.put.item.sku)
+"""
+    assert "5 tea" == run_with_classes(tmp_path, files, program)
+    assert "from ...shop.v1 import item_pb2" in (tmp_path / "out/shop/v1/cart_pb2.pyi").read_text()
 
 
 def test_copies_of_spawns_files_are_replaced_by_the_classes_of_the_sdk(tmp_path: Path) -> None:
