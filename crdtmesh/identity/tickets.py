@@ -25,7 +25,7 @@ from crdtmesh.identity.errors import IdentityError, TicketExpired
 Right = Literal["call", "read", "write"]
 
 TTL_S_MAX: Final = 3_600
-"""Maximum lifetime in seconds. It is short because a ticket can't be revoked."""
+"""Maximum lifetime in seconds. It is short because a single ticket can't be revoked."""
 PATTERNS_MAX: Final = 16
 PATTERN_CHARS_MAX: Final = 256
 # A ticket must fit in an HTTP header. Patterns can exceed this, because JSON escapes non-ASCII characters.
@@ -104,6 +104,11 @@ def sign_ticket(ticket: Ticket, key: bytes) -> str:
 def is_ticket(text: str) -> bool:
     """Whether a bearer token has the format of a ticket. The signature is not checked."""
     return text.startswith(_PREFIX)
+
+
+def without_tickets(text: str) -> str:
+    """Returns a text that may be logged: each ticket in it, even a damaged one, is hidden up to the next space."""
+    return re.sub(rf"{re.escape(_PREFIX)}\S*", "(ticket)", text)
 
 
 def read_ticket(text: str, keys: Collection[bytes], *, now_s: float) -> Ticket | None:

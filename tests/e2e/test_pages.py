@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -14,7 +15,7 @@ from google.protobuf.wrappers_pb2 import Int32Value
 
 from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
-from tests.e2e.cli import eventually
+from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, hosted
 from tests.e2e.test_contract_streams import PROTO
 
@@ -76,6 +77,56 @@ async def test_browser_ticket_allows_contract_calls_and_nothing_else(node: Local
     ):
         refused = await ask(node, method, path, {"Origin": SHOP, **shown})
         assert (403, False) == (refused.status, "Access-Control-Allow-Origin" in refused.headers)
+
+
+TICKETS_PROTO = """
+syntax = "proto3";
+import "google/api/annotations.proto";
+import "google/protobuf/wrappers.proto";
+message Entry { string ticket = 1; }
+service Clock {
+  rpc Count(google.protobuf.Int32Value) returns (stream google.protobuf.Int32Value) {
+    option (google.api.http) = { get: "/count/{value}" additional_bindings { post: "/count/{value}" } };
+  }
+  rpc Enter(Entry) returns (stream Entry) { option (google.api.http).get = "/enter"; }
+  rpc Once(google.protobuf.Int32Value) returns (Entry) { option (google.api.http).get = "/once"; }
+}
+"""
+
+
+async def test_only_a_streaming_get_takes_a_ticket_from_its_query(nodes: Nodes, tmp_path: Path) -> None:
+    (tmp_path / "clock.proto").write_text(TICKETS_PROTO, encoding="utf-8")
+    identity = ("--identity-dir", str(tmp_path / "identity"))
+    token = (await crdtmesh("tokens", "issue", "backend", "--role", "client", *identity)).out.strip()
+    settings = ("--protos", str(tmp_path / "clock.proto"), "--system", "hello", "--origin-allow", SHOP, *identity)
+    node = await nodes.start("a", *settings, "--actors", "tests.e2e.streamed:system")
+    assert await eventually(lambda: hosted([node]))
+    async with Client(node.grpc) as client:
+        ticket = await client.ticket("hello/Clock", call=True)
+        other = await client.ticket("hello/Counter", call=True)
+
+    async def status(path: str, method: str = "GET", **headers: str) -> int:
+        return (await ask(node, method, path, {"Origin": SHOP, **headers})).status
+
+    assert b"0\n1\n" == (await ask(node, "GET", f"/count/2?ticket={ticket}", {"Origin": SHOP})).body
+    assert 403 == await status(f"/count/2?ticket={other}")
+    assert 401 == await status(f"/count/2?ticket={ticket[:-4]}")
+    assert 200 == await status("/count/2", Authorization=f"Bearer {token}")
+    assert 401 == await status(f"/count/2?ticket={token}")
+    assert 401 == await status(f"/count/2?ticket={ticket}", Authorization="Bearer wrong")
+    assert 401 == await status(f"/count/2?ticket={ticket}", "POST")
+    assert 401 == await status(f"/once?ticket={ticket}")
+    assert 401 == await status(f"/enter?ticket={ticket}")
+
+    # The parser's error quotes a malformed request line.
+    reader, writer = await asyncio.open_connection(*node.http.split(":"))
+    writer.write(f"GET /count/2?ticket={ticket} HTTP/9\r\n\r\n".encode())
+    await reader.read()
+    writer.close()
+    await node.stop()
+    log = node.log_path.read_text()
+    assert "/count/2?ticket=" in log
+    assert ticket[:30] not in log
 
 
 async def test_cors_preflight_names_the_allowed_origins(node: LocalNode) -> None:

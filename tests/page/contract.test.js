@@ -12,8 +12,12 @@ import { launch, open, PYTHON, ROOT, startUp } from "./browser.js";
 const CONTRACT = `
 syntax = "proto3";
 package tour;
+import "google/api/annotations.proto";
 import "google/protobuf/wrappers.proto";
-service Counter { rpc Add(google.protobuf.Int32Value) returns (google.protobuf.Int32Value); }
+service Counter {
+  rpc Add(google.protobuf.Int32Value) returns (google.protobuf.Int32Value);
+  rpc Count(google.protobuf.Int32Value) returns (stream google.protobuf.Int32Value) { option (google.api.http).get = "/count/{value}"; }
+}
 `;
 
 /** A node with the contract, which pages of this origin may call; gives its addresses. */
@@ -52,6 +56,21 @@ test("a page of another origin calls a contract with a ticket, and can't reach t
   assert.deepEqual(await ask("/tour.Counter/Add", shown), [200, "5"]);
   assert.equal((await ask("/tour.Counter/Add", { "Content-Type": "application/json" }))[0], 401);
   assert.equal((await ask("/tour.Counter/Nothing", shown))[0], 404);
+
+  const listen = (query) =>
+    page.evaluate(
+      (url) =>
+        new Promise((resolve) => {
+          const source = new EventSource(url);
+          const events = [];
+          source.onmessage = ({ data }) => events.push(data);
+          source.onerror = () => (source.close(), resolve(events)); // the stream has ended, or was refused
+        }),
+      `http://${node.http}/count/3${query}`,
+    );
+  assert.deepEqual(await listen(""), []);
+  assert.deepEqual(await listen(`?ticket=${stdout.trim()}`), ["6", "7", "8"]);
+
   for (const path of ["/api/v1/system", "/system/hello/actors/Counter/invoke"]) {
     assert.deepEqual(await ask(path, shown), ["TypeError"]);
     assert.deepEqual(await ask(path, { "Content-Type": "text/plain" }), ["TypeError"]);

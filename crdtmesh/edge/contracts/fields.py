@@ -25,12 +25,12 @@ def put_text(document: dict[str, Any], kind: Descriptor, path: str, text: str) -
     """
     *outer, last = path.split(".")
     for name in outer:
-        field = _field(kind, name)
+        field = field_named(kind, name)
         inner = None if field is None else _inner(field)
         if field is None or inner is None:
             return
         document, kind = document.setdefault(field.name, {}), inner
-    field = _field(kind, last)
+    field = field_named(kind, last)
     if field is None:
         return
     value = _value(field, text)
@@ -72,5 +72,6 @@ def _check_time(name: str, text: str) -> None:
         raise ValueError(f"{name}: a time such as 2026-12-22T10:00:00+01:00 expected, got {text!r:.64}{hint}") from None
 
 
-def _field(kind: Descriptor, name: str) -> FieldDescriptor | None:
+def field_named(kind: Descriptor, name: str) -> FieldDescriptor | None:
+    """Returns the field that a parameter with this name fills, or None."""
     return kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)

@@ -189,7 +189,7 @@ class HttpApi:
             if route.is_for_pages and route.method is not None:
                 check_site(request)
         if route.method is not None:
-            enter(self._access, route.method, request, is_page=is_page)
+            enter(self._access, route.method, request, is_page=is_page, takes_ticket=route.takes_ticket)
 
     def _route(self, request: Request) -> Route:
         method, path = request.method, request.path.removeprefix(OWN_PREFIX)

@@ -5,10 +5,14 @@ from __future__ import annotations
 import functools
 from collections.abc import Collection
 
+from google.protobuf.descriptor import MethodDescriptor
+
+from crdtmesh.edge.contracts.fields import field_named
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.http_api import contracts as http_contracts
 from crdtmesh.edge.http_api import web_calls
 from crdtmesh.edge.http_api.cors import PREFLIGHT, is_preflight
+from crdtmesh.edge.http_api.guard import TICKET_PARAMETER
 from crdtmesh.edge.http_api.request import Request
 from crdtmesh.edge.http_api.routes import Route, only, text
 
@@ -33,7 +37,12 @@ def contract_route(contracts: Contracts, request: Request, others: Collection[st
     if wanted is not None:
         serve = functools.partial(http_contracts.serve, contracts, wanted)
         return Route(
-            wanted.binding.template.text, serve, method="contract", tell=http_contracts.tell, is_for_pages=True
+            wanted.binding.template.text,
+            serve,
+            method="contract",
+            tell=http_contracts.tell,
+            is_for_pages=True,
+            takes_ticket=request.method == "GET" and _takes_ticket(wanted.binding.method),
         )
     if called is not None and request.method == "POST":
         return Route("unknown", functools.partial(web_calls.refuse_type, called), is_for_pages=True)
@@ -41,3 +50,8 @@ def contract_route(contracts: Contracts, request: Request, others: Collection[st
     if called is not None and not verbs:
         return only({*others, "POST"}, text, is_for_pages=True)
     return only({*others, *verbs}, http_contracts.tell, is_for_pages=True) if verbs else None
+
+
+def _takes_ticket(method: MethodDescriptor) -> bool:
+    """Whether a method streams, and its request has no field that the ticket in a query would fill."""
+    return method.server_streaming and field_named(method.input_type, TICKET_PARAMETER) is None

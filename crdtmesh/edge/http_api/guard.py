@@ -20,10 +20,13 @@ from crdtmesh.common.networks import LOOPBACK, is_loopback_peer
 from crdtmesh.edge.access import PROXY_FIELDS, Access
 from crdtmesh.edge.http_api.request import Request
 from crdtmesh.identity.names import name_in
+from crdtmesh.identity.tickets import is_ticket
 
 # The cache size for origin checks. Clients use only a few names for a node, parsing an address costs a tenth of a
 # request, and each cached header has at most 8 KiB.
 REMEMBERED_MAX: Final = 64
+
+TICKET_PARAMETER: Final = "ticket"
 
 
 class Forbidden(Exception):
@@ -84,18 +87,26 @@ def is_certified(access: Access, request: Request) -> bool:
     return request.transport is not None and bool(request.transport.get_extra_info("peercert"))
 
 
-def enter(access: Access, method: str, request: Request, *, is_page: bool = False) -> None:
+def enter(access: Access, method: str, request: Request, *, is_page: bool = False, takes_ticket: bool = False) -> None:
     """Identifies the caller of a request, and checks its rights.
 
     Args:
         method: a key of `crdtmesh.edge.access.METHODS`.
         request: a request that `check_origin` or `CorsPolicy` has allowed.
         is_page: whether a web page of another origin sent it.
+        takes_ticket: whether the route accepts a ticket in the query.
 
     Raises:
         crdtmesh.edge.access.Forbidden: the request must not be served.
     """
-    enter_as(access, method, request, foreign="Origin" if is_page else "" if access.is_public else proxy_field(request))
+    foreign = "Origin" if is_page else "" if access.is_public else proxy_field(request)
+    enter_as(access, method, request, foreign=foreign, shown=_ticket_in_query(request) if takes_ticket else "")
+
+
+def _ticket_in_query(request: Request) -> str:
+    """Returns the query's ticket, unless a header has credentials. A token is ignored, because proxies log URLs."""
+    text = request.query.get(TICKET_PARAMETER, "")
+    return text if is_ticket(text) and "Authorization" not in request.headers else ""
 
 
 def enter_as(access: Access, method: str, request: Request, *, foreign: str, shown: str = "") -> None:
@@ -104,7 +115,7 @@ def enter_as(access: Access, method: str, request: Request, *, foreign: str, sho
     Args:
         method: a key of `crdtmesh.edge.access.METHODS`.
         foreign: the name of a header which shows that a web page or a proxy sent it; empty if there is none.
-        shown: a ticket or a token that was not in a header, because browsers cannot set headers on a WebSocket.
+        shown: a ticket or a token that was not in a header, because a WebSocket or `EventSource` cannot set one.
 
     Raises:
         crdtmesh.edge.access.Forbidden: the request must not be served.

@@ -30,6 +30,7 @@ class Route:
         tell: builds the response to a refused or invalid request, from a status and a text.
         is_for_pages: whether web pages of the configured origins may call it. False for the node's own routes.
         is_for_all: whether it serves clients without a certificate, even if the node requires one.
+        takes_ticket: whether the query may carry an access ticket, because `EventSource` cannot set a header.
     """
 
     label: str
@@ -39,6 +40,7 @@ class Route:
     tell: Callable[[int, str], Reply] = text
     is_for_pages: bool = False
     is_for_all: bool = False
+    takes_ticket: bool = False
 
 
 class Routes(Protocol):

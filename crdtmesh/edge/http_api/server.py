@@ -25,6 +25,7 @@ from crdtmesh.edge.http_api.connection import Connection
 from crdtmesh.edge.http_api.request import BODY_SIZE_BYTES_MAX
 from crdtmesh.edge.http_api.routes import Unusable
 from crdtmesh.errors import StartError
+from crdtmesh.identity.tickets import without_tickets
 
 # On an endpoint that requires credentials, the largest body that is read before its client is identified. An ordinary
 # call fits.
@@ -97,7 +98,8 @@ class _NoHttp(logging.Filter):
         error = None if record.exc_info is None else record.exc_info[1]
         if not isinstance(error, HttpProcessingError):
             return True
-        self._on_rejected(MALFORMED, f"HTTP: {' '.join(error.message.split())}")
+        message = without_tickets(error.message)  # it quotes the request line
+        self._on_rejected(MALFORMED, f"HTTP: {' '.join(message.split())}")
         return False
 
 
