@@ -309,6 +309,15 @@ contract.left_out
     `.proto` files below a folder named `google` cannot be compiled. The other files are served.
   > See `reason`. You can delete copies of Google's own files.
 
+contract.id_omitted
+    A request's numeric `actor_id` was omitted or 0, which protobuf sends alike. All such requests share one instance.
+  > Send the id. If 0 is a real id, declare the field `optional`, so that only an omitted id is reported.
+
+contract.unknown_enum
+    An action's result has an enum value that the contract lacks. A response that is converted to the declared message
+    loses it.
+  > Return one of the names of `enum` in `field`, or add the value to the `.proto` file.
+
 contract.no_instance
     A request to a template's method names no instance. Such requests share one actor, which has the template's name.
     With `strict_contracts`, they are refused.

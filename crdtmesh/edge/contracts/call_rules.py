@@ -23,14 +23,19 @@ class CallRules:
         self._engine = engine
         self._strictness = strictness
 
-    def instance(self, method: MethodDescriptor, field: InstanceField, request: Message | None) -> str:
+    def instance(
+        self, method: MethodDescriptor, field: InstanceField, request: Message | None, call: ContractCall
+    ) -> str:
         """Returns the instance that a request to a template names. If empty, the template's own name is called.
 
         Raises:
             Unreadable: the request names no instance, and is refused for that.
         """
         name = "" if request is None else field.name_in(request)
-        if name:
+        if name and request is not None:
+            # A request with the id 0 is never refused, because 0 can be a real id.
+            if field.may_be_omitted(request) and field.path[0] not in call.path_fields:
+                self._strictness.warn_id_omitted(method, field.path[0], name)
             return name
         template = method.containing_service.name
         is_refused = field.is_top_level or self._strictness.is_on

@@ -6,7 +6,7 @@ import base64
 import binascii
 import functools
 import json
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Container, Iterable, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
 import grpc
@@ -76,6 +76,7 @@ class ContractCall:
         instance: the name of the called instance, for an UNNAMED actor.
         trace: the headers that continue the caller's trace.
         operation, idempotency_key: the values of `crdtmesh.operation` and `Idempotency-Key`; empty if there is none.
+        path_fields: the fields that the path of a REST request has set.
         is_get: whether the request is an HTTP `GET` or `HEAD`.
 
     Raises:
@@ -89,6 +90,7 @@ class ContractCall:
         "instance",
         "is_get",
         "operation",
+        "path_fields",
         "reads_requests",
         "received",
         "status",
@@ -120,6 +122,7 @@ class ContractCall:
         self.status: actors_pb2.CallStatus | None = None
         self.reads_requests = False
         self.instance = ""
+        self.path_fields: Container[str] = ()
 
     async def begin(self) -> None:
         """Sends the response headers. Only the first `begin` has an effect, so later headers are not sent."""

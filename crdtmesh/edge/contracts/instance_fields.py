@@ -47,6 +47,10 @@ class InstanceField(NamedTuple):
             request = getattr(request, name)
         return str(getattr(request, last)) if not outer or self._is_set(request, last) else ""
 
+    def may_be_omitted(self, request: Message) -> bool:
+        """Whether the field belongs to the request itself and has no value on the wire. A number then reads as 0."""
+        return self.is_top_level and all(field.name != self.path[0] for field, _ in request.ListFields())
+
     def _is_set(self, message: Message, name: str) -> bool:
         """Whether a nested field is set. A plain number that is omitted, as in a request to create, reads as 0."""
         if message.DESCRIPTOR.fields_by_name[name].has_presence:

@@ -277,7 +277,7 @@ class Contracts:
                 )
         try:
             if stream.partition(":")[0] in ("", "open") and self._is_template(method):
-                call.instance = self._rules.instance(method, self.transcoding.instance_field(method), message)
+                call.instance = self._rules.instance(method, self.transcoding.instance_field(method), message, call)
             payload = b"" if message is None else serialize(message)
         except Unreadable as error:
             return _refused(ErrorCode.INVALID_REQUEST, str(error))
@@ -355,7 +355,7 @@ class Contracts:
         if type_url == _URL + method.output_type.full_name:
             return value
         try:
-            return self.transcoding.serialized(method.output_type, type_url, value)
+            return self.strictness.declared_result(self.transcoding, method, answer)
         except Unreadable as error:
             return CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, str(error))
 

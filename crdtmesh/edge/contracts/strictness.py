@@ -15,9 +15,9 @@ from google.protobuf.descriptor import MethodDescriptor
 
 from crdtmesh.edge.contracts.contract_call import Answer
 from crdtmesh.edge.contracts.transcoding import Binding, HttpBody, Transcoding, Unreadable
-from crdtmesh.edge.contracts.unknown_names import unknown_names
+from crdtmesh.edge.contracts.unknown_names import has_enums, unknown_names
 from crdtmesh.observability import logs
-from crdtmesh.wire.payloads import is_nothing
+from crdtmesh.wire.payloads import decode, is_json, is_nothing
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -26,6 +26,8 @@ SETTING: Final = "strict_contracts"
 # A warning names this many fields of a response, which fill about one line of the log.
 _FIELDS_MAX: Final = 16
 _NAME_CHARS_MAX: Final = 64
+
+_RESULT_ENUM: Final = "enum in a result"
 
 
 class Difference(enum.Enum):
@@ -50,7 +52,7 @@ class Strictness:
         # Bounded by the methods of the user's files.
         self._warned: dict[tuple[str, Difference | str], object] = {}
 
-    def has_warned(self, method: MethodDescriptor, about: Difference) -> bool:
+    def has_warned(self, method: MethodDescriptor, about: Difference | str) -> bool:
         """Whether the warning was logged, so that the check for it can be skipped."""
         return (method.full_name, about) in self._warned
 
@@ -72,6 +74,13 @@ class Strictness:
                 reason=reason,
                 requests=effect,
                 setting=SETTING,
+            )
+
+    def warn_id_omitted(self, method: MethodDescriptor, field: str, instance: str) -> None:
+        """Logs that a request may have omitted the number that names its instance."""
+        if self._is_first(method, "omitted"):
+            logs.event(
+                _LOG, logging.WARNING, "contract.id_omitted", method=method.full_name, field=field, instance=instance
             )
 
     def warn_operation_ignored(self, method: MethodDescriptor, header: str, reason: str) -> None:
@@ -106,6 +115,21 @@ class Strictness:
             self.warn(method, Difference.ENUM, field=path)
             return
 
+    def declared_result(self, transcoding: Transcoding, method: MethodDescriptor, answer: Answer) -> bytes:
+        """Serializes a result as the method's output type. Warns if that drops an unknown enum name.
+
+        Raises:
+            Unreadable: the result has another type, or does not fit.
+        """
+        kind = method.output_type
+        result = transcoding.serialized(kind, answer.type_url, answer.value)
+        if is_json(answer.type_url) and has_enums(kind) and not self.has_warned(method, _RESULT_ENUM):
+            for path, enum_type, value in unknown_names(kind, decode(answer.type_url, answer.value)):
+                if enum_type is not None and self._is_first(method, _RESULT_ENUM):
+                    fields = {"field": path, "value": value[:_NAME_CHARS_MAX], "enum": enum_type.full_name}
+                    logs.event(_LOG, logging.WARNING, "contract.unknown_enum", method=method.full_name, **fields)
+        return result
+
     def response_type(self, binding: Binding, answer: Answer) -> str:
         """Returns the type as which an action's result is written at a REST path."""
         return binding.method.output_type.full_name if self.is_on or is_nothing(answer.type_url) else answer.type_url
@@ -121,7 +145,7 @@ class Strictness:
             return transcoding.write(binding, method.output_type.full_name, b"")
         is_declared = answer.type_url.rpartition("/")[2] == method.output_type.full_name
         if self.is_on and not is_declared:
-            return _declared_body(transcoding, binding, answer)
+            return self._declared_body(transcoding, binding, answer)
         body = transcoding.write(binding, answer.type_url, answer.value)
         if not is_declared and not self.has_warned(method, Difference.FIELDS):
             self._compare(transcoding, binding, answer, body)
@@ -146,7 +170,7 @@ class Strictness:
             return
         fields: dict[str, Any] = {}
         try:
-            declared = _declared_body(transcoding, binding, answer)
+            declared = self._declared_body(transcoding, binding, answer)
         except Unreadable:  # its message may quote the result, so it is not logged
             fields["reason"] = f"the result is not a {method.output_type.full_name}"
         else:
@@ -154,7 +178,6 @@ class Strictness:
                 return
         self.warn(method, Difference.RESPONSE, **fields)
 
-
-def _declared_body(transcoding: Transcoding, binding: Binding, answer: Answer) -> HttpBody:
-    kind = binding.method.output_type
-    return transcoding.write(binding, kind.full_name, transcoding.serialized(kind, answer.type_url, answer.value))
+    def _declared_body(self, transcoding: Transcoding, binding: Binding, answer: Answer) -> HttpBody:
+        result = self.declared_result(transcoding, binding.method, answer)
+        return transcoding.write(binding, binding.method.output_type.full_name, result)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
@@ -13,6 +14,8 @@ _ANY: Final = f"{GOOGLES}Any"
 _TYPE_KEY: Final = "@type"
 # Protobuf parses no deeper document.
 _DEPTH_MAX: Final = 100
+# Enough for the response types of a large contract. Those of files that were reloaded are displaced.
+_TYPES_CACHED_MAX: Final = 1_024
 
 
 class UnknownName(NamedTuple):
@@ -53,6 +56,21 @@ def unknown_names(kind: Descriptor, document: Any, prefix: str = "") -> Iterator
                 yield from unknown_names(field.message_type, each, f"{path}.")
         elif field.enum_type is not None:
             yield from (UnknownName(path, field.enum_type, each) for each in values if _lacks(field.enum_type, each))
+
+
+@functools.lru_cache(_TYPES_CACHED_MAX)
+def has_enums(kind: Descriptor) -> bool:
+    """Whether a message can contain an enum at any depth. If not, its JSON need not be searched for unknown values."""
+    seen = {kind}
+    waiting = [kind]
+    while waiting:
+        each = waiting.pop()
+        if each.full_name == _ANY or any(field.enum_type is not None for field in each.fields):
+            return True
+        inner = {field.message_type for field in each.fields if field.message_type is not None} - seen
+        seen |= inner
+        waiting += inner
+    return False
 
 
 def _packed_type(kind: Descriptor, document: dict[str, Any]) -> Descriptor:

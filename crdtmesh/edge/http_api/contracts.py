@@ -92,6 +92,7 @@ async def serve(contracts: Contracts, wanted: RouteMatch, request: Request) -> R
         call = ContractCall(request.headers.items(), verb=request.method)
     except HeadersTooLarge as error:
         return tell(431, str(error))
+    call.path_fields = binding.template.fields
     if binding.method.server_streaming:
         return await _serve_stream(contracts, binding, message, call, request, until(left_ms))
     answer = await contracts.call(binding.method, message, call, left_ms)

@@ -61,6 +61,8 @@ service Notes {
   rpc Place(WithOrder) returns (Note);
   rpc Amend(WithOrder) returns (Note) { option (google.api.http) = { post: "/orders/{order.id}" body: "order" }; }
   rpc Reserve(WithSeat) returns (Note);
+  rpc Cancel(Order) returns (Note) { option (google.api.http).get = "/cancel/{id}"; }
+  rpc Free(Seat) returns (Note);
   rpc Search(Note) returns (Many) { option (google.api.http) = { post: "/search" body: "*" response_body: "notes" }; }
 }
 service Files {
@@ -170,6 +172,36 @@ async def test_strict_node_refuses_a_request_without_a_name(files, method, reque
     assert 400 == status
     assert reason in error["message"]
     assert not endpoint.api.call.called
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+@pytest.mark.parametrize("method", ["Cancel", "Free"])
+async def test_omitted_number_reaches_instance_0_with_one_warning(files, caplog, method, is_strict):
+    endpoint = Endpoint(files, is_strict=is_strict)
+    for _ in range(2):
+        assert 200 == (await endpoint.send(f"/shop.Notes/{method}", {}))[0]
+    assert "0" == endpoint.actor.name
+    expected = {"method": f"shop.Notes.{method}", "field": "id", "instance": "0"}
+    assert [expected] == warnings(caplog, "contract.id_omitted")
+
+
+@pytest.mark.parametrize(
+    ("path", "body"), [("/cancel/0", None), ("/shop.Notes/Free", {"id": 0}), ("/shop.Notes/Cancel", {"id": 7})]
+)
+async def test_number_that_is_known_to_be_given_causes_no_warning(files, caplog, path, body):
+    assert 200 == (await Endpoint(files, is_strict=True).send(path, body))[0]
+    assert [] == caplog.records
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+@pytest.mark.parametrize("path", ["/update", "/shop.Notes/Get"], ids=["REST", "Connect"])
+async def test_enum_name_that_the_contract_lacks_in_a_result_has_one_warning(files, caplog, path, is_strict):
+    endpoint = Endpoint(files, is_strict=is_strict)
+    for marks in (["RED", 7], ["RED", "pink"], ["mauve"]):
+        endpoint.api.call.return_value = encode({"parent": {"marks": marks}})
+        assert 200 == (await endpoint.send(path, {"name": "a"}))[0]
+    (warning,) = warnings(caplog, "contract.unknown_enum")
+    assert ("parent.marks", "pink", "shop.Colour") == (warning["field"], warning["value"], warning["enum"])
 
 
 async def test_request_that_arrives_before_the_host_reaches_its_instance(files):
