@@ -125,6 +125,8 @@ class Lease:
         # becomes CURRENT. For each peer, `_pulls` holds the running round and `_reached` the last finished round.
         # `_wide_round` is the latest round that includes the non-voters.
         self._round = self._needed_round = self._wide_round = 0
+        # The round that began once every voter was linked and answered; 0 if a voter has been missing since.
+        self._whole_round = 0
         self._pulls: dict[str, tuple[int, CatchUpTargets]] = {}
         self._reached: dict[str, int] = {}
 
@@ -200,6 +202,10 @@ class Lease:
         """Whether this node has all events that each of these peers had when the round began."""
         return all(self._reached.get(peer, 0) >= round_number for peer in peers if peer != self._kernel.node)
 
+    def has_caught_up_with_all(self) -> bool:
+        """Whether every voter answers, and this node has fetched its events since any voter was last missing."""
+        return self._whole_round > 0 and self.has_caught_up_with(self._whole_round, self.voters) and self._all_answer()
+
     def has_answered(self, voter: str) -> bool:
         """Whether a voter has answered a renewal that was sent within `FRESH_NS`."""
         return voter in self._answered and self._kernel.now_ns < self._answered[voter] + FRESH_NS
@@ -224,6 +230,8 @@ class Lease:
         if asked_ns is None or asked_ns + FRESH_NS <= now_ns:
             return
         self._notice_expiry()
+        if not self.has_answered(peer):  # a link can outlast a partition
+            self._whole_round = 0
         self._answered[peer] = max(asked_ns, self._answered.get(peer, 0))
         self.clock.record(peer, answer.ballot.counter, now_ns=now_ns)
         self._kernel.due.add(FlushStep.LEASE)
@@ -249,6 +257,8 @@ class Lease:
         if peer in self.awaited_peers():
             self.interrupted_ns = now_ns
         self._pulls.pop(peer, None)
+        if peer in self.voters:
+            self._whole_round = 0
         self._unlinked_ns = now_ns
         self._kernel.due.add(FlushStep.LEASE)
 
@@ -261,6 +271,8 @@ class Lease:
         self._notice_expiry()
         self._follow_voters()
         self._count_answers()
+        if not self._whole_round and self.whole_ns != NEVER_NS and self._all_answer():
+            self._round = self._whole_round = self._round + 1
         is_wanted = self._is_wanted(now_ns) and self._kernel.read_only_reason is None
         if is_wanted:
             self._catch_up(is_repeat=self._renew_ns <= now_ns)
@@ -279,6 +291,9 @@ class Lease:
     def _is_wanted(self, now_ns: int) -> bool:
         return self._is_held or now_ns < self._wanted_until_ns
 
+    def _all_answer(self) -> bool:
+        return all(self.has_answered(voter) for voter in self.voters if voter != self._kernel.node)
+
     def _own_vote(self) -> int:
         """Returns this node's own contribution to a majority, 1 or 0.
 
@@ -294,6 +309,7 @@ class Lease:
         self.majority = needed_of(MAJORITY, voters, self._kernel)
         if voters != self.voters:
             self.voters = voters
+            self._whole_round = 0
             self._renew_early()
             self._answered = {peer: at_ns for peer, at_ns in self._answered.items() if peer in voters}
         is_linked_to_all = not voters.difference(self._kernel.outbox.peers, (self._kernel.node,))

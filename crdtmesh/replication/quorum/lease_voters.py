@@ -6,8 +6,8 @@ from typing import Final
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.quorum.lease import Lease, LeaseState
 
-# A new link starts a round of anti-entropy at once, which takes a few round trips.
-_REPAIR_NS: Final = 2_000_000_000
+# The hosts of a voter that has returned count only once gossip reports it as alive, which no catch-up shows.
+_GOSSIP_NS: Final = 2_000_000_000
 
 
 class LeaseVoters:
@@ -40,12 +40,11 @@ class LeaseVoters:
         return None if lease.state is LeaseState.WAITING else False
 
     def has_heard_all(self) -> bool:
-        """Whether each other voter has been linked for `_REPAIR_NS`, and still answers."""
-        lease, kernel = self._lease(), self._kernel
-        others = lease.voters - {kernel.node}
-        return not others or (lease.whole_ns <= kernel.now_ns - _REPAIR_NS and all(map(lease.has_answered, others)))
+        """Whether this node has caught up with each other voter since their links came up, and all still answer."""
+        lease = self._lease()
+        return lease.voters <= {self._kernel.node} or lease.has_caught_up_with_all()
 
     def has_just_healed(self) -> bool:
-        """Whether the last missing link to another voter came up within `_REPAIR_NS`."""
+        """Whether the last missing link to another voter came up within `_GOSSIP_NS`."""
         lease, now_ns = self._lease(), self._kernel.now_ns
-        return len(lease.voters) > 1 and lease.whole_ns <= now_ns < lease.whole_ns + _REPAIR_NS
+        return len(lease.voters) > 1 and lease.whole_ns <= now_ns < lease.whole_ns + _GOSSIP_NS

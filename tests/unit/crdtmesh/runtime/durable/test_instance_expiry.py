@@ -1,10 +1,13 @@
 """Instances of a template with a ttl, under releases, partitions, wrong clocks and crashes."""
 
+import itertools
+
 import pytest
 
 from crdtmesh.common.entry_keys import DEADLINE_PREFIX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.lifetime import UNLIMITED
+from crdtmesh.replication.messages import Kind as MessageKind
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.key_rules import KeyRules
 from crdtmesh.runtime import announcements
@@ -427,6 +430,43 @@ def test_call_does_not_empty_an_instance_that_is_in_use_behind_a_partition(clust
     cluster.join("ac", "bc")
     run(cluster, 3)
     assert [2, 2, 2] == [len(node.value(SET_KEY)) for node in cluster.nodes.values()]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_link_lost", [True, False], ids=["new link", "link that outlasts the partition"])
+def test_call_does_not_empty_an_instance_while_the_backlog_of_a_voter_is_arriving(cluster, is_link_lost):
+    if is_link_lost:
+        cluster.cut("ac", "bc")
+    cluster.hold("ca", "cb")
+    for _ in range(3):
+        run(cluster, 5)
+        cluster.nodes["c"].update(SET_KEY, "add", "tea")
+    cluster.deliver()
+    cluster.late.clear()
+    with pytest.MonkeyPatch.context() as patch:
+        for name, kind in itertools.product("ab", (MessageKind.PUSH, MessageKind.REPAIR, MessageKind.HAS)):
+            patch.setitem(cluster.nodes[name].replica._receiver._handlers, kind, lambda *_: None)
+        if is_link_lost:
+            cluster.join("ac", "bc")
+        run(cluster, 4)
+        assert cluster.nodes["a"].replica.lease.has_answered("c")
+        assert cluster.nodes["a"].replica.written(SET_KEY).is_hidden
+        cluster.nodes["a"].call(ANN, "echo")
+        cluster.hosts["a"].run_all()
+    cluster.nodes["c"].update(SET_KEY, "add", "tea")
+    run(cluster, 6)
+    assert [{"milk", "tea"}] * 3 == [set(node.value(SET_KEY)) for node in cluster.nodes.values()]
+
+
+@pytest.mark.slow
+def test_call_after_a_catch_up_with_every_voter_starts_from_an_empty_state(cluster):
+    cluster.cut("ac", "bc")
+    run(cluster, 5)
+    cluster.join("ac", "bc")
+    run(cluster, 5)
+    cluster.nodes["a"].call(ANN, "add", b"tea")
+    cluster.hosts["a"].run_all()
+    assert {"tea"} == set(cluster.nodes["a"].value(SET_KEY))
 
 
 @pytest.fixture
