@@ -8,6 +8,7 @@ from crdtmesh.runtime.announcements import last_lacked
 from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.handoffs import Handoffs
+from crdtmesh.runtime.durable.held_values import is_needed
 from crdtmesh.runtime.durable.instance_expiry import InstanceExpiry
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.pacing import Pacing
@@ -169,6 +170,7 @@ class Parts:
         self.scheduler.projections.sources.observers.append(self.views.changed)
         store = JobStore(kernel, self.scheduler.add_dead_letter)
         kernel.replica.hold_ids(partial(work.jobs_ms, store.index), work.can_run)
+        kernel.replica.lifetimes.hold_values(partial(is_needed, kernel))
         pacing = Pacing(kernel, self.remote_offers, self.requests, self.routes)
         self.jobs = Jobs(
             kernel,

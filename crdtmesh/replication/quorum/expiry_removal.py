@@ -6,6 +6,7 @@ a delay if the entry still exists. A duplicate removal is harmless. Driven by `R
 
 from typing import Final
 
+from crdtmesh.replication.agreement.registers import REGISTER_TYPE
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.expiry_polls import Polls
@@ -68,6 +69,9 @@ class ExpiryRemoval:
             expiry.enqueue(key, removal_ms)
         elif not self._polls.allow(key, shard_number(key.key, self._shards), expires_ms + GRACE_MS, wall_ms=wall_ms):
             return  # `Polls` holds the entry and queues it again later
+        elif key.type_name == REGISTER_TYPE and expiry.is_needed(key):
+            # The pause grows with the wait, because each of many dead letters may hold a value for a week.
+            expiry.enqueue(key, wall_ms + min(max(TAKEOVER_MS, (wall_ms - expires_ms) // 4), OPERATION_ID_MS))
         elif self._is_removable(key) and self._updates.remove_expired(key):
             self.count += 1
         else:

@@ -120,6 +120,7 @@ class Expiry:
         due_ms: neither a queued entry nor a sweep is due before this wall-clock time, which may be NEVER_DUE_MS.
         on_deleted: is called with the system and key of a register that is marked as deleted. `EventWriter` sets it.
         delay_ms: returns how much longer an entry must stay although its time has passed. `Lifetimes` sets it.
+        is_needed: returns whether a hidden register must not be removed yet. `Lifetimes` sets it.
         is_behind: the last tick left work that is due, as after a long stop or a jump of the clock. An entry may then
             have expired without being hidden, so call `catch_up` before using it.
     """
@@ -151,6 +152,7 @@ class Expiry:
         self.due_ms = NEVER_DUE_MS
         self.is_behind = False
         self.delay_ms: Callable[[EntryKey], int] = lambda _: 0
+        self.is_needed: Callable[[EntryKey], bool] = lambda _: False
         self.on_deleted: Callable[[str, str], None] = lambda _system, _key: None
 
     def __len__(self) -> int:

@@ -8,8 +8,8 @@ The user did not choose these entries one by one, so in doubt they stay:
 - A node that does not know the clocks of a majority may be behind, so it stores an *undated* lifetime, which never
   ends. So does every node while a member cannot renew lifetimes. The runtime dates it once that is over.
 - The voters' median clock decides when a state has expired, and only a node that has a majority acts on it.
-- A write normally starts from an empty value if the entry is hidden. While a voter is unreachable, it continues the
-  state instead, because that voter may have changed it.
+- A write normally starts from an empty value if the entry is hidden. Until this node has caught up with every voter,
+  it continues the state instead, because one of them may have changed it.
 - Once a template has no ttl, the times in companion entries are *obsolete*. A node that has not received such a time
   changes the state without replacing it, so the state may be in use. The runtime lifts these times.
 
@@ -45,10 +45,10 @@ class Voters(Protocol):
         """Whether this node has the writes and clocks of a majority; None while it is asking for them."""
 
     def has_heard_all(self) -> bool:
-        """Whether all voters have been linked for long enough that their earlier writes have arrived."""
+        """Whether this node has fetched the writes of all voters since their links came up, and all still answer."""
 
     def has_just_healed(self) -> bool:
-        """Whether all voters are linked, but for so short a time that their earlier writes may still be arriving."""
+        """Whether all voters are linked, but for so short a time that their hosts may still be unknown."""
 
 
 class Lifetimes:
@@ -73,6 +73,10 @@ class Lifetimes:
         """Replaces `ttls`, because hosts have come or gone."""
         self.ttls = ttls
         self._last_ttls.update(ttls)
+
+    def hold_values(self, is_needed: Callable[[EntryKey], bool]) -> None:
+        """Sets the function that says whether a hidden register must stay, because a retry needs its records."""
+        self._expiry.is_needed = is_needed
 
     def ttl_of(self, state: EntryKey) -> int | None:
         """Returns the ttl of a state's template: 0 if it has none, and None if the template is unknown."""
@@ -184,7 +188,7 @@ class Lifetimes:
 
     def may_be_in_use(self, state: EntryKey) -> bool:
         """Whether a hidden state may have a change that its lifetime does not show, or that has not arrived."""
-        return self.is_obsolete(state) or not self._voters.has_heard_all()
+        return self.is_obsolete(state) or self._voters.has_just_healed() or not self._voters.has_heard_all()
 
 
 def _ttl_in(ttls: Mapping[EntryKey, int], state: EntryKey) -> int | None:

@@ -45,6 +45,11 @@ class HeldIds(NamedTuple):
         """Whether this work has applied the id."""
         return owner + bytes(_TIME_BYTES) + id_hash in self.holds
 
+    def owners(self) -> list[bytes]:
+        """Returns the owner of each hold."""
+        starts = range(0, len(self.holds), _HOLD_BYTES)
+        return [self.holds[start + _TIME_BYTES : start + _ITEM_BYTES] for start in starts]
+
     def is_complete_since(self, since_ms: int) -> bool:
         """Whether every id that unfinished work has applied since this time is held."""
         return (self.since_s + SOURCE_MODULUS) * 1_000 <= since_ms

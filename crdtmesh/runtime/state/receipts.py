@@ -155,6 +155,12 @@ def _line_of(stored: str, site: str) -> str:
     return "" if start < 0 else stored[start + 1 :].partition("\n")[0]
 
 
+def receipts_in(stored: str) -> list[tuple[str, str]]:
+    """Returns each receipt in a state's tag, as (site, receipt)."""
+    lines = [line.split() for line in stored.split("\n") if _LINE.fullmatch(line)]
+    return [(site, receipt) for site, _, _, *receipts in lines for receipt in receipts]
+
+
 def has_caller(stored: str, caller: str) -> bool:
     """Whether a state's tag has a record of a site whose name has this hash."""
     return f"\n{caller}-" in stored

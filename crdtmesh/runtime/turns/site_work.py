@@ -27,7 +27,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.state.receipts import CALL_CHARS, parse_attempt
+from crdtmesh.runtime.state.receipts import CALL_CHARS, parse_attempt, receipts_in
 
 MARK: Final = f"{SEPARATOR}site-work{SEPARATOR}"
 TYPE: Final = "ORSet"
@@ -62,6 +62,11 @@ def open_owners(kernel: Kernel, key: EntryKey) -> set[bytes]:
     """Returns the owners of the open calls in a set."""
     size = _FORMAT.size
     return {each[-size:][:8] for each in _elements(kernel, key) if each[-1]}
+
+
+def receipt_owners(stored: str) -> list[bytes]:
+    """Returns the owners of the calls whose receipts are in a state's tag."""
+    return [_owner(site, receipt) for site, receipt in receipts_in(stored)]
 
 
 def begin(kernel: Kernel, turn: Turn) -> bool:

@@ -247,6 +247,12 @@ def routed_pin(pin: bytes) -> bytes:
     return pin[::-1]
 
 
+def pinned_owners(pins: bytes) -> list[bytes]:
+    """Returns the tasks that a state's pins may stand for. A pin does not show whether it is a `routed_pin`."""
+    names = [pin[_SECOND_BYTES:] for pin in _split(pins) if not pin.endswith(_DISPLACED)]
+    return [*names, *map(routed_pin, names)]
+
+
 def may_have_displaced(pins: bytes, due_ms: int) -> bool:
     """Whether a state may have applied a dead letter that was due at this time, and has displaced its pin since."""
     if pins[_MARK_BYTES + _SECOND_BYTES : _MARK_BYTES + _PIN_BYTES] != _DISPLACED:

@@ -178,3 +178,63 @@ def test_ttl_is_refused_for_a_named_actor_and_a_projection():
         System("shop").actor("audit", state=dict, ttl=5)
     with pytest.raises(DefinitionError, match="@follows"):
         System("shop").actor("audit", state=dict, unnamed=True, ttl=5)(Audit)
+
+
+def checkout(outages, charges):
+    """Returns a shop whose carts pipe their items to a warehouse, which raises the first of `outages`."""
+    system = System("shop")
+
+    @system.actor("cart", unnamed=True, state=dict, ttl="1m")
+    class Cart:
+        @action
+        def put(self, ctx: Context, item: str) -> None:
+            ctx.state[item] = 1
+
+        @action
+        def check_out(self, ctx: Context) -> list[str]:
+            items = sorted(ctx.state)
+            charges.append(items)
+            ctx.state.clear()
+            ctx.state["paid"] = 1
+            return ctx.pipe("warehouse", "ship", items)
+
+        @action
+        def items(self, ctx: Context) -> list[str]:
+            return sorted(ctx.state)
+
+    @system.actor("till", state=dict)
+    class Till:
+        @action
+        def close(self, ctx: Context) -> None:
+            return ctx.forward("ann", "check_out", parent="cart")
+
+    @system.actor("warehouse", state=dict)
+    class Warehouse:
+        @action
+        def ship(self, ctx: Context, items: list[str]) -> None:
+            if outages:
+                raise outages[0]
+            ctx.state.setdefault("orders", []).append(items)
+
+    return system
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("error", [RetryAfter("20m"), ConnectionError("down")], ids=["postponed", "dead letter"])
+@pytest.mark.parametrize(
+    ("call", "options"), [(("ann", "check_out"), CART), (("till", "close"), {})], ids=["pin", "hold"]
+)
+async def test_expired_state_stays_hidden_until_the_work_that_it_has_applied_has_ended(call, options, error):
+    outages, charges = [error], []
+    async with ActorTestKit.running(checkout(outages, charges)) as kit:
+        await kit.invoke("shop", "ann", "put", "milk", **CART)
+        await kit.send("shop", *call, call_id="check-out", **options)
+        await kit.advance("19m")
+        assert [] == await kit.invoke("shop", "ann", "items", **CART)
+        outages.clear()
+        for row in await kit.dead_letters():
+            await kit.retry_calls(row.id)
+        await kit.advance("15m")
+        assert [["milk"]] == charges
+        assert {"orders": [["milk"]]} == await kit.invoke("shop", "warehouse", "get")
+        assert [] == await names(kit)
