@@ -81,11 +81,14 @@ def _asks_for_json(args: Sequence[str]) -> bool:
 
 def _fail(ctx: click.Context, message: str, code: int) -> NoReturn:
     import json
+    import sys
 
     from crdtmesh.common.terminal_text import visible_lines
+    from crdtmesh.observability.journal import as_error
 
     is_json = ctx.meta.get(OUTPUT) == "json"
-    click.echo(json.dumps({"error": message}) if is_json else visible_lines(f"error: {message}"), err=True)
+    text = json.dumps({"error": message}) if is_json else visible_lines(f"error: {message}")
+    click.echo(as_error(text, sys.stderr), err=True)
     ctx.exit(code)
 
 

@@ -25,6 +25,7 @@ from collections.abc import Callable
 from typing import Any, Final, TextIO
 
 from crdtmesh.common.terminal_text import visible, visible_lines
+from crdtmesh.observability import journal
 
 # 10,000 records of about 300 bytes take 3 MB. Further records are dropped and counted.
 RECORDS_QUEUED_MAX: Final = 10_000
@@ -147,6 +148,15 @@ class _JsonFormatter(logging.Formatter):
         return json.dumps(line, default=str)
 
 
+class _JournalFormatter(logging.Formatter):
+    def __init__(self, inner: logging.Formatter) -> None:
+        super().__init__()
+        self._inner = inner
+
+    def format(self, record: logging.LogRecord) -> str:
+        return journal.with_priority(self._inner.format(record), record.levelno)
+
+
 def configure(level: str, *, as_json: bool = False, stream: TextIO | None = None) -> Callable[[], None]:
     """Sends the logs of this process to a stream, standard error by default.
 
@@ -160,7 +170,8 @@ def configure(level: str, *, as_json: bool = False, stream: TextIO | None = None
     """
     _formats["current"] = "json" if as_json else "text"
     target = logging.StreamHandler(stream or sys.stderr)
-    target.setFormatter(_JsonFormatter() if as_json else _TextFormatter())
+    formatter = _JsonFormatter() if as_json else _TextFormatter()
+    target.setFormatter(_JournalFormatter(formatter) if journal.is_journal(target.stream) else formatter)
     records: queue.Queue[logging.LogRecord | None] = queue.Queue(RECORDS_QUEUED_MAX)
     writer = _Writer(records, target)
     root = logging.getLogger()
@@ -178,7 +189,7 @@ def configure(level: str, *, as_json: bool = False, stream: TextIO | None = None
         root.handlers[:] = []
         if handler.dropped:
             message = f"{handler.dropped} log records were dropped: the log's reader was too slow"
-            target.handle(logging.makeLogRecord({"msg": message, "levelname": "WARNING"}))
+            target.handle(logging.makeLogRecord({"msg": message, "levelname": "WARNING", "levelno": logging.WARNING}))
 
     return stop
 

@@ -170,7 +170,7 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
             # A script that waited for the node, such as `grep -m1 ready`, has exited, or the log's disk is full, or the
             # terminal is gone. The node keeps serving in all these cases.
             discard_output()
-        supervisor.ready(f"node {node.name} of cluster {config.cluster}")
+        supervisor.ready(lambda: _status_text(node))
         await node.stopped()
         supervisor.stopping()
     finally:
@@ -178,6 +178,12 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
         supervisor.stopped()
     if node.failure is not None:
         raise StartError(node.failure)
+
+
+def _status_text(node: Node) -> str:
+    """Returns the text for `systemctl status`. A member keeps running without its actors, so the unit stays active."""
+    text = f"node {node.name} of cluster {node.config.cluster}"
+    return f"{text}: {node.actors_problem}" if node.actors_problem else text
 
 
 def _end_now(config: NodeConfig) -> NoReturn:

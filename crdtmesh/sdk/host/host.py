@@ -30,7 +30,7 @@ import grpc
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.operating_system import IS_WINDOWS
 from crdtmesh.errors import ConfigError
-from crdtmesh.observability import logs, tracing
+from crdtmesh.observability import journal, logs, tracing
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import DefinitionError, Forbidden, NotConnected, RegistrationRefused
 from crdtmesh.sdk.host.actor_table import StreamError
@@ -282,7 +282,7 @@ def _serve(options: argparse.Namespace, on_stopped: Callable[[], None]) -> int:
         if not system.actors:
             raise DefinitionError(f"{options.system} declares no actor")  # noqa: TRY301 - one place tells the user
     except (ConfigError, DefinitionError, ValueError) as error:
-        print(f"error: {error}", file=sys.stderr)
+        print(journal.as_error(f"error: {error}", sys.stderr), file=sys.stderr)
         log.debug("host.load_failed", exc_info=error)
         if reports is not None:
             reports.files(error)
@@ -292,7 +292,7 @@ def _serve(options: argparse.Namespace, on_stopped: Callable[[], None]) -> int:
             runner.run(_run(system, options, output, reports))
             on_stopped()
     except (DefinitionError, Forbidden, RegistrationRefused) as error:
-        print(f"error: {error}", file=sys.stderr)
+        print(journal.as_error(f"error: {error}", sys.stderr), file=sys.stderr)
         return 2
     return 0
 
