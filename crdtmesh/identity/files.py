@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.file_owners import create_file, create_folder, is_root, open_or_create
 from crdtmesh.common.operating_system import lock_file, sync
 from crdtmesh.identity.errors import IdentityError
 
@@ -96,7 +97,7 @@ class IdentityFolder:
 
 
 def write_secret(path: Path, data: bytes, *, replaces: bool = False) -> None:
-    """Atomically writes a file that only its owner may read.
+    """Atomically writes a file that only its owner may read. `file_owners` says who that is if root writes it.
 
     Args:
         path: the file. Its folder is created if necessary.
@@ -107,9 +108,9 @@ def write_secret(path: Path, data: bytes, *, replaces: bool = False) -> None:
     """
     beside = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     try:
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        create_folder(path.parent)
         try:
-            _write_synced(beside, data)
+            _write_synced(beside, data, replaces=path if replaces else None)
             if replaces:
                 beside.replace(path)
             else:
@@ -133,16 +134,32 @@ def locked(path: Path) -> Iterator[None]:
     Raises:
         IdentityError: its folder can't be written.
     """
+    lock = path.with_name(f".{path.name}.lock")
     try:
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        handle = os.open(path.with_name(f".{path.name}.lock"), os.O_CREAT | os.O_RDWR, 0o600)
+        create_folder(path.parent)
+        handle = _take_lock(lock)
     except OSError as error:
         raise IdentityError(f"{path} can't be written: {error.strerror}") from None
     try:
-        lock_file(handle, wait=True)
         yield
     finally:
+        if is_root() and os.fstat(handle).st_uid == 0:  # the node's user could never open this lock
+            with contextlib.suppress(OSError):
+                lock.unlink()
         os.close(handle)
+
+
+def _take_lock(path: Path) -> int:
+    """Returns the descriptor of a locked file. Starts again if the previous holder has deleted the file."""
+    while True:
+        with contextlib.ExitStack() as opened:
+            handle = open_or_create(path, os.O_RDWR)
+            opened.callback(os.close, handle)
+            lock_file(handle, wait=True)
+            with contextlib.suppress(FileNotFoundError):
+                if os.path.samestat(os.fstat(handle), path.stat()):
+                    opened.pop_all()
+                    return handle
 
 
 def append_line(path: Path, line: str) -> None:
@@ -152,8 +169,8 @@ def append_line(path: Path, line: str) -> None:
         IdentityError: it can't be written.
     """
     try:
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        handle = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, 0o600)
+        create_folder(path.parent)
+        handle = open_or_create(path, os.O_RDWR | os.O_APPEND)
         try:
             size = os.lseek(handle, 0, os.SEEK_END)
             is_torn = size > 0 and os.pread(handle, 1, size - 1) != b"\n"
@@ -189,8 +206,8 @@ def read_secret(path: Path) -> bytes:
     return data
 
 
-def _write_synced(path: Path, data: bytes) -> None:
-    handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+def _write_synced(path: Path, data: bytes, *, replaces: Path | None) -> None:
+    handle = create_file(path, os.O_WRONLY, replaces=replaces)
     try:
         with os.fdopen(handle, "wb") as file:
             file.write(data)

@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.file_owners import open_or_create
 from crdtmesh.common.operating_system import NO_FLOCK, lock_file
 from crdtmesh.persistence.errors import StoreInUse
 
@@ -39,13 +40,12 @@ class DirectoryLock:
     def __init__(self, directory: Path, *, patience_s: float = 0.0) -> None:
         self._held = contextlib.ExitStack()
         with contextlib.ExitStack() as opened:
-            for path, flags in ((directory / LOCK_NAME, os.O_RDWR | os.O_CREAT), (directory, os.O_RDONLY)):
-                descriptor = os.open(path, flags, 0o600)
-                opened.callback(os.close, descriptor)
-                if path == directory:
-                    _take(descriptor, patience_s=_CLEANER_S)
-                else:
-                    self.is_exclusive = _take(descriptor, patience_s=patience_s)
+            file = open_or_create(directory / LOCK_NAME, os.O_RDWR)
+            opened.callback(os.close, file)
+            self.is_exclusive = _take(file, patience_s=patience_s)
+            folder = os.open(directory, os.O_RDONLY)
+            opened.callback(os.close, folder)
+            _take(folder, patience_s=_CLEANER_S)
             self._held = opened.pop_all()
 
     def release(self) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.file_owners import create_file
 from crdtmesh.common.operating_system import sync
 from crdtmesh.persistence.store_files import sync_names
 from crdtmesh.persistence.threaded import ThreadedStore
@@ -83,7 +84,7 @@ class NodeFiles:
         else:
             draft = path.with_suffix(".new")
             draft.unlink(missing_ok=True)  # left by a process that was killed
-            with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            with os.fdopen(create_file(draft, os.O_WRONLY, replaces=path), "wb") as file:
                 file.write(data)
                 file.flush()
                 sync(file.fileno())

@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.file_owners import create_file
 from crdtmesh.common.operating_system import sync
 from crdtmesh.persistence.base import StoreMeta
 from crdtmesh.persistence.errors import (
@@ -128,7 +129,7 @@ def drafted(path: Path, meta: StoreMeta, *, suffix: str) -> Iterator[sqlite3.Con
     draft, journal = drafts_of(path, suffix)
     draft.unlink(missing_ok=True)
     journal.unlink(missing_ok=True)
-    os.close(os.open(draft, os.O_CREAT | os.O_EXCL, 0o600))  # SQLite gives its auxiliary files the same mode
+    os.close(create_file(draft, os.O_RDONLY))  # SQLite gives its auxiliary files the same owner and mode
     connection = sqlite3.connect(draft, isolation_level=None)
     try:
         connection.execute(f"PRAGMA page_size={PAGE_SIZE_BYTES}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import secrets
 from pathlib import Path
 from typing import Final
@@ -10,6 +11,7 @@ import click
 
 from crdtmesh.cli.security.identity import identity_options, show
 from crdtmesh.cli.support.options import load_config
+from crdtmesh.errors import ConfigError
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import locked, write_secret
 from crdtmesh.identity.keys import KEY_SIZE_BYTES, encode_keys, key_id, read_keys, read_rotation, rotated
@@ -48,7 +50,7 @@ def generate(storage: Path | None, output: str, **options: object) -> None:
     Copy the gossip key to the other nodes, or let them join by an invitation. Keep a copy of a storage key in a safe
     place: without it, neither the store nor its backups can be read.
     """
-    path = storage or load_config(options).identity.gossip_keys
+    path = _path(storage, options)
     keys = [secrets.token_bytes(KEY_SIZE_BYTES)]
     write_secret(path, _encoded(keys, storage))
     _show(output, path, keys, storage)
@@ -73,7 +75,7 @@ def rotate(
     A storage key needs no step: a new key is put first, and the node re-encrypts its store. The old keys stay in the
     file for old backups, until `remove --force`.
     """
-    path = storage or load_config(options).identity.gossip_keys
+    path = _path(storage, options)
     if step is None and storage is None:
         raise click.UsageError(f"Missing argument: choose from {', '.join(_STEPS)}.")
     if source is not None and step not in ("add", None):
@@ -99,8 +101,16 @@ def rotate(
 @identity_options
 def list_keys(storage: Path | None, output: str, **options: object) -> None:
     """Show the ids of this machine's keys, which do not reveal the keys. The first key encrypts."""
-    path = storage or load_config(options).identity.gossip_keys
+    path = _path(storage, options)
     _show(output, path, read_keys(path), storage)
+
+
+def _path(storage: Path | None, options: dict[str, object]) -> Path:
+    if storage is None:
+        return load_config(options).identity.gossip_keys
+    with contextlib.suppress(ConfigError):  # a storage key needs the settings only for its owner
+        load_config(options)
+    return storage
 
 
 def _encoded(keys: list[bytes], storage: Path | None, rotation: str = "") -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -11,8 +12,10 @@ from typing import Any, Final, Literal, TypeVar, get_args, get_origin, get_type_
 import click
 
 from crdtmesh.cli.main import OUTPUT
+from crdtmesh.common.file_owners import is_root, set_node_folders
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.config.sources import load, settings_file
+from crdtmesh.errors import ConfigError
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -209,10 +212,19 @@ def _with_options(function: F, *settings: str) -> F:
 
 
 def load_config(options: Mapping[str, Any]) -> NodeConfig:
-    """Merges file, environment and the given flags.
+    """Merges file, environment and the given flags. For root, it also names the node's folders to `file_owners`.
 
     Raises:
         ConfigError: a setting can't be used.
     """
     flags = dict(options)
-    return load(file=flags.pop("file", None) or settings_file(), environment=os.environ, flags=flags)
+    config = load(file=flags.pop("file", None) or settings_file(), environment=os.environ, flags=flags)
+    if is_root():
+        folders = []
+        # Without a home directory, a folder has no default.
+        with contextlib.suppress(ConfigError):
+            folders.append(config.data_path)
+        with contextlib.suppress(ConfigError):
+            folders.append(config.identity.path)
+        set_node_folders(*folders)
+    return config
