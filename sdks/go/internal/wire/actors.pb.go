@@ -966,9 +966,12 @@ type TurnEffects struct {
 	// followed by U+001F and a message id, which that action receives as the metadata `crdtmesh.message`.
 	Answers string `protobuf:"bytes,7,opt,name=answers,proto3" json:"answers,omitempty"`
 	// The handler has not changed the state. `state` only stores a generated default, which creates no event.
-	IsRewrite     bool `protobuf:"varint,8,opt,name=is_rewrite,json=isRewrite,proto3" json:"is_rewrite,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IsRewrite bool `protobuf:"varint,8,opt,name=is_rewrite,json=isRewrite,proto3" json:"is_rewrite,omitempty"`
+	// The turn deletes its instance, and `state` is ignored. Only a single-writer instance without a history may do that,
+	// and only after `knows_deletion`. The node sends the full state before the actor's next turn.
+	DeletesInstance bool `protobuf:"varint,9,opt,name=deletes_instance,json=deletesInstance,proto3" json:"deletes_instance,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TurnEffects) Reset() {
@@ -1053,6 +1056,13 @@ func (x *TurnEffects) GetAnswers() string {
 func (x *TurnEffects) GetIsRewrite() bool {
 	if x != nil {
 		return x.IsRewrite
+	}
+	return false
+}
+
+func (x *TurnEffects) GetDeletesInstance() bool {
+	if x != nil {
+		return x.DeletesInstance
 	}
 	return false
 }
@@ -1327,6 +1337,8 @@ type TurnBatch struct {
 	// With `registered`: the node has applied the tag `crdtmesh.concurrent`, and enforces its limit. The host then starts
 	// each turn of such an actor at once, except for actions in `crdtmesh.in-order`. Otherwise it warns, and keeps the order.
 	KnowsConcurrent bool `protobuf:"varint,60,opt,name=knows_concurrent,json=knowsConcurrent,proto3" json:"knows_concurrent,omitempty"`
+	// With `registered`: the node applies `TurnEffects.deletes_instance`. Otherwise the host must fail such a turn.
+	KnowsDeletion bool `protobuf:"varint,80,opt,name=knows_deletion,json=knowsDeletion,proto3" json:"knows_deletion,omitempty"`
 	// With `registered`: the node's name, for handlers.
 	NodeName      string `protobuf:"bytes,122,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1513,6 +1525,13 @@ func (x *TurnBatch) GetWantsReport() bool {
 func (x *TurnBatch) GetKnowsConcurrent() bool {
 	if x != nil {
 		return x.KnowsConcurrent
+	}
+	return false
+}
+
+func (x *TurnBatch) GetKnowsDeletion() bool {
+	if x != nil {
+		return x.KnowsDeletion
 	}
 	return false
 }
@@ -4662,7 +4681,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\bargument\x18\x03 \x01(\tR\bargument\x12\x16\n" +
 	"\x06answer\x18\x04 \x01(\tR\x06answer\x12\x18\n" +
 	"\asummary\x18\x05 \x01(\tR\asummary\x12%\n" +
-	"\x0ereads_requests\x18\x06 \x01(\bR\rreadsRequests\"\xd0\x02\n" +
+	"\x0ereads_requests\x18\x06 \x01(\bR\rreadsRequests\"\xfb\x02\n" +
 	"\vTurnEffects\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12.\n" +
 	"\x05state\x18\x02 \x01(\v2\x18.spawn.actors.ActorStateR\x05state\x12+\n" +
@@ -4672,7 +4691,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x0fkeeps_broadcast\x18\x06 \x01(\bR\x0ekeepsBroadcast\x12\x18\n" +
 	"\aanswers\x18\a \x01(\tR\aanswers\x12\x1d\n" +
 	"\n" +
-	"is_rewrite\x18\b \x01(\bR\tisRewrite\"N\n" +
+	"is_rewrite\x18\b \x01(\bR\tisRewrite\x12)\n" +
+	"\x10deletes_instance\x18\t \x01(\bR\x0fdeletesInstance\"N\n" +
 	"\fEmittedEvent\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\"T\n" +
@@ -4689,7 +4709,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\vis_returned\x18\f \x01(\bR\n" +
 	"isReturned\x12#\n" +
 	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\x12.\n" +
-	"\x13is_invalid_argument\x18\r \x01(\bR\x11isInvalidArgument\"\xdb\x06\n" +
+	"\x13is_invalid_argument\x18\r \x01(\bR\x11isInvalidArgument\"\x82\a\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +
@@ -4717,7 +4737,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\rknows_renames\x18\x14 \x01(\bR\fknowsRenames\x12=\n" +
 	"\aaliases\x18\x15 \x03(\v2#.crdtmesh.v1.TurnBatch.AliasesEntryR\aaliases\x12!\n" +
 	"\fwants_report\x18\x1e \x01(\bR\vwantsReport\x12)\n" +
-	"\x10knows_concurrent\x18< \x01(\bR\x0fknowsConcurrent\x12\x1b\n" +
+	"\x10knows_concurrent\x18< \x01(\bR\x0fknowsConcurrent\x12%\n" +
+	"\x0eknows_deletion\x18P \x01(\bR\rknowsDeletion\x12\x1b\n" +
 	"\tnode_name\x18z \x01(\tR\bnodeName\x1a:\n" +
 	"\fAliasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -195,7 +195,7 @@ class ActionSchema(_message.Message):
     def __init__(self, actor: _Optional[str] = ..., action: _Optional[str] = ..., argument: _Optional[str] = ..., answer: _Optional[str] = ..., summary: _Optional[str] = ..., reads_requests: _Optional[bool] = ...) -> None: ...
 
 class TurnEffects(_message.Message):
-    __slots__ = ("turn", "state", "workflow", "events", "beginning", "keeps_broadcast", "answers", "is_rewrite")
+    __slots__ = ("turn", "state", "workflow", "events", "beginning", "keeps_broadcast", "answers", "is_rewrite", "deletes_instance")
     TURN_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -204,6 +204,7 @@ class TurnEffects(_message.Message):
     KEEPS_BROADCAST_FIELD_NUMBER: _ClassVar[int]
     ANSWERS_FIELD_NUMBER: _ClassVar[int]
     IS_REWRITE_FIELD_NUMBER: _ClassVar[int]
+    DELETES_INSTANCE_FIELD_NUMBER: _ClassVar[int]
     turn: int
     state: _actor_pb2.ActorState
     workflow: _protocol_pb2.Workflow
@@ -212,7 +213,8 @@ class TurnEffects(_message.Message):
     keeps_broadcast: bool
     answers: str
     is_rewrite: bool
-    def __init__(self, turn: _Optional[int] = ..., state: _Optional[_Union[_actor_pb2.ActorState, _Mapping]] = ..., workflow: _Optional[_Union[_protocol_pb2.Workflow, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EmittedEvent, _Mapping]]] = ..., beginning: _Optional[_Union[HistoryBeginning, _Mapping]] = ..., keeps_broadcast: _Optional[bool] = ..., answers: _Optional[str] = ..., is_rewrite: _Optional[bool] = ...) -> None: ...
+    deletes_instance: bool
+    def __init__(self, turn: _Optional[int] = ..., state: _Optional[_Union[_actor_pb2.ActorState, _Mapping]] = ..., workflow: _Optional[_Union[_protocol_pb2.Workflow, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EmittedEvent, _Mapping]]] = ..., beginning: _Optional[_Union[HistoryBeginning, _Mapping]] = ..., keeps_broadcast: _Optional[bool] = ..., answers: _Optional[str] = ..., is_rewrite: _Optional[bool] = ..., deletes_instance: _Optional[bool] = ...) -> None: ...
 
 class EmittedEvent(_message.Message):
     __slots__ = ("name", "value")
@@ -253,7 +255,7 @@ class TurnFailure(_message.Message):
     def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ..., is_returned: _Optional[bool] = ..., is_unreadable: _Optional[bool] = ..., is_invalid_argument: _Optional[bool] = ...) -> None: ...
 
 class TurnBatch(_message.Message):
-    __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down", "recalled", "knows_renames", "aliases", "wants_report", "knows_concurrent", "node_name")
+    __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down", "recalled", "knows_renames", "aliases", "wants_report", "knows_concurrent", "knows_deletion", "node_name")
     class AliasesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -283,6 +285,7 @@ class TurnBatch(_message.Message):
     ALIASES_FIELD_NUMBER: _ClassVar[int]
     WANTS_REPORT_FIELD_NUMBER: _ClassVar[int]
     KNOWS_CONCURRENT_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_DELETION_FIELD_NUMBER: _ClassVar[int]
     NODE_NAME_FIELD_NUMBER: _ClassVar[int]
     registered: _protocol_pb2.RegistrationResponse
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
@@ -306,8 +309,9 @@ class TurnBatch(_message.Message):
     aliases: _containers.ScalarMap[str, str]
     wants_report: bool
     knows_concurrent: bool
+    knows_deletion: bool
     node_name: str
-    def __init__(self, registered: _Optional[_Union[_protocol_pb2.RegistrationResponse, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., states: _Optional[_Iterable[_Union[StateUpdate, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[TurnExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., released: _Optional[_Iterable[int]] = ..., is_conflict: _Optional[bool] = ..., notices: _Optional[_Iterable[str]] = ..., left: _Optional[bool] = ..., node: _Optional[str] = ..., shutting_down: _Optional[bool] = ..., recalled: _Optional[_Iterable[int]] = ..., knows_renames: _Optional[bool] = ..., aliases: _Optional[_Mapping[str, str]] = ..., wants_report: _Optional[bool] = ..., knows_concurrent: _Optional[bool] = ..., node_name: _Optional[str] = ...) -> None: ...
+    def __init__(self, registered: _Optional[_Union[_protocol_pb2.RegistrationResponse, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., states: _Optional[_Iterable[_Union[StateUpdate, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[TurnExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., released: _Optional[_Iterable[int]] = ..., is_conflict: _Optional[bool] = ..., notices: _Optional[_Iterable[str]] = ..., left: _Optional[bool] = ..., node: _Optional[str] = ..., shutting_down: _Optional[bool] = ..., recalled: _Optional[_Iterable[int]] = ..., knows_renames: _Optional[bool] = ..., aliases: _Optional[_Mapping[str, str]] = ..., wants_report: _Optional[bool] = ..., knows_concurrent: _Optional[bool] = ..., knows_deletion: _Optional[bool] = ..., node_name: _Optional[str] = ...) -> None: ...
 
 class TurnExtra(_message.Message):
     __slots__ = ("turn", "metadata", "caller", "is_queued", "other_fields", "after_turn")
