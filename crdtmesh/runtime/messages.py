@@ -139,9 +139,14 @@ class Call(NamedTuple):
 class CallFailure(NamedTuple):
     """The failure of a call.
 
-    `refusal` is the machine-readable reason, as JSON, if the action refused deliberately. Within the runtime the
-    reason is appended to `message` instead; see `refusals`. So is `is_invalid_argument`, which says that the argument
-    of a client's call does not fit the action that the client has called.
+    Attributes:
+        message: text for people. No decision depends on it.
+        refusal: the machine-readable reason, as JSON, if the call was refused deliberately; see `refusals`.
+        is_invalid_argument: the argument of a client's call does not fit the action that the client has called.
+        is_final: stored work must not be retried.
+        is_unreadable: the host cannot read the state or the argument, so stored work waits for another host.
+
+    At most one of `refusal`, `is_final` and `is_unreadable` is set.
     """
 
     id: int
@@ -150,6 +155,8 @@ class CallFailure(NamedTuple):
     message: str
     refusal: str = ""
     is_invalid_argument: bool = False
+    is_final: bool = False
+    is_unreadable: bool = False
 
 
 class TurnEffects(NamedTuple):

@@ -8,7 +8,7 @@ import json
 from typing import Final
 
 from crdtmesh.crdts.errors import InsufficientRights, RightsUnreachable, SoldOut
-from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 
 _SEPARATOR: Final = "\x1f"
@@ -111,6 +111,49 @@ def for_caller(failure: CallFailure) -> CallFailure:
     # Overspending a bounded counter gives `invalid_operation` for a direct update, so a handler gets that code too.
     code = ErrorCode.INVALID_OPERATION if reason == _NO_RIGHTS else failure.code
     return failure._replace(code=code, message=message, refusal=refusal)
+
+
+def within_limits(failure: CallFailure) -> CallFailure:
+    """Returns a failure from a host or another mesh in the form that the runtime relies on.
+
+    A refusal that is malformed or too long is left out. The message is truncated so that it fits into
+    `HANDLER_MESSAGE_CHARS_MAX` together with its mark.
+    """
+    is_usable = len(failure.refusal) <= REFUSAL_CHARS_MAX and not failure.is_unreadable and refusal_reason(failure)
+    refusal = failure.refusal if is_usable else ""
+    is_final = failure.is_final and not (failure.refusal or failure.is_unreadable)
+    has_mark = bool(refusal) or is_final or failure.is_unreadable
+    chars_max = HANDLER_MESSAGE_CHARS_MAX - len(refusal) - has_mark
+    return failure._replace(message=failure.message[:chars_max], refusal=refusal, is_final=is_final)
+
+
+def encoded(failure: CallFailure) -> str:
+    """Returns a failure's message and details as one text, for a reply to a peer or a job's record."""
+    text = failure.message
+    if failure.is_unreadable:
+        text += _UNREADABLE
+    elif failure.refusal:
+        text += _SEPARATOR + failure.refusal
+    elif failure.is_final:
+        text += _FINAL
+    elif text.endswith(_MARKERS) or _refusal_in(text):
+        text += _LITERAL
+    return text + _INVALID_ARGUMENT if failure.is_invalid_argument else text
+
+
+def decoded(call_id: int, code: ErrorCode, outcome: Outcome, text: str) -> CallFailure:
+    """Returns the failure for a text from `encoded`. Accepts any text, and keeps the code, on which retries depend."""
+    failure = CallFailure(call_id, code, outcome, "", is_invalid_argument=text.endswith(_INVALID_ARGUMENT))
+    text = text.removesuffix(_INVALID_ARGUMENT)
+    if (mark := text[-1:]) in (_FINAL, _UNREADABLE, _LITERAL):
+        return failure._replace(message=text[:-1], is_final=mark == _FINAL, is_unreadable=mark == _UNREADABLE)
+    refusal = _refusal_in(text)
+    return failure._replace(message=text.removesuffix(_SEPARATOR + refusal) if refusal else text, refusal=refusal)
+
+
+def _refusal_in(text: str) -> str:
+    _, separator, refusal = text.rpartition(_SEPARATOR)
+    return refusal if separator and _reason(refusal) else ""
 
 
 def refusal_reason(failure: CallFailure) -> str:

@@ -176,18 +176,20 @@ class PeerCalls:
             turn = peer.sent.pop(number, None)
             if turn is not None:
                 self._replies.forward_reply(turn, type_url, payload)
-        for number, code, outcome, reason, _, _ in message.failures:
-            turn = peer.sent.pop(number, None)
+        for failure in message.failures:
+            turn = peer.sent.pop(failure.id, None)
             if turn is None:
                 continue
             # The error of a remote system would be the same through any other gateway.
-            is_remote = code is not ErrorCode.DRAINING and turn.actor.system in self._kernel.remote_systems.names
-            if code in MOVED and not is_remote and outcome is Outcome.NOT_APPLIED and turn.is_wanted:
+            is_remote = (
+                failure.code is not ErrorCode.DRAINING and turn.actor.system in self._kernel.remote_systems.names
+            )
+            if failure.code in MOVED and not is_remote and failure.outcome is Outcome.NOT_APPLIED and turn.is_wanted:
                 turn.phase = TurnPhase.QUEUED
                 turn.tried = (*turn.tried, peer.name)
                 moved.append(turn)
             else:
-                self._replies.fail(turn, code, outcome, reason)
+                self._replies.fail(turn, failure.code, failure.outcome, failure.message)
         return moved
 
     def refused(self, message: ToPeer) -> None:
