@@ -184,8 +184,8 @@ class SpawnApi:
         except RuntimeRefusal as refused:
             return _not_spawned(str(refused), refused.code, outcome)
         except ReplicationError as error:
-            code, words = refusal(error)
-            return _not_spawned(words, code, outcome)
+            refused_write = refusal(error)
+            return _not_spawned(refused_write.message, refused_write.code, outcome)
         except CommitLost as lost:
             return _not_spawned(str(lost), ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN)
         if subscriptions and (failure := await self._subscriptions_awaited(subscriptions)) is not None:

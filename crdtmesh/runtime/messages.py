@@ -159,6 +159,11 @@ class CallFailure(NamedTuple):
     is_unreadable: bool = False
 
 
+def not_applied(code: ErrorCode, message: str) -> CallFailure:
+    """Returns the failure of a call that has changed nothing. `Replies` fills in the call's id."""
+    return CallFailure(0, code, Outcome.NOT_APPLIED, message)
+
+
 class TurnEffects(NamedTuple):
     """What a turn did, if that was more than CRDT operations: a new opaque state, further calls, or history events.
 

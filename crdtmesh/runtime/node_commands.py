@@ -121,7 +121,7 @@ class Commands:
 
         def finished(answer: CallFailure | str) -> None:
             if isinstance(answer, CallFailure):
-                self._replies.fail(turn, answer.code, answer.outcome, answer.message)
+                self._replies.fail_with(turn, answer)
             else:
                 self._replies.reply(turn, answer, b"")
 

@@ -27,8 +27,8 @@ from typing import Any, NamedTuple, Self, TypeVar, overload
 from crdtmesh.common.call_metadata import EVENT_METADATA, WAITING_METADATA, inherited, init_action_in
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import CallFailure, not_applied
 from crdtmesh.runtime.messaging.route_runner import HOPS_MAX
 from crdtmesh.runtime.refusals import for_caller, with_refusal
 from crdtmesh.runtime.turns.results import refusal
@@ -497,14 +497,14 @@ class ActorTestKit:
                     self._states.apply(actor, mutations)
                 except CrdtError as error:
                     if answer is not None:
-                        answer.set_exception(_not_applied(turn, *refusal(error)))
+                        answer.set_exception(_error_of(refusal(error)))
                 else:
                     if answer is not None:
                         answer.set_result((self._type_urls[handle], payload, effects.get(turn, pb.TurnEffects())))
             for failed in batch.failures:
                 if (answer := self._close_turn(failed.turn)[1]) is not None:
                     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
-                    answer.set_exception(_not_applied(failed.turn, code, with_refusal(failed.message, failed.refusal)))
+                    answer.set_exception(_error_of(not_applied(code, with_refusal(failed.message, failed.refusal))))
 
     def _close_turn(self, turn: int) -> tuple[ActorRef, asyncio.Future[Any] | None]:
         """Records that a turn was answered. Returns its actor, and its caller's future unless the caller has left."""
@@ -541,7 +541,7 @@ def _id(actor: ActorRef) -> actor_pb2.ActorId:
     return actor_pb2.ActorId(system=actor.system, name=actor.name, parent=actor.parent)
 
 
-def _not_applied(turn: int, code: ErrorCode, message: str) -> CallError:
+def _error_of(failure: CallFailure) -> CallError:
     """Returns the error that the caller of a failed turn gets."""
-    failure = for_caller(CallFailure(turn, code, Outcome.NOT_APPLIED, message))
+    failure = for_caller(failure)
     return error_for(failure.code.name.lower(), failure.message, "not_applied", failure.refusal)

@@ -17,6 +17,7 @@ from crdtmesh.replication.push.compression import Incoming
 from crdtmesh.replication.state.entry_table import EntryTable
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry import placement
 from crdtmesh.runtime.turns.replies import Replies
 from gossip.kernel import TimerKind
@@ -138,14 +139,14 @@ def take_late_acks(patch: Patch) -> None:
 def drop_calls_at_a_full_mailbox(patch: Patch) -> None:
     """Violates: the caller of a refused call gets an error."""
 
-    def fail(self: Replies, turn: Any, code: ErrorCode, outcome: Any, message: str) -> None:
-        if code is ErrorCode.MAILBOX_FULL:
+    def fail_with(self: Replies, turn: Any, failure: CallFailure) -> None:
+        if failure.code is ErrorCode.MAILBOX_FULL:
             self._live.pop(turn.number, None)
             return
-        original(self, turn, code, outcome, message)
+        original(self, turn, failure)
 
-    original = Replies.fail
-    patch.setattr(Replies, "fail", fail)
+    original = Replies.fail_with
+    patch.setattr(Replies, "fail_with", fail_with)
 
 
 # --- order

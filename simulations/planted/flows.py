@@ -53,7 +53,7 @@ def deny_what_ran_before_a_failed_route(patch: Patch) -> None:
 
     def failed(self: RouteRunner, failure: CallFailure) -> None:
         if (route := self._end(failure.id, None)) is not None:
-            self._replies.fail(route.turn, failure.code, failure.outcome, failure.message)
+            self._replies.fail_with(route.turn, failure)
 
     patch.setattr(RouteRunner, "failed", failed)
 

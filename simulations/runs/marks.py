@@ -86,14 +86,14 @@ MARKS: Final[dict[str, Mark]] = {
     "repair refreshed its base": Mark(RepairSession, RepairSession._refresh, _again),
     "runtime called a peer's host": Mark(PeerCalls, PeerCalls.route),
     "runtime ended what was too late": Mark(
-        Replies, Replies.fail, lambda self, arguments, result: arguments[1] is ErrorCode.TIMEOUT
+        Replies, Replies.fail_with, lambda self, arguments, result: arguments[1].code is ErrorCode.TIMEOUT
     ),
     "runtime lost a host": Mark(Lifecycle, Lifecycle.host_lost),
     "runtime put an actor out of memory": Mark(Lifecycle, Lifecycle._deactivate),
     "runtime refused a call for a full mailbox": Mark(
-        Replies, Replies.fail, lambda self, arguments, result: arguments[1] is ErrorCode.MAILBOX_FULL
+        Replies, Replies.fail_with, lambda self, arguments, result: arguments[1].code is ErrorCode.MAILBOX_FULL
     ),
-    "runtime refused a turn": Mark(Results, Results.refuse),
+    "runtime refused a turn": Mark(Results, Results.refuse_with),
     "runtime tried another peer": Mark(
         PeerCalls, PeerCalls.route, lambda self, arguments, result: bool(arguments[0].tried)
     ),

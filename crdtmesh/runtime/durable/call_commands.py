@@ -351,7 +351,7 @@ class CallCommands:
 
         def done(answer: CallFailure | str) -> None:
             if isinstance(answer, CallFailure):
-                self._replies.fail(turn, answer.code, answer.outcome, answer.message)
+                self._replies.fail_with(turn, answer)
             elif answer == STATE_UNCHANGED:
                 message = "the schedule was changed concurrently; check it, and try again"
                 self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, message)
@@ -367,8 +367,7 @@ class CallCommands:
         try:
             change(wall_ms=self._kernel.wall_ms)
         except ReplicationError as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
             return
         turn.has_written = True
         self._replies.hold(turn, STATE_CHANGED, b"")

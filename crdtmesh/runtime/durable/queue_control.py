@@ -108,8 +108,7 @@ class QueueControl:
         try:
             change(selector, now_ms=self._kernel.agreed_ms, wall_ms=self._kernel.wall_ms)
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
             return
         self._apply()
         turn.has_written = True
@@ -237,8 +236,7 @@ class QueueControl:
                 answer_submission(self._kernel, self._scheduler.schedules, call, CANCELLED)
             self._scheduler.schedules.end(calls, wall_ms=self._kernel.wall_ms)
         except ReplicationError as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.UNKNOWN, message)
+            self._replies.fail_with(turn, refusal(error)._replace(outcome=Outcome.UNKNOWN))
             return
         for task in tasks:
             if name := job_in(task.key):

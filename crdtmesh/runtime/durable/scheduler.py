@@ -357,8 +357,7 @@ class Scheduler:
             self.index.changed(key, is_stored=True)  # the next call in the same batch may replace this call
             self.cancellation.remove(replaced)
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
             return
         turn.has_written = True
         self._replies.hold_stored(turn, key, now_ns=now_ns)

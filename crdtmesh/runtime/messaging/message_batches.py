@@ -12,7 +12,6 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import COMPANIONS_PER_EVENT_MAX
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.messaging.message_blocks import BYTES_MAX, group_of
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -69,9 +68,9 @@ class MessageBatches:
             try:
                 written = self._write(system, topic, turns)
             except (CrdtError, ReplicationError) as error:
-                code, message = refusal(error)
+                failure = refusal(error)
                 for turn in turns:
-                    self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+                    self._replies.fail_with(turn, failure)
                 continue
             for turn in turns:
                 if written is None:

@@ -234,8 +234,7 @@ class Publishing:
             # yet, and a new add wins over that removal.
             self._channels.durable.change(actor, topic, add=[DEFAULT_ACTION])
         except ReplicationError as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
             return True
         self._await_peers(turn, STATE_CHANGED if is_new else STATE_UNCHANGED, actor, topic, b"")
         return True

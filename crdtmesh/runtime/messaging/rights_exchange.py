@@ -19,7 +19,6 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Peer, Turn
@@ -122,8 +121,7 @@ class RightsExchange:
             if payload:
                 self._grant(parse_request(payload))
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
             return
         self._replies.hold(turn, "", self._kernel.replica.replica_id)
 

@@ -13,7 +13,6 @@ from typing import Final
 from crdtmesh.common.entry_keys import key_text
 from crdtmesh.crdts.errors import RightsUnreachable
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messaging.rights_exchange import RightsExchange, RightsRequest
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
@@ -187,8 +186,7 @@ class RightsFetcher:
         elif error is None:
             self._kernel.delegate(Need.PLACE, turn, self._kernel.now_ns)
         else:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
 
     # --- requests
 

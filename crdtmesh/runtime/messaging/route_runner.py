@@ -85,7 +85,7 @@ class RouteRunner:
         if call is None:
             self._replies.reply(turn, *replayed(turn, self._pending.result_of(turn)))
         elif isinstance(call, CallFailure):
-            self._replies.fail(turn, call.code, call.outcome, call.message)
+            self._replies.fail_with(turn, call)
         else:
             self._call(turn, call, now_ns, is_stored=is_stateful(turn))
 

@@ -189,7 +189,7 @@ class PeerCalls:
                 turn.tried = (*turn.tried, peer.name)
                 moved.append(turn)
             else:
-                self._replies.fail(turn, failure.code, failure.outcome, failure.message)
+                self._replies.fail_with(turn, failure)
         return moved
 
     def refused(self, message: ToPeer) -> None:

@@ -38,7 +38,7 @@ from crdtmesh.replication.state.operation_ids import (
 )
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, TaskGuard
+from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallFailure, TaskGuard, not_applied
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.refusals import as_final
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -75,7 +75,7 @@ class Finding(NamedTuple):
         type_url, payload: the reply to an applied call.
         has_route: the applied call had a pipe or forward that may not have succeeded (`pending_routes`).
         is_in_companion: the proof is in the companion entry, and not in an opaque value that needs a confirmation.
-        code, outcome, message: the error of a refused call.
+        failure: the error of a refused call.
     """
 
     verdict: Verdict
@@ -83,9 +83,7 @@ class Finding(NamedTuple):
     payload: bytes = b""
     has_route: bool = False
     is_in_companion: bool = False
-    code: ErrorCode = ErrorCode.INVALID_REQUEST
-    outcome: Outcome = Outcome.NOT_APPLIED
-    message: str = ""
+    failure: CallFailure | None = None
 
 
 RUN: Final = Finding(Verdict.RUN)
@@ -313,8 +311,10 @@ def _unknown(turn: Turn) -> Finding:
     message = f"actor {turn.actor} may have applied this call, and no longer has its id; check its state"
     if is_of_task(turn):
         message += FORCE_ADVICE
-    return Finding(Verdict.REFUSE, outcome=Outcome.UNKNOWN, message=as_final(message))
+    return Finding(
+        Verdict.REFUSE, failure=CallFailure(0, ErrorCode.INVALID_REQUEST, Outcome.UNKNOWN, as_final(message))
+    )
 
 
 def _refused(code: ErrorCode, message: str) -> Finding:
-    return Finding(Verdict.REFUSE, code=code, message=message)
+    return Finding(Verdict.REFUSE, failure=not_applied(code, message))

@@ -44,6 +44,7 @@ from crdtmesh.runtime.messages import (
     HostId,
     StateUpdate,
     TurnColumns,
+    not_applied,
 )
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.refusals import with_refusal
@@ -219,8 +220,7 @@ class Turns:
     def _refuse_missing(self, activation: Activation, turn: Turn, now_ns: int) -> None:
         """Refuses a call of an instance that does not exist. Like any read, this waits for a majority if necessary."""
         message = with_refusal(f"instance {activation.definition.address} does not exist", _NO_INSTANCE)
-        wall_ms = self._kernel.wall_ms
-        self.results.show_failure(activation, turn, ErrorCode.HANDLER_ERROR, message, now_ns=now_ns, wall_ms=wall_ms)
+        self.results.show_failure(activation, turn, not_applied(ErrorCode.HANDLER_ERROR, message), now_ns=now_ns)
 
     def init_turn(self, activation: Activation, now_ns: int) -> Turn:
         """Creates a turn of an activation's init action."""
@@ -462,8 +462,7 @@ class Turns:
         try:
             view = activation.view = self._replica.snapshot(activation.key, is_linearizable=activation.claim.has_ballot)
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
             return False
         view.spare = activation.spare
         activation.claim.snapshot_ballot = activation.claim.ballot_bytes

@@ -46,7 +46,7 @@ from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.ballot_writes import is_newest
-from crdtmesh.runtime.turns.deduplication import RUN, Verdict
+from crdtmesh.runtime.turns.deduplication import RUN
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results
 from crdtmesh.runtime.workflow import REPEAT_ROUTE
@@ -190,9 +190,9 @@ class InDoubtWrites:
             return True
         is_update = turn.kind is TurnKind.UPDATE
         found = self._deduplication.find_in_confirmed(turn, lineage) if turn.operation_id and not is_update else RUN
-        if found.verdict is Verdict.REFUSE:
+        if found.failure is not None:
             outcome = Outcome.UNKNOWN if is_included is None else Outcome.NOT_APPLIED
-            self._replies.fail(turn, found.code, outcome, found.message)
+            self._replies.fail_with(turn, found.failure._replace(outcome=outcome))
             return True
         if found is not RUN:
             if any(call.name.startswith(self._outbox.turn_name(turn)) for call in lineage.calls):

@@ -24,7 +24,6 @@ from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.expiry import NO_EXPIRY_MS, expires_ms, expiry_key
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import OPAQUE_TYPE
-from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_REPEATED, STATE_UNCHANGED
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.records import Activation, Turn
@@ -111,8 +110,7 @@ class RegisterUpdates:
                 elif not activation.claim.stamp:
                     activation.unconfirmed = self._write(activation, found, current, wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
             return
         is_swap = has_swap(update.operations)
         payload = self._encode_state(OPAQUE_TYPE, found.value if is_swap else after.value)

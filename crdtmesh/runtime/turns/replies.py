@@ -142,18 +142,25 @@ class Replies:
 
     def fail(self, turn: Turn, code: ErrorCode, outcome: Outcome, message: str) -> None:
         """Ends a turn with an error, and reports the error to its caller, if any."""
+        self.fail_with(turn, CallFailure(turn.id, code, outcome, message))
+
+    def fail_with(self, turn: Turn, failure: CallFailure) -> None:
+        """Like `fail`, for a failure that may have details. Its id is replaced with that of the turn's call."""
         self._live.pop(turn.number, None)
         turn.phase = TurnPhase.DONE
-        self.report_failure(turn, code, outcome, message)
+        self._report(turn, failure)
 
     def report_failure(self, turn: Turn, code: ErrorCode, outcome: Outcome, message: str) -> None:
         """Reports an error to the turn's caller, if any, without ending the turn."""
-        self.action_stats.failed(turn, code, self._kernel.now_ns)
+        self._report(turn, CallFailure(turn.id, code, outcome, message))
+
+    def _report(self, turn: Turn, failure: CallFailure) -> None:
+        self.action_stats.failed(turn, failure.code, self._kernel.now_ns)
         caller = turn.caller
         if caller is not None:
             turn.caller = None
             del caller.calls[turn.id]
-            self.columns(caller).failures.append(CallFailure(turn.id, code, outcome, with_policy(turn, code, message)))
+            self.columns(caller).failures.append(with_policy(turn, failure)._replace(id=turn.id))
 
     def refuse(self, caller: Caller, call_id: int, code: ErrorCode, message: str) -> None:
         """Fails a call that was rejected on arrival, before it got a `Turn`; nothing was applied."""
@@ -174,12 +181,6 @@ class Replies:
         turn.type_url = type_url
         turn.payload = payload
         self._held.setdefault(ticket, []).append(turn)
-
-    def hold_failure(self, turn: Turn, code: ErrorCode, message: str) -> None:
-        """Holds the error of a turn that changed nothing. It waits for the commit, because it may reveal state."""
-        turn.phase = TurnPhase.HELD
-        turn.failure = CallFailure(turn.id, code, Outcome.NOT_APPLIED, message)
-        self._open.append(turn)
 
     def hold_until_level(
         self,
@@ -270,15 +271,13 @@ class Replies:
         turn.stamp, turn.read_check_ns = activation.claim.stamp, now_ns
         self.hold_until_level(turn, activation.key, MAJORITY, type_url, payload, now_ns=now_ns)
 
-    def hold_seen_failure(
-        self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int
-    ) -> None:
+    def hold_seen_failure(self, activation: Activation, turn: Turn, failure: CallFailure, *, now_ns: int) -> None:
         """Holds a failed turn's error until the state that it read is committed, because the message may reveal it."""
-        if not activation.claim.has_ballot:
-            self.hold_failure(turn, code, message)
-            return
-        turn.failure = CallFailure(turn.id, code, Outcome.NOT_APPLIED, message)
-        self.hold_seen(activation, turn, "", b"", now_ns=now_ns)
+        turn.failure = failure
+        if activation.claim.has_ballot:
+            self.hold_seen(activation, turn, "", b"", now_ns=now_ns)
+        else:
+            self.hold(turn, "", b"")
 
     def ticket(self, turn: Turn) -> Hashable:
         """Returns a new id for a request to the replica, and holds the turn's reply until that request is answered."""
@@ -369,7 +368,7 @@ class Replies:
         if failure is None:
             self.reply(turn, turn.type_url, turn.payload)
         else:
-            self.fail(turn, failure.code, failure.outcome, failure.message)
+            self.fail_with(turn, failure)
 
     def commit_failed(self, ticket: Hashable, reason: str) -> None:
         """Fails the turns whose writes will never reach the disk. Commits that no turn waits for are ignored."""

@@ -14,6 +14,7 @@ from crdtmesh.runtime.messages import (
     CallFailure,
     Operations,
     TurnEffects,
+    not_applied,
 )
 from crdtmesh.runtime.origins import ATTEMPTS, Origin
 from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, split_invalid_argument, unreadable_cause
@@ -220,7 +221,7 @@ class Responses:
                 self._results.refuse_preempted(activation, turn)
             else:
                 self._results.show_failure(
-                    activation, turn, ErrorCode.HANDLER_ERROR, message, now_ns=now_ns, wall_ms=self._kernel.wall_ms
+                    activation, turn, not_applied(ErrorCode.HANDLER_ERROR, message), now_ns=now_ns
                 )
             self._advance(activation, now_ns)
 

@@ -16,7 +16,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import RESOLVE_ACTION, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import StateConflict
-from crdtmesh.runtime.messages import CallExtra, Operations, TurnEffects
+from crdtmesh.runtime.messages import CallExtra, CallFailure, Operations, TurnEffects, not_applied
 from crdtmesh.runtime.refusals import rights_refusal, with_refusal
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
@@ -145,8 +145,7 @@ class Results:
             unforeseen = unforeseen_parts(key.type_name, activation.view.store, operations)
             result = self._replica.apply(_update_of(activation.view, turn, operations), wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self.refuse(activation, turn, code, message)
+            self.refuse_with(activation, turn, refusal(error))
             return False
         if operations:
             activation.has_changed_state = True
@@ -262,10 +261,9 @@ class Results:
         elif isinstance(error, InvalidValue | LimitExceeded) and lineage.calls:
             message = f"the earlier durable calls of actor {turn.actor} are still being stored; call again"
         else:
-            self.refuse(activation, turn, *refusal(error))
+            self.refuse_with(activation, turn, refusal(error))
             return
-        now_ns, wall_ms = self._kernel.now_ns, self._kernel.wall_ms
-        self.show_failure(activation, turn, ErrorCode.MAILBOX_FULL, message, now_ns=now_ns, wall_ms=wall_ms)
+        self.show_failure(activation, turn, not_applied(ErrorCode.MAILBOX_FULL, message), now_ns=self._kernel.now_ns)
         self._void_later(activation)
 
     def _revise(self, activation: Activation, is_written: bool, before: OpaqueState, wall_ms: int) -> None:
@@ -317,8 +315,7 @@ class Results:
             try:
                 self.outbox.store(turn)
             except (CrdtError, ReplicationError) as error:
-                code, message = refusal(error)
-                self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+                self._replies.fail_with(turn, refusal(error))
                 return False
         if changes.state is not None:
             before = activation.memory
@@ -333,12 +330,10 @@ class Results:
         if not activation.claim.has_ballot or self._write_adopted(activation, turn, wall_ms):
             self._replies.hold_seen(activation, turn, type_url, payload, now_ns=now_ns)
 
-    def show_failure(
-        self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int, wall_ms: int
-    ) -> None:
+    def show_failure(self, activation: Activation, turn: Turn, failure: CallFailure, *, now_ns: int) -> None:
         """Holds a turn's error until the state that its message may reveal has reached its consistency level."""
-        if not activation.claim.has_ballot or self._write_adopted(activation, turn, wall_ms):
-            self._replies.hold_seen_failure(activation, turn, code, message, now_ns=now_ns)
+        if not activation.claim.has_ballot or self._write_adopted(activation, turn, self._kernel.wall_ms):
+            self._replies.hold_seen_failure(activation, turn, failure, now_ns=now_ns)
 
     def _write_adopted(self, activation: Activation, turn: Turn, wall_ms: int) -> bool:
         """Before a reply reveals a state from an earlier ballot, writes that state back under this activation's ballot.
@@ -350,8 +345,7 @@ class Results:
         try:
             write_adopted(self._replica, activation, wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
             return False
         return True
 
@@ -368,9 +362,13 @@ class Results:
         After a preemption or timeout, the outcome of a turn with an operation id is `unknown`, because an earlier
         attempt may have taken effect at another node.
         """
-        replies = self._replies
         is_unsure = bool(turn.operation_id) and code in {ErrorCode.PEER_LOST, ErrorCode.TIMEOUT}
-        replies.fail(turn, code, Outcome.UNKNOWN if is_unsure else Outcome.NOT_APPLIED, message)
+        outcome = Outcome.UNKNOWN if is_unsure else Outcome.NOT_APPLIED
+        self.refuse_with(activation, turn, CallFailure(turn.id, code, outcome, message))
+
+    def refuse_with(self, activation: Activation, turn: Turn, failure: CallFailure) -> None:
+        """Like `refuse`, for a failure that may have details."""
+        self._replies.fail_with(turn, failure)
         self._void_later(activation)
 
     def _void_later(self, activation: Activation) -> None:
@@ -417,11 +415,9 @@ def _unreadable(changes: Operations) -> str:
     return str(changes) if isinstance(changes, InvalidOperation) else ""
 
 
-def refusal(error: CrdtError | ReplicationError) -> tuple[ErrorCode, str]:
-    """Returns the error code and message for an update that the replica refused."""
+def refusal(error: CrdtError | ReplicationError) -> CallFailure:
+    """Returns the failure of an update that the replica refused."""
     if isinstance(error, StorageFailed | ReplicaIdLost):
-        return ErrorCode.STORAGE_FAILED, str(error)
-    message = str(error)
-    return ErrorCode.INVALID_OPERATION, (
-        with_refusal(message, rights_refusal(error)) if isinstance(error, InsufficientRights) else message
-    )
+        return not_applied(ErrorCode.STORAGE_FAILED, str(error))
+    message = with_refusal(str(error), rights_refusal(error)) if isinstance(error, InsufficientRights) else str(error)
+    return not_applied(ErrorCode.INVALID_OPERATION, message)

@@ -15,7 +15,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import PENDING_ROUTE
 from crdtmesh.runtime.definition import MESH_SYSTEM
-from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import for_caller, with_refusal
 from crdtmesh.runtime.registry.records import Turn
@@ -105,16 +105,17 @@ def _generations(replica: Replica) -> dict[str, int]:
     return {caller: count for caller, count in value.items() if caller.isalnum() and isinstance(count, int)}
 
 
-def with_policy(turn: Turn, code: ErrorCode, message: str) -> str:
-    """Returns the error message of a turn, with its action's retry policy if a site is to retry it by that policy."""
+def with_policy(turn: Turn, failure: CallFailure) -> CallFailure:
+    """Returns a turn's failure, with its action's retry policy if a site is to retry it by that policy."""
     extra = turn.extra
     if extra is None or RECEIPT_METADATA not in extra.metadata or turn.activation is None:
-        return message
+        return failure
     policy = dict(turn.activation.definition.retries).get(turn.action)
-    is_deliberate = for_caller(CallFailure(0, code, Outcome.UNKNOWN, message)).message != message
-    if policy is None or is_deliberate or code not in _RETRIED_BY_POLICY:
-        return message
-    return _with_values(message, _RETRY, {"policy": [policy.attempts, policy.backoff_ms, policy.max_backoff_ms]})
+    is_deliberate = for_caller(failure).message != failure.message
+    if policy is None or is_deliberate or failure.code not in _RETRIED_BY_POLICY:
+        return failure
+    values = [policy.attempts, policy.backoff_ms, policy.max_backoff_ms]
+    return failure._replace(message=_with_values(failure.message, _RETRY, {"policy": values}))
 
 
 def policy_in(failure: CallFailure) -> RetryPolicy | None:

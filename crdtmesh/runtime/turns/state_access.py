@@ -237,8 +237,7 @@ class StateAccess:
                 return
             if self._results.rights.holds_update(turn, update):
                 return
-        code, message = refusal(error)
-        self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+        self._replies.fail_with(turn, refusal(error))
 
     def _record_counters(self, update: Update) -> None:
         for key, operations in update.parts:
@@ -250,8 +249,8 @@ class StateAccess:
         found, wall_ms = self._results.deduplication.find(activation, turn), self._kernel.wall_ms
         if found.has_route:
             turn.workflow = REPEAT_ROUTE
-        if found.verdict is Verdict.REFUSE:
-            self._replies.fail(turn, found.code, found.outcome, found.message)
+        if found.failure is not None:
+            self._replies.fail_with(turn, found.failure)
         elif found.verdict is Verdict.SKIP_EVENT:
             self._skip_event(activation, turn, now_ns)
         elif found.is_in_companion:
@@ -266,8 +265,7 @@ class StateAccess:
         try:
             skip_event(self._kernel, activation, turn)
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
         else:
             self._replies.hold_seen(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns)
 
@@ -305,8 +303,7 @@ class StateAccess:
                 self._replica, activation, state, self._lineage(key), is_change=True, wall_ms=wall_ms
             )
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._replies.fail_with(turn, refusal(error))
             return False
         turn.has_written = True
         self._replies.hold_seen(activation, turn, STATE_CHANGED, b"", now_ns=now_ns)

@@ -78,8 +78,7 @@ class TurnlessUpdates:
         except SnapshotInUse:
             return False
         except (CrdtError, ReplicationError) as error:
-            code, message = refusal(error)
-            self._replies.refuse(caller, call_id, code, message)
+            self._replies.columns(caller).failures.append(refusal(error)._replace(id=call_id))
             return True
         finally:
             replica.recent.cause = None

@@ -137,7 +137,8 @@ class Submissions:
                     self._store.create(job, call, reply, has_record=known is not None)
                 turn.has_written = True
             except (CrdtError, ReplicationError) as error:
-                problem = refusal(error)
+                self._replies.fail_with(turn, refusal(error))
+                return
         if problem is None:
             stored = job if known is None else known.job
             self._replies.hold_stored(turn, key_of(name), stored.call_key, now_ns=now_ns)
@@ -152,7 +153,8 @@ class Submissions:
         try:
             self._store.add_reply(known, reply)
         except (CrdtError, ReplicationError) as error:
-            return refusal(error)
+            failure = refusal(error)
+            return failure.code, failure.message
         turn.has_written = True
         return None
 
