@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
@@ -53,7 +53,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.watch.watches import Watches, WatchOptions, WatchTicket
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.events import CallsQueued, DefinitionsConflict, RateIgnored, TurnAbandoned
-from crdtmesh.runtime.messages import CallerId, HostId, Operations, Outgoing, ToPeer
+from crdtmesh.runtime.messages import CallerId, CallFailure, HostId, Operations, Outgoing, ToPeer
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.runtime import Runtime
 
@@ -257,7 +257,7 @@ class Engine:
             self._local_hosts.add(host)
         return host
 
-    def host_answered(self, host: HostId, answers: Answers, failures: Answers) -> None:
+    def host_answered(self, host: HostId, answers: Answers, failures: Iterable[CallFailure]) -> None:
         """Passes a host's results and failures to the runtime; see `Runtime.host_answered`."""
         self.woken().host_answered(host, self._sinks.times.record_results(answers, failures), failures)
 

@@ -207,8 +207,8 @@ class TurnAnswer(NamedTuple):
     operations: Operations
 
 
-class TurnFailure(NamedTuple):
-    """A turn that failed without changing the state.
+def turn_failure(turn: int, message: str, code: ErrorCode = ErrorCode.HANDLER_ERROR) -> CallFailure:
+    """Returns a host's report of a turn that failed without changing the state. Its id is the turn's number.
 
     `code` is one of:
 
@@ -220,10 +220,8 @@ class TurnFailure(NamedTuple):
     - INVALID_REQUEST: the call cannot be encoded for this host, so it did nothing.
     - HOST_LOST or TIMEOUT: the host got the call and did not respond, so the outcome is unknown.
     """
-
-    turn: int
-    message: str
-    code: ErrorCode = ErrorCode.HANDLER_ERROR
+    is_unknown = code in (ErrorCode.HOST_LOST, ErrorCode.TIMEOUT)
+    return CallFailure(turn, code, Outcome.UNKNOWN if is_unknown else Outcome.NOT_APPLIED, message)
 
 
 class StateUpdate(NamedTuple):

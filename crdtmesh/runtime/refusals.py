@@ -1,7 +1,10 @@
-"""Refusals: deliberate failures of an action, with a machine-readable reason and values.
+"""Refusals, and the text in which the details of a failure travel.
 
-Between nodes a failure is a single string. The refusal is appended to the message after a control character, so it
-passes unchanged through older nodes that do not know the format. The API server splits the two again.
+A refusal is a deliberate failure of a call, with a machine-readable reason and values.
+
+Inside the runtime, a failure is a `CallFailure` with fields. Replies between nodes and stored job outcomes have only
+one string for it, so `encoded` appends the fields to the message as *marks*, and `decoded` removes them. Only the
+modules of those two formats call these functions. Older nodes pass unknown marks on unchanged.
 """
 
 import json
@@ -22,19 +25,14 @@ REFUSAL_CHARS_MAX: Final = 1_024
 It must fit into gRPC trailers, which clients limit to 8 KiB in all.
 """
 
-# The suffix that marks an error message as final, so that a failed job, durable call or message is not retried. It is
-# removed before a caller sees the message.
+# The marks of a failure's flags. That of an invalid argument follows any other mark.
 _FINAL: Final = "\x1e"
-
-# The suffix that marks a host's report that it cannot read a state or an argument.
 _UNREADABLE: Final = "\x1d"
-
-# The suffix that marks a host's report that a turn's own argument does not fit. It follows any other suffix.
 _INVALID_ARGUMENT: Final = "\x1a"
 
-# The suffix that keeps the last character of a handler's own message from being taken for one of these markers.
+# The mark that keeps the end of a handler's own message from being taken for a mark.
 _LITERAL: Final = "\x1c"
-_MARKERS: Final = (_FINAL, _UNREADABLE, _INVALID_ARGUMENT, _LITERAL)
+_MARKS: Final = (_FINAL, _UNREADABLE, _INVALID_ARGUMENT, _LITERAL)
 
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
@@ -49,68 +47,32 @@ def rights_refusal(error: InsufficientRights) -> str:
     return json.dumps({"reason": _NO_RIGHTS, "values": {"cause": cause}})
 
 
-def with_refusal(message: str, refusal: str) -> str:
-    """Appends a machine-readable reason (`refusal`, JSON) to an error message, truncating only the message.
-
-    A refusal that is empty or longer than `REFUSAL_CHARS_MAX` is left out.
-    """
-    if not refusal or len(refusal) > REFUSAL_CHARS_MAX:
-        if message[:HANDLER_MESSAGE_CHARS_MAX].endswith(_MARKERS):
-            return message[: HANDLER_MESSAGE_CHARS_MAX - len(_LITERAL)] + _LITERAL
-        return message
-    return f"{message[: HANDLER_MESSAGE_CHARS_MAX - len(refusal) - 1]}{_SEPARATOR}{refusal}"
+def refused(failure: CallFailure, reason: str, **values: object) -> CallFailure:
+    """Returns a failure with a machine-readable reason, which replaces any other."""
+    refusal = json.dumps({"reason": reason, "values": values})
+    return within_limits(failure._replace(refusal=refusal, is_unreadable=False))
 
 
-def as_final(message: str) -> str:
-    """Returns a handler's error message with a marker that prevents retries."""
-    return f"{message[: HANDLER_MESSAGE_CHARS_MAX - len(_FINAL)]}{_FINAL}"
+def refusal_reason(failure: CallFailure) -> str:
+    """Returns the reason with which an action has refused a call, or an empty string for any other failure."""
+    return _reason(failure.refusal) if failure.refusal else ""
 
 
-def is_final(failure: CallFailure) -> bool:
-    """Whether a failure must not be retried, because its message has the marker that `as_final` appends."""
-    return failure.message.endswith(_FINAL)
-
-
-def as_unreadable(message: str) -> str:
-    """Returns a host's error message with a marker that makes queued work wait for another host."""
-    return f"{message[: HANDLER_MESSAGE_CHARS_MAX - len(_UNREADABLE)]}{_UNREADABLE}"
-
-
-def unreadable_cause(message: str) -> str | None:
-    """Returns the message that was passed to `as_unreadable`, or None if the marker is missing."""
-    return message.removesuffix(_UNREADABLE) if message.endswith(_UNREADABLE) else None
-
-
-def as_invalid_argument(message: str) -> str:
-    """Returns a host's error message, which may already have a suffix, with a marker that blames the argument."""
-    return f"{message[:HANDLER_MESSAGE_CHARS_MAX]}{_INVALID_ARGUMENT}"
-
-
-def split_invalid_argument(message: str) -> tuple[str, bool]:
-    """Returns a message without the marker of `as_invalid_argument`, and whether it had that marker."""
-    return message.removesuffix(_INVALID_ARGUMENT), message.endswith(_INVALID_ARGUMENT)
+def refusal_value(failure: CallFailure, reason: str, name: str) -> object:
+    """Returns a value of a refusal with this reason; None if it is missing, and for any other failure."""
+    return json.loads(failure.refusal)["values"].get(name) if refusal_reason(failure) == reason else None
 
 
 def for_caller(failure: CallFailure) -> CallFailure:
-    """Converts a failure to the form that callers see.
-
-    Internal markers are removed, and any appended machine-readable reason moves from the message to
-    the field `refusal`. The reason `insufficient_rights` also changes the code to `invalid_operation`.
-    """
-    unmarked, is_invalid_argument = split_invalid_argument(failure.message)
-    if is_invalid_argument:
-        failure = failure._replace(message=unmarked, is_invalid_argument=failure.code is ErrorCode.HANDLER_ERROR)
-    if (cause := unreadable_cause(failure.message)) is not None:
-        return failure._replace(code=ErrorCode.HANDLER_ERROR, message=cause)
-    if failure.message.endswith((_FINAL, _LITERAL)):
-        return failure._replace(message=failure.message[:-1])
-    message, separator, refusal = failure.message.rpartition(_SEPARATOR)
-    reason = _reason(refusal) if separator else ""
-    if not reason:
-        return failure
-    # Overspending a bounded counter gives `invalid_operation` for a direct update, so a handler gets that code too.
-    code = ErrorCode.INVALID_OPERATION if reason == _NO_RIGHTS else failure.code
-    return failure._replace(code=code, message=message, refusal=refusal)
+    """Returns a failure as callers see it: with their error code, and without the flags that decide retries."""
+    code = failure.code
+    is_invalid_argument = failure.is_invalid_argument and code is ErrorCode.HANDLER_ERROR
+    if failure.is_unreadable:
+        code = ErrorCode.HANDLER_ERROR
+    elif refusal_reason(failure) == _NO_RIGHTS:
+        # Overspending a bounded counter gives this code for a direct update, so a handler gets it too.
+        code = ErrorCode.INVALID_OPERATION
+    return CallFailure(failure.id, code, failure.outcome, failure.message, failure.refusal, is_invalid_argument)
 
 
 def within_limits(failure: CallFailure) -> CallFailure:
@@ -136,7 +98,7 @@ def encoded(failure: CallFailure) -> str:
         text += _SEPARATOR + failure.refusal
     elif failure.is_final:
         text += _FINAL
-    elif text.endswith(_MARKERS) or _refusal_in(text):
+    elif text.endswith(_MARKS) or _refusal_in(text):
         text += _LITERAL
     return text + _INVALID_ARGUMENT if failure.is_invalid_argument else text
 
@@ -154,11 +116,6 @@ def decoded(call_id: int, code: ErrorCode, outcome: Outcome, text: str) -> CallF
 def _refusal_in(text: str) -> str:
     _, separator, refusal = text.rpartition(_SEPARATOR)
     return refusal if separator and _reason(refusal) else ""
-
-
-def refusal_reason(failure: CallFailure) -> str:
-    """Returns the reason with which an action has refused a call, or an empty string for any other failure."""
-    return _reason(failure.refusal or for_caller(failure).refusal)
 
 
 def _reason(refusal: str) -> str:

@@ -31,6 +31,7 @@ from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
 from crdtmesh.runtime.messages import (
     CallerId,
+    CallFailure,
     ChannelMessage,
     HostId,
     Offers,
@@ -281,7 +282,7 @@ class Runtime:
         self,
         host: HostId,
         answers: Iterable[tuple[int, str, bytes, Operations]],
-        failures: Iterable[tuple[int, str, int]] = (),
+        failures: Iterable[CallFailure] = (),
     ) -> None:
         """Applies a host's results in the order given. Results for unknown turns are counted and ignored.
 
@@ -290,7 +291,7 @@ class Runtime:
 
         Args:
             answers: tuples with the fields of `TurnAnswer`.
-            failures: tuples with the fields of `TurnFailure`. They are handled after the answers.
+            failures: the failed turns; see `turn_failure`. They are handled after the answers.
         """
         if (record := self._hosts.get(host)) is not None:
             self.publishing.host_answered(record, answers, failures)

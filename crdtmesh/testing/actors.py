@@ -30,7 +30,7 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure, not_applied
 from crdtmesh.runtime.messaging.route_runner import HOPS_MAX
-from crdtmesh.runtime.refusals import for_caller, with_refusal
+from crdtmesh.runtime.refusals import for_caller, within_limits
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.call_options import answer_as
@@ -504,7 +504,8 @@ class ActorTestKit:
             for failed in batch.failures:
                 if (answer := self._close_turn(failed.turn)[1]) is not None:
                     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
-                    answer.set_exception(_error_of(not_applied(code, with_refusal(failed.message, failed.refusal))))
+                    failure = not_applied(code, failed.message)._replace(refusal=failed.refusal)
+                    answer.set_exception(_error_of(within_limits(failure)))
 
     def _close_turn(self, turn: int) -> tuple[ActorRef, asyncio.Future[Any] | None]:
         """Records that a turn was answered. Returns its actor, and its caller's future unless the caller has left."""

@@ -38,7 +38,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import UpdateResult
 from crdtmesh.runtime.abilities import Ability
 from crdtmesh.runtime.definition import MESH_SYSTEM
-from crdtmesh.runtime.messages import HostId, TurnEffects
+from crdtmesh.runtime.messages import CallFailure, HostId, TurnEffects
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
@@ -110,9 +110,7 @@ class RecordedEngine(Engine):
 
     turns: dict[int, Call]
 
-    def host_answered(
-        self, host: HostId, answers: Iterable[tuple[Any, ...]], failures: Iterable[tuple[Any, ...]]
-    ) -> None:
+    def host_answered(self, host: HostId, answers: Iterable[tuple[Any, ...]], failures: Iterable[CallFailure]) -> None:
         """Takes a host's answers."""
         super().host_answered(host, self._labelled(answers), failures)
 

@@ -33,9 +33,16 @@ from crdtmesh.observability import tracing
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
-from crdtmesh.runtime.messages import CallExtra, HostId, Operations, TurnColumns, TurnEffects, TurnFailure
+from crdtmesh.runtime.messages import (
+    CallExtra,
+    CallFailure,
+    HostId,
+    Operations,
+    TurnColumns,
+    TurnEffects,
+    turn_failure,
+)
 from crdtmesh.runtime.origins import QUEUED, origin_of
-from crdtmesh.runtime.refusals import as_final, as_invalid_argument, as_unreadable, with_refusal
 from crdtmesh.runtime.state.history.recording import BaseSnapshot, Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire import values
@@ -150,7 +157,7 @@ class HostStream:
         if all(fits):
             return
         failures = [
-            TurnFailure(
+            turn_failure(
                 turn, f"a call of {size} bytes exceeds {TURN_SIZE_BYTES_MAX}; send less", ErrorCode.INVALID_REQUEST
             )
             for turn, size in zip(columns.turns, sizes, strict=True)
@@ -163,7 +170,7 @@ class HostStream:
         # Deferred, because the engine is currently delivering turns.
         asyncio.get_running_loop().call_soon(self._fail_unsent, self._host, failures)
 
-    def _fail_unsent(self, host: HostId, failures: list[TurnFailure]) -> None:
+    def _fail_unsent(self, host: HostId, failures: list[CallFailure]) -> None:
         self._engine.woken().host_started(host, len(failures), 0)  # the host cannot report what it has not received
         self._engine.host_answered(host, (), failures)
 
@@ -279,7 +286,7 @@ class HostStream:
             await pause
 
     async def _take_long(
-        self, host: HostId, answers: Answers, failures: Sequence[TurnFailure], *, is_leaving: bool
+        self, host: HostId, answers: Answers, failures: Sequence[CallFailure], *, is_leaving: bool
     ) -> None:
         """Handles results with large state updates, which are parsed and computed in a thread.
 
@@ -463,17 +470,16 @@ def _beginning(told: actors_pb2.HistoryBeginning) -> BaseSnapshot:
     return BaseSnapshot(told.place, told.state.type_url, told.state.value)
 
 
-def _failure(failed: actors_pb2.TurnFailure) -> TurnFailure:
+def _failure(failed: actors_pb2.TurnFailure) -> CallFailure:
     if failed.is_returned:
-        return TurnFailure(failed.turn, "given back before it started", ErrorCode.NO_HOST)
+        return turn_failure(failed.turn, "given back before it started", ErrorCode.NO_HOST)
     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
-    if failed.is_unreadable:
-        message = as_unreadable(failed.message)
-    elif failed.is_final and not failed.refusal:
-        message = as_final(failed.message)
-    else:
-        message = with_refusal(failed.message, failed.refusal)
-    return TurnFailure(failed.turn, as_invalid_argument(message) if failed.is_invalid_argument else message, code)
+    return turn_failure(failed.turn, failed.message, code)._replace(
+        refusal=failed.refusal,
+        is_invalid_argument=failed.is_invalid_argument,
+        is_final=failed.is_final,
+        is_unreadable=failed.is_unreadable,
+    )
 
 
 def _operations(mutations: bytes) -> tuple[Operation, ...] | InvalidOperation:

@@ -22,7 +22,7 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition, Channel, check_definitions, check_name
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messages import NOOP_URL, STATE_CHANGED, CallExtra, TurnColumns, TurnFailure
+from crdtmesh.runtime.messages import NOOP_URL, STATE_CHANGED, CallExtra, TurnColumns, turn_failure
 from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION
 from crdtmesh.runtime.workflow import Broadcast
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
@@ -172,12 +172,12 @@ class _Reader:
         for taken in batch.taken:
             self._unanswered.pop(taken.id, None)
             if taken.HasField("rejected"):
-                failures.append(TurnFailure(taken.id, taken.rejected or "rejected", ErrorCode.HANDLER_ERROR))
+                failures.append(turn_failure(taken.id, taken.rejected or "rejected", ErrorCode.HANDLER_ERROR))
             else:
                 answers.append((taken.id, taken.answer.type_url, taken.answer.value, ()))
         for turn in batch.returned:
             self._unanswered.pop(turn, None)
-            failures.append(TurnFailure(turn, "given back before it was read", ErrorCode.NO_HOST))
+            failures.append(turn_failure(turn, "given back before it was read", ErrorCode.NO_HOST))
         self._has_answered_all = batch.has_answered_all
         self._engine.host_answered(self.host, answers, failures)
 
@@ -187,9 +187,9 @@ class _Reader:
         The oldest message may count as a failed delivery attempt, because it may be what made the program stop.
         """
         self._engine.woken().host_leaving(self.host)
-        left = [TurnFailure(turn, "the reader has left", ErrorCode.NO_HOST) for turn in self._unanswered]
+        left = [turn_failure(turn, "the reader has left", ErrorCode.NO_HOST) for turn in self._unanswered]
         if left and not self._has_answered_all:
-            left[0] = TurnFailure(left[0][0], "the reader left without acknowledging it", ErrorCode.HANDLER_ERROR)
+            left[0] = turn_failure(left[0].id, "the reader left without acknowledging it", ErrorCode.HANDLER_ERROR)
         self._engine.host_answered(self.host, (), left)
 
 

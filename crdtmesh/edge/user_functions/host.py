@@ -28,7 +28,7 @@ from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
-from crdtmesh.runtime.messages import CallExtra, HostId, StateUpdate, TurnColumns
+from crdtmesh.runtime.messages import CallExtra, HostId, StateUpdate, TurnColumns, turn_failure
 
 T = TypeVar("T")
 
@@ -274,7 +274,7 @@ class HttpHost:
             self._go_away()
 
     def _fail(self, host: HostId, turn: _Turn, code: ErrorCode, message: str) -> str:
-        self._engine.host_answered(host, (), ((turn.number, message, code),))
+        self._engine.host_answered(host, (), [turn_failure(turn.number, message, code)])
         return code.name.lower()
 
     async def _call(self, turn: _Turn) -> bytes:

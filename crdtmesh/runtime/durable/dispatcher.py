@@ -43,7 +43,6 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TaskGuard
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
-from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
@@ -648,7 +647,7 @@ class Dispatcher:
         declared = None if offer is None else dict(offer.retries).get(task.action)
         if run.attempt is not None and (reported := policy_in(failure)) is not None:
             declared = reported
-            failure = for_caller(failure)._replace(refusal="")
+            failure = failure._replace(refusal="")
         postponed_ms = self.attempts.of(run.task_list, task).postponed_ms
         return decide(
             defaults,

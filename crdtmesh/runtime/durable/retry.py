@@ -6,14 +6,13 @@ which counts toward the policy's limit, unless the handler has asked for its ret
 waits for its target (`turns.waiting_routes`) is retried as a direct call of that target would be.
 """
 
-import json
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from crdtmesh.common.retry_policy import RETRY_AFTER, RetryPolicy
 from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import for_caller, is_final, refusal_reason, unreadable_cause
+from crdtmesh.runtime.refusals import refusal_value
 from crdtmesh.runtime.turns.waiting_routes import Wait, wait_in
 
 MS_NS: Final = 1_000_000
@@ -125,14 +124,14 @@ def decide(
     if is_transient(failure):
         delay_ms = defaults.no_host_ms if failure.code is ErrorCode.NO_HOST else TRANSIENT_DELAY_MS
         return Retry(delay_ms * MS_NS, attempts)
-    if failure.code is ErrorCode.INVALID_REQUEST and is_final(failure):  # a route that no attempt can repeat
+    if failure.code is ErrorCode.INVALID_REQUEST and failure.is_final:  # a route that no attempt can repeat
         return None
     policy = declared or defaults.policy
     if failure.outcome is Outcome.UNKNOWN and failure.code in defaults.interruptions:
         limit = max(policy.attempts, defaults.policy.attempts)
     elif declared is not None:
         is_retried = failure.code in (ErrorCode.HANDLER_ERROR, ErrorCode.TIMEOUT)
-        limit = declared.attempts if is_retried and not for_caller(failure).refusal and not is_final(failure) else 0
+        limit = declared.attempts if is_retried and not (failure.refusal or failure.is_final) else 0
     else:
         limit = policy.attempts if defaults.retries_errors else 0
     attempts += 1
@@ -140,9 +139,7 @@ def decide(
 
 
 def _asked_delay_ms(failure: CallFailure) -> int | None:
-    if refusal_reason(failure) != RETRY_AFTER:
-        return None
-    delay_ms = json.loads(failure.refusal or for_caller(failure).refusal)["values"].get("delay_ms")
+    delay_ms = refusal_value(failure, RETRY_AFTER, "delay_ms")
     return max(delay_ms, POSTPONED_MS_MIN) if type(delay_ms) is int else None
 
 
@@ -171,6 +168,6 @@ def backoff_ns(policy: RetryPolicy, attempts: int, name: str) -> int:
 
 def reason_of(failure: CallFailure) -> str:
     """Returns the text that lists of calls and dead letters show for a failure."""
-    if (cause := unreadable_cause(failure.message)) is not None:
-        return UNREADABLE_PREFIX + cause
-    return f"{failure.code.name.lower()}: {for_caller(failure).message}"
+    if failure.is_unreadable:
+        return UNREADABLE_PREFIX + failure.message
+    return f"{failure.code.name.lower()}: {failure.message}"

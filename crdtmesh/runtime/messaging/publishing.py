@@ -24,7 +24,15 @@ from crdtmesh.replication.quorum.lease import FRESH_NS, WANTED_NS, LeaseState
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallerId, CallExtra, Operations, TurnEffects
+from crdtmesh.runtime.messages import (
+    STATE_CHANGED,
+    STATE_UNCHANGED,
+    CallerId,
+    CallExtra,
+    CallFailure,
+    Operations,
+    TurnEffects,
+)
 from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels, InstanceTopic
 from crdtmesh.runtime.messaging.message_batches import MessageBatches
 from crdtmesh.runtime.messaging.message_blocks import packed_trace
@@ -64,7 +72,6 @@ to fetch the subscriptions before it publishes again.
 _RECHECK_NS: Final = 10_000_000
 
 Answer: TypeAlias = tuple[int, str, bytes, Operations]
-Failure: TypeAlias = tuple[int, str, int]
 
 
 class Publishing:
@@ -107,7 +114,7 @@ class Publishing:
         self._waiting: list[tuple[Turn, Callable[[], bool]]] = []
         # Results of turns that publish a durable message, held back until this node knows the subscriptions. All later
         # results of the same activation are held too, because an actor's turns must take effect in order.
-        self._held: dict[Activation, list[Answer | Failure]] = {}
+        self._held: dict[Activation, list[Answer | CallFailure]] = {}
         kernel.lease.listeners.append(self._lease_changed)
 
     @property
@@ -286,7 +293,7 @@ class Publishing:
 
     # --- actors
 
-    def host_answered(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
+    def host_answered(self, host: Host, answers: Iterable[Answer], failures: Iterable[CallFailure]) -> None:
         """Applies the results of a host's turns.
 
         A result that publishes a durable message is delayed until this node knows the subscribers (`is_ready`). The
@@ -306,7 +313,7 @@ class Publishing:
         names_call = any(CALL_ID_METADATA in effect.metadata for effect in workflow.effects)
         return (has_message or names_call) and not self.is_ready
 
-    def _holds(self, host: Host, answer: Answer | Failure, *, has_to_wait: bool) -> bool:
+    def _holds(self, host: Host, answer: Answer | CallFailure, *, has_to_wait: bool) -> bool:
         turn = self._kernel.live.get(answer[0])
         activation = None if turn is None else turn.activation
         if activation is None or activation.host is not host:
@@ -317,7 +324,7 @@ class Publishing:
         self._kernel.timers.arm_by(TimedTask.PUBLISH, self._kernel.now_ns + _RECHECK_NS)
         return True
 
-    def apply(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
+    def apply(self, host: Host, answers: Iterable[Answer], failures: Iterable[CallFailure]) -> None:
         """Applies a host's responses without waiting for subscribers, and starts the turns that they held up."""
         now_ns, turns = self._kernel.now_ns, self._turns
         self._responses.answered(host, answers, now_ns=now_ns)
@@ -338,10 +345,10 @@ class Publishing:
             held, self._held = self._held, {}
             for activation, answers in held.items():
                 for answer in answers:
-                    if len(answer) == 4:
-                        self.apply(activation.host, [answer], ())
-                    else:
+                    if isinstance(answer, CallFailure):
                         self.apply(activation.host, (), [answer])
+                    else:
+                        self.apply(activation.host, [answer], ())
 
     def next_ns(self) -> int | None:
         """Returns when `tick` should retry the waiting requests and delayed turn results; None if there are none."""

@@ -13,6 +13,7 @@ from typing import Final
 from crdtmesh.common.entry_keys import key_text
 from crdtmesh.crdts.errors import RightsUnreachable
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.rights_exchange import RightsExchange, RightsRequest
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
@@ -28,7 +29,7 @@ from crdtmesh.runtime.state.counter_shares import (
 )
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
-from crdtmesh.runtime.turns.rights_waits import WAIT_NS_MAX, Answer, Failure, RightsWaits, Wait
+from crdtmesh.runtime.turns.rights_waits import WAIT_NS_MAX, Answer, RightsWaits, Wait
 from gossip.timers import NEVER_NS
 
 # Shares are checked at this interval while there are changed counters, so that one check covers many sales.
@@ -67,7 +68,7 @@ class RightsFetcher:
         replies: Replies,
         waits: RightsWaits,
         exchange: RightsExchange,
-        respond: Callable[[Host, Iterable[Answer], Iterable[Failure]], None],
+        respond: Callable[[Host, Iterable[Answer], Iterable[CallFailure]], None],
     ) -> None:
         self._kernel = kernel
         self._replica = kernel.replica

@@ -128,20 +128,20 @@ class RouteRunner:
             return
         if route.is_stored and failure.outcome is Outcome.NOT_APPLIED and not route.call.doubt_ms:
             self._pending.not_applied(route.turn)
-        code, message = failure.code, failure.message
-        if _ROUTE_FAILED not in message:  # in a chain, only the last actor that ran is named
-            message = f"actor {route.turn.actor}{_ROUTE_FAILED}{message}"
+        code = failure.code
+        if _ROUTE_FAILED not in failure.message:  # in a chain, only the last actor that ran is named
+            failure = failure._replace(message=f"actor {route.turn.actor}{_ROUTE_FAILED}{failure.message}")
         if (wait := self._wait_for(route, failure)) is not None:
             self._keep(route, failure)
             if wait_in(failure) is None:
-                message = as_waiting(message, wait)
+                failure = as_waiting(failure, wait)
             if wait is not Wait.UNDECLARED:  # version 0.5.0 ignores the mark, but retries a timeout
                 code = ErrorCode.TIMEOUT
         elif route.is_stored and route.turn.origin is Origin.TASK and code in _UNAVAILABLE:
             code = ErrorCode.TIMEOUT
         elif route.turn.origin is Origin.EVENT:  # too large to be stored, and projections do not log transient errors
             code = ErrorCode.HANDLER_ERROR
-        self._replies.fail(route.turn, code, Outcome.UNKNOWN, message)
+        self._replies.fail_with(route.turn, failure._replace(code=code, outcome=Outcome.UNKNOWN))
 
     def _wait_for(self, route: _InFlight, failure: CallFailure) -> Wait | None:
         """Returns why the route of stored work must wait for its target; None if the attempt has failed."""

@@ -16,6 +16,7 @@ import msgpack
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure, ReplyColumns
+from crdtmesh.runtime.refusals import decoded, encoded
 from crdtmesh.runtime.registry.records import CallTuple
 
 VERSION: Final = 1
@@ -102,7 +103,7 @@ def encode_replies(columns: ReplyColumns) -> bytes:
     """Encodes a batch of replies. Complexity: O(replies)."""
     names: dict[str, int] = {}
     type_column = [names.setdefault(type_url, len(names)) for type_url in columns.type_urls]
-    failures = [[item.id, int(item.code), int(item.outcome), item.message] for item in columns.failures]
+    failures = [[item.id, int(item.code), int(item.outcome), encoded(item)] for item in columns.failures]
     packed: bytes = msgpack.packb(
         [VERSION, REPLIES, list(names), columns.ids, type_column, columns.payloads, failures],
         unicode_errors="surrogatepass",
@@ -219,7 +220,7 @@ def _failure(item: Any) -> CallFailure:
     if type(item) is not list or len(item) != 4 or type(item[0]) is not int or type(item[3]) is not str:
         raise Malformed("a failure is an id, a code, an outcome and a message")
     try:
-        return CallFailure(item[0], ErrorCode(item[1]), Outcome(item[2]), item[3])
+        return decoded(item[0], ErrorCode(item[1]), Outcome(item[2]), item[3])
     except ValueError as error:
         raise Malformed("a failure of no known code or outcome") from error
 

@@ -299,7 +299,7 @@ def reply_messages(peer: str, columns: ReplyColumns) -> list[ToPeer]:
         part.type_urls.append(type_url)
         part.payloads.append(payload)
     for failure in columns.failures:
-        close(len(failure.message) + ITEM_BYTES)
+        close(len(failure.message) + len(failure.refusal) + ITEM_BYTES)
         part.failures.append(failure)
     if size:
         messages.append(ToPeer(peer, encode_replies(part), ()))

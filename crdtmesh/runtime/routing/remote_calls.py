@@ -16,7 +16,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.events import RemoteCallsQueued
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, with_refusal
+from crdtmesh.runtime.refusals import within_limits
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.placement import NOWHERE
@@ -198,10 +198,7 @@ class RemoteCalls:
                 queue.unsent[turn.number] = turn
                 has_declined = True
             else:
-                message = with_refusal(failure.message[:HANDLER_MESSAGE_CHARS_MAX], failure.refusal)
-                if failure.is_invalid_argument:
-                    message = self._replies.blame_argument(turn, message)
-                self._replies.fail(turn, failure.code, failure.outcome, message)
+                self._replies.fail_with(turn, self._replies.blamed(turn, within_limits(failure)))
         if has_declined:
             queue.unsent = OrderedDict([(number, queue.unsent[number]) for number in sorted(queue.unsent)])
 

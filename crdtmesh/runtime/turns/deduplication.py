@@ -40,7 +40,6 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallFailure, TaskGuard, not_applied
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.refusals import as_final
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
@@ -128,7 +127,7 @@ class Deduplication:
             return RUN
         if found is RUN and self._routes.waiting.is_full(turn.actor) and is_of_task(turn):
             message = f"too many pipes and forwards of actor {turn.actor} wait for their targets"
-            return _refused(ErrorCode.NO_HOST, as_waiting(message, Wait.ABSENT))
+            return Finding(Verdict.REFUSE, failure=as_waiting(not_applied(ErrorCode.NO_HOST, message), Wait.ABSENT))
         return found
 
     def find_in_confirmed(self, turn: Turn, lineage: Lineage) -> Finding:
@@ -199,7 +198,7 @@ class Deduplication:
         if (found := self._find_id(turn, key, lineage)) is not RUN:
             return found
         if remote is not None and (refusal := remote.refusal()) is not None:
-            return _refused(*refusal)
+            return Finding(Verdict.REFUSE, failure=refusal)
         if guard is not None and turn.work.is_retried:
             return self._find_displaced_pin(turn, lineage)
         return self._find_displaced_route(turn, key, lineage) if turn.origin is Origin.ROUTE else RUN
@@ -311,9 +310,8 @@ def _unknown(turn: Turn) -> Finding:
     message = f"actor {turn.actor} may have applied this call, and no longer has its id; check its state"
     if is_of_task(turn):
         message += FORCE_ADVICE
-    return Finding(
-        Verdict.REFUSE, failure=CallFailure(0, ErrorCode.INVALID_REQUEST, Outcome.UNKNOWN, as_final(message))
-    )
+    failure = CallFailure(turn.id, ErrorCode.INVALID_REQUEST, Outcome.UNKNOWN, message, is_final=True)
+    return Finding(Verdict.REFUSE, failure=failure)
 
 
 def _refused(code: ErrorCode, message: str) -> Finding:

@@ -26,7 +26,6 @@
 """
 
 import itertools
-import json
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -47,7 +46,7 @@ from crdtmesh.runtime.messages import (
     not_applied,
 )
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.refusals import with_refusal
+from crdtmesh.runtime.refusals import refused
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TurnKind, TurnPhase
@@ -76,8 +75,6 @@ MS_NS: Final = 1_000_000
 # The largest opaque state that an activation keeps decoded (`Activation.latest`) while no turn is in flight. For a
 # larger state, decoding is mostly a copy of its bytes, so the cache would use much memory and save little time.
 _LATEST_BYTES_MAX: Final = 4_096
-
-_NO_INSTANCE: Final = json.dumps({"reason": UNKNOWN_INSTANCE, "values": {}})
 
 
 def _follows_init(turn: Turn) -> bool:
@@ -219,8 +216,8 @@ class Turns:
 
     def _refuse_missing(self, activation: Activation, turn: Turn, now_ns: int) -> None:
         """Refuses a call of an instance that does not exist. Like any read, this waits for a majority if necessary."""
-        message = with_refusal(f"instance {activation.definition.address} does not exist", _NO_INSTANCE)
-        self.results.show_failure(activation, turn, not_applied(ErrorCode.HANDLER_ERROR, message), now_ns=now_ns)
+        failure = not_applied(ErrorCode.HANDLER_ERROR, f"instance {activation.definition.address} does not exist")
+        self.results.show_failure(activation, turn, refused(failure, UNKNOWN_INSTANCE), now_ns=now_ns)
 
     def init_turn(self, activation: Activation, now_ns: int) -> Turn:
         """Creates a turn of an activation's init action."""

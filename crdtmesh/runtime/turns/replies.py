@@ -16,7 +16,6 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallerId, CallFailure, ReplyColumns
-from crdtmesh.runtime.refusals import as_invalid_argument
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
@@ -130,11 +129,11 @@ class Replies:
             turn.is_repeat = turn.is_waiting_call and (bool(repeat) or type_url == STATE_REPEATED)
         self.reply(turn, type_url, payload)
 
-    def blame_argument(self, turn: Turn, message: str) -> str:
-        """Returns the error message of a turn whose argument does not fit, marked if that is a client's own mistake."""
+    def blamed(self, turn: Turn, failure: CallFailure) -> CallFailure:
+        """Returns a turn's failure, in which `is_invalid_argument` stays only if that is a client's own mistake."""
         caller = turn.caller
         is_clients = turn.is_waiting_call and caller is not None and not caller.is_node and self._knows_marks(caller)
-        return as_invalid_argument(message) if is_clients else message
+        return failure if is_clients else failure._replace(is_invalid_argument=False)
 
     def _knows_marks(self, caller: Caller) -> bool:
         """Whether the marks of repeats and invalid arguments may be sent. Version 0.5.0 would show them to clients."""

@@ -4,20 +4,18 @@ Each response ends its turn, and lets the actor's next turns start. The docstrin
 results of an actor are applied in the order in which its host sent them, because each builds on the earlier results.
 """
 
-from collections.abc import Iterable, Mapping
-from types import MappingProxyType
+from collections.abc import Iterable
 from typing import Final
 
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import (
     CallFailure,
     Operations,
     TurnEffects,
-    not_applied,
 )
 from crdtmesh.runtime.origins import ATTEMPTS, Origin
-from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, split_invalid_argument, unreadable_cause
+from crdtmesh.runtime.refusals import within_limits
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
@@ -33,15 +31,9 @@ from crdtmesh.runtime.workflow import Workflow
 # Hosts get timeouts in whole milliseconds, so a host's deadline may be this much earlier than the node's.
 _ROUNDED_NS: Final = 1_000_000
 
-# Error codes that report a problem with the host instead of the handler, and the outcome that each implies.
-_HOST_PROBLEMS: Final[Mapping[int, Outcome]] = MappingProxyType(
-    {
-        ErrorCode.NO_HOST: Outcome.NOT_APPLIED,
-        ErrorCode.INVALID_REQUEST: Outcome.NOT_APPLIED,
-        ErrorCode.UNDONE: Outcome.NOT_APPLIED,
-        ErrorCode.HOST_LOST: Outcome.UNKNOWN,
-        ErrorCode.TIMEOUT: Outcome.UNKNOWN,
-    }
+# Error codes that report a problem with the host instead of the handler.
+_HOST_PROBLEMS: Final = frozenset(
+    {ErrorCode.NO_HOST, ErrorCode.INVALID_REQUEST, ErrorCode.UNDONE, ErrorCode.HOST_LOST, ErrorCode.TIMEOUT}
 )
 
 
@@ -174,10 +166,10 @@ class Responses:
                 self._results.refuse(activation, turn, *problem)
             self._advance(activation, now_ns)
 
-    def failed(self, host: Host, failures: Iterable[tuple[int, str, int]], *, now_ns: int) -> None:
+    def failed(self, host: Host, failures: Iterable[CallFailure], *, now_ns: int) -> None:
         """Handles the turns that a host reports as failed. They do not change the state."""
-        for number, text, reported in failures:
-            turn = self._live.get(number)
+        for reported in failures:
+            turn = self._live.get(reported.id)
             activation = None if turn is None else turn.activation
             if (
                 turn is None
@@ -187,59 +179,53 @@ class Responses:
             ):
                 continue
             if activation in self._rights.held:
-                self._rights.held[activation].failures.append((number, text, reported))
+                self._rights.held[activation].failures.append(reported)
                 continue
-            unmarked, is_invalid_argument = split_invalid_argument(text)
-            code, message = self._classify(host, turn, reported, unmarked[:HANDLER_MESSAGE_CHARS_MAX])
-            if is_invalid_argument:
-                message = self._replies.blame_argument(turn, message)
+            failure = self._classify(host, turn, self._replies.blamed(turn, within_limits(reported)))
+            code = failure.code
             if is_init(activation, turn):
-                self._failed_inits.add(activation, turn, message, now_ns)
+                self._failed_inits.add(activation, turn, failure.message, now_ns)
             is_expired = turn.deadline_ns <= now_ns + _ROUNDED_NS
-            if activation.late_answers and code == ErrorCode.HANDLER_ERROR and not (is_expired or turn.operation_id):
+            if activation.late_answers and code is ErrorCode.HANDLER_ERROR and not (is_expired or turn.operation_id):
                 # Earlier results wait for a majority, and may still be refused. The error message could reveal their
                 # changes, so the failure is queued after them, as a result that changes nothing.
-                turn.failure = CallFailure(turn.id, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
-                activation.late_answers += ((number, "", b"", ()),)
+                turn.failure = failure
+                activation.late_answers += ((turn.number, "", b"", ()),)
                 continue
             self._leave(activation, turn)
             if turn.is_void:
                 self._end(turn)
-            elif code in _HOST_PROBLEMS:
-                self._replies.fail(turn, ErrorCode(code), _HOST_PROBLEMS[code], message)
-            elif code == ErrorCode.INVALID_OPERATION and activation.key is not None:
-                self._results.refuse(activation, turn, ErrorCode.INVALID_OPERATION, message)
-            elif code == ErrorCode.UNKNOWN_ACTION:
-                self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
+            elif code in _HOST_PROBLEMS or code is ErrorCode.UNKNOWN_ACTION:
+                self._replies.fail_with(turn, failure)
+            elif code is ErrorCode.INVALID_OPERATION and activation.key is not None:
+                self._results.refuse_with(activation, turn, failure)
             elif is_expired:  # the host skipped the turn
-                self._replies.fail(
-                    turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message + self._turns.advice.for_timeout(turn)
-                )
+                message = failure.message + self._turns.advice.for_timeout(turn)
+                self._replies.fail_with(turn, failure._replace(code=ErrorCode.TIMEOUT, message=message))
             elif activation.key is None:
-                self._replies.fail(turn, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
+                self._replies.fail_with(turn, failure._replace(code=ErrorCode.HANDLER_ERROR))
             elif activation.is_preempted:
                 self._results.refuse_preempted(activation, turn)
             else:
                 self._results.show_failure(
-                    activation, turn, not_applied(ErrorCode.HANDLER_ERROR, message), now_ns=now_ns
+                    activation, turn, failure._replace(code=ErrorCode.HANDLER_ERROR), now_ns=now_ns
                 )
             self._advance(activation, now_ns)
 
-    def _classify(self, host: Host, turn: Turn, code: int, message: str) -> tuple[int, str]:
-        """Returns the code and message with which a turn fails.
+    def _classify(self, host: Host, turn: Turn, failure: CallFailure) -> CallFailure:
+        """Returns the failure of a turn, for the failure that its host has reported.
 
         A task that its host cannot read gets the code of an unknown action. The node that owns the task then waits for
         another release without counting an attempt, even if that node runs version 0.2.0.
         """
-        if code == ErrorCode.NO_HOST and turn.origin is Origin.EVENT and host.keeps_state:  # the host gave it back
-            return ErrorCode.UNDONE, message
-        cause = unreadable_cause(message)
-        if cause is None:
-            return code, message
+        if failure.code is ErrorCode.NO_HOST and turn.origin is Origin.EVENT and host.keeps_state:
+            return failure._replace(code=ErrorCode.UNDONE)  # the host gave it back
+        if not failure.is_unreadable:
+            return failure
         if turn.origin not in ATTEMPTS:
-            return code, cause
-        self._kernel.unreadable.add(Unreadable(turn.actor, turn.action, host.id, cause, self._kernel.now_ns))
-        return ErrorCode.UNKNOWN_ACTION, message
+            return failure._replace(is_unreadable=False)
+        self._kernel.unreadable.add(Unreadable(turn.actor, turn.action, host.id, failure.message, self._kernel.now_ns))
+        return failure._replace(code=ErrorCode.UNKNOWN_ACTION)
 
     def _leave(self, activation: Activation, turn: Turn, *, has_run: bool = False) -> None:
         """Removes a turn that the host has answered from the turns in flight."""

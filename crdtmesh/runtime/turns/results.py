@@ -17,7 +17,7 @@ from crdtmesh.runtime.definition import RESOLVE_ACTION, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import StateConflict
 from crdtmesh.runtime.messages import CallExtra, CallFailure, Operations, TurnEffects, not_applied
-from crdtmesh.runtime.refusals import rights_refusal, with_refusal
+from crdtmesh.runtime.refusals import rights_refusal
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
@@ -419,5 +419,5 @@ def refusal(error: CrdtError | ReplicationError) -> CallFailure:
     """Returns the failure of an update that the replica refused."""
     if isinstance(error, StorageFailed | ReplicaIdLost):
         return not_applied(ErrorCode.STORAGE_FAILED, str(error))
-    message = with_refusal(str(error), rights_refusal(error)) if isinstance(error, InsufficientRights) else str(error)
-    return not_applied(ErrorCode.INVALID_OPERATION, message)
+    reason = rights_refusal(error) if isinstance(error, InsufficientRights) else ""
+    return CallFailure(0, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, str(error), reason)

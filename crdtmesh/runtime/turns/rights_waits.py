@@ -10,7 +10,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.messages import Operations, TurnEffects
+from crdtmesh.runtime.messages import CallFailure, Operations, TurnEffects
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Turn
@@ -23,7 +23,6 @@ WAIT_NS_MAX: Final = 5_000_000_000
 _MARGIN_PART: Final = 8
 
 Answer = tuple[int, str, bytes, Operations]
-Failure = tuple[int, str, int]
 
 
 class Wait(NamedTuple):
@@ -38,7 +37,7 @@ class HeldResponses(NamedTuple):
     """A result that waits for rights, followed by its host's later responses for the same actor."""
 
     answers: list[Answer]
-    failures: list[Failure]
+    failures: list[CallFailure]
 
 
 class RightsWaits:

@@ -4,7 +4,6 @@
 part (`refusals`).
 """
 
-import json
 from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import RECEIPT_METADATA
@@ -16,8 +15,8 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import PENDING_ROUTE
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import for_caller, with_refusal
+from crdtmesh.runtime.messages import CallFailure, not_applied
+from crdtmesh.runtime.refusals import refusal_value, refused
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.state import receipts
 from crdtmesh.runtime.state.receipts import Attempt, Record
@@ -44,7 +43,7 @@ class SiteCall(NamedTuple):
         """Whether the state has the call's receipt."""
         return self.record.has_applied(self.attempt)
 
-    def refusal(self) -> tuple[ErrorCode, str] | None:
+    def refusal(self) -> CallFailure | None:
         """Returns why the call, which has no receipt, must wait; None if it may run."""
         count = len(self.record.after(self.attempt).receipts)
         count_max = receipts.CROWDED_RECEIPTS_MAX if self.is_crowded else receipts.RECEIPTS_MAX
@@ -56,7 +55,7 @@ class SiteCall(NamedTuple):
             message = f"the calling mesh has not confirmed {count - 1} earlier calls; it needs its majority for that"
         else:
             return None
-        return code, _with_values(message, _UNCONFIRMED, {"listing": self.record.listing(self.attempt)})
+        return refused(not_applied(code, message), _UNCONFIRMED, listing=self.record.listing(self.attempt))
 
 
 def site_call(replica: Replica, turn: Turn, stored: str) -> SiteCall | None:
@@ -111,16 +110,15 @@ def with_policy(turn: Turn, failure: CallFailure) -> CallFailure:
     if extra is None or RECEIPT_METADATA not in extra.metadata or turn.activation is None:
         return failure
     policy = dict(turn.activation.definition.retries).get(turn.action)
-    is_deliberate = for_caller(failure).message != failure.message
+    is_deliberate = failure.refusal or failure.is_final or failure.is_unreadable or failure.is_invalid_argument
     if policy is None or is_deliberate or failure.code not in _RETRIED_BY_POLICY:
         return failure
-    values = [policy.attempts, policy.backoff_ms, policy.max_backoff_ms]
-    return failure._replace(message=_with_values(failure.message, _RETRY, {"policy": values}))
+    return refused(failure, _RETRY, policy=[policy.attempts, policy.backoff_ms, policy.max_backoff_ms])
 
 
 def policy_in(failure: CallFailure) -> RetryPolicy | None:
     """Returns the policy that `with_policy` has added to a failure, or None."""
-    values = _value_in(failure, _RETRY, "policy")
+    values = refusal_value(failure, _RETRY, "policy")
     try:
         return checked_policy(*values) if isinstance(values, list) and len(values) == 3 else None
     except ValueError:
@@ -129,14 +127,4 @@ def policy_in(failure: CallFailure) -> RetryPolicy | None:
 
 def listing_in(failure: CallFailure) -> Record | None:
     """Returns the mark and the receipts of a `SiteCall.refusal`; None for any other failure."""
-    return receipts.parse_listing(_value_in(failure, _UNCONFIRMED, "listing"))
-
-
-def _with_values(message: str, reason: str, values: dict[str, object]) -> str:
-    return with_refusal(message, json.dumps({"reason": reason, "values": values}))
-
-
-def _value_in(failure: CallFailure, reason: str, name: str) -> object:
-    refusal = for_caller(failure).refusal
-    document = json.loads(refusal) if refusal else {}
-    return document["values"].get(name) if document.get("reason") == reason else None
+    return receipts.parse_listing(refusal_value(failure, _UNCONFIRMED, "listing"))

@@ -1,12 +1,11 @@
 """Waiting routes: the pipes and forwards of stored work whose target cannot take a call now.
 
-The attempt fails with a mark, for which the work's owner counts no attempt and tries again later (`durable.retry`). A
+The attempt fails with a refusal, for which the work's owner counts no attempt and retries later (`durable.retry`). A
 stateful first actor has stored the route, so that retry skips its handler. A stateless actor stores nothing, so its
 route is kept here, in memory. Its handler runs again only after a restart or a takeover.
 """
 
 import enum
-import json
 from collections import Counter, OrderedDict
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -14,7 +13,7 @@ from typing import Final, NamedTuple
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import for_caller, refusal_reason, with_refusal
+from crdtmesh.runtime.refusals import refusal_value, refused
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Turn
@@ -115,17 +114,15 @@ class WaitingRoutes:
         return route.call
 
 
-def as_waiting(message: str, wait: Wait) -> str:
-    """Returns an error message with the mark of a waiting route. The mark also reaches another mesh."""
-    return with_refusal(message, json.dumps({"reason": _REASON, "values": {"wait": wait.value}}))
+def as_waiting(failure: CallFailure, wait: Wait) -> CallFailure:
+    """Returns a failure with the refusal of a waiting route. A refusal also reaches another mesh."""
+    return refused(failure, _REASON, wait=wait.value)
 
 
 def wait_in(failure: CallFailure) -> Wait | None:
-    """Returns why a route waits, if a failure has the mark of `as_waiting`. An action cannot raise that mark."""
-    if failure.code is ErrorCode.HANDLER_ERROR or refusal_reason(failure) != _REASON:
-        return None
-    wait = json.loads(failure.refusal or for_caller(failure).refusal)["values"].get("wait")
-    return next((each for each in Wait if each == wait), Wait.BUSY)
+    """Returns why a route waits, if a failure has the refusal of `as_waiting`. An action cannot raise that refusal."""
+    wait = None if failure.code is ErrorCode.HANDLER_ERROR else refusal_value(failure, _REASON, "wait")
+    return None if wait is None else next((each for each in Wait if each == wait), Wait.BUSY)
 
 
 def _key_of(turn: Turn) -> tuple[ActorAddress, str, bytes]:

@@ -38,7 +38,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import with_refusal
+from crdtmesh.runtime.refusals import decoded, encoded, refused
 from crdtmesh.runtime.registry.crash_blame import SUSPECT_LOSSES
 
 Kind: TypeAlias = tuple[ActorAddress, str]
@@ -68,9 +68,8 @@ When an operator retries the dead letter, the count becomes the job's `generatio
 earlier final outcome.
 """
 
-CANCELLED: Final = CallFailure(
-    *(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN),
-    with_refusal("the job was cancelled", '{"reason": "cancelled", "values": {}}'),
+CANCELLED: Final = refused(
+    CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, "the job was cancelled"), "cancelled"
 )
 DROPPED: Final = CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, "an operator has dropped the job")
 _UNREADABLE: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "the job's outcome cannot be read")
@@ -359,7 +358,7 @@ def _with_more(job: Job, more: Any) -> Job:
 
 def _plain_ending(ending: Ending | None) -> PlainValue:
     if isinstance(ending, CallFailure):
-        return [int(ending.code), int(ending.outcome), ending.message]
+        return [int(ending.code), int(ending.outcome), encoded(ending)]
     return None if ending is None else [ending[0], ending[1]]
 
 
@@ -369,7 +368,7 @@ def _ending_in(value: Any) -> Ending:
             return type_url, payload
         case (int(code), int(outcome), str(message)):
             try:
-                return CallFailure(0, ErrorCode(code), Outcome(outcome), message)
+                return decoded(0, ErrorCode(code), Outcome(outcome), message)
             except ValueError:
                 return _UNREADABLE
     return _UNREADABLE

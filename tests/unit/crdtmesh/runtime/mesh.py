@@ -38,6 +38,7 @@ from crdtmesh.runtime.messages import (
     StateUpdate,
     ToPeer,
     TurnColumns,
+    turn_failure,
 )
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
@@ -330,6 +331,17 @@ class Node:
         return any(outgoing)
 
 
+def raised(message: str, **details: Any) -> CallFailure:
+    """Returns a handler's failure with details, which are fields of `CallFailure`."""
+    return turn_failure(0, message)._replace(**details)
+
+
+def _reported(number: int, failure: str | CallFailure, code: int) -> CallFailure:
+    if isinstance(failure, str):
+        return turn_failure(number, failure, ErrorCode(code))
+    return failure._replace(id=number, code=ErrorCode(code))
+
+
 @dataclass
 class Host:
     """A fake host, with a copy of each actor state that it was sent.
@@ -388,9 +400,10 @@ class Host:
         while self.queue or self.node.turns.get(self.id):
             self.run()
 
-    def answer(self, answers: list[tuple[int, str, bytes, Any]], failures: list[tuple[int, str, int]]) -> None:
-        """Answers turns."""
+    def answer(self, answers: list[tuple[int, str, bytes, Any]], failures: list[tuple[int, Any, int]]) -> None:
+        """Answers turns. A failure is a turn's number, a message or the result of `raised`, and a code."""
         node = self.node
+        failures = [_reported(*each) for each in failures]
         node.runtime.at(node.now_ns, node.wall_ms).host_answered(self.id, answers, failures)
         node.flush()
 

@@ -1,4 +1,4 @@
-"""A refusal's machine-readable reason travels between nodes inside its message, and is split off at the edge."""
+"""The limits of a failure that enters the runtime, and how callers see it. `test_failure_codec` tests its text."""
 
 from __future__ import annotations
 
@@ -6,64 +6,44 @@ import json
 
 import pytest
 
-from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.refusals import (
     HANDLER_MESSAGE_CHARS_MAX,
     INSUFFICIENT_RIGHTS,
     REFUSAL_CHARS_MAX,
-    as_final,
-    as_invalid_argument,
+    encoded,
     for_caller,
-    with_refusal,
+    refusal_value,
+    refused,
+    within_limits,
 )
+from tests.unit.crdtmesh.runtime.mesh import raised
 
 SOLD_OUT = json.dumps({"reason": "sold_out", "values": {"left": 3}})
-
-
-def failure(words: str) -> CallFailure:
-    return CallFailure(7, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, words)
-
-
-def test_message_and_refusal_survive_a_round_trip() -> None:
-    assert ("only 3 left", SOLD_OUT) == for_caller(failure(with_refusal("only 3 left", SOLD_OUT)))[3:5]
+TOO_LONG = json.dumps({"reason": "x" * REFUSAL_CHARS_MAX, "values": {}})
 
 
 def test_long_message_is_truncated_and_the_refusal_stays_whole() -> None:
-    text = with_refusal("x" * 5_000, SOLD_OUT)
-    assert HANDLER_MESSAGE_CHARS_MAX == len(text)
-    assert SOLD_OUT == for_caller(failure(text)).refusal
+    failure = within_limits(raised("x" * 5_000, refusal=SOLD_OUT))
+    assert HANDLER_MESSAGE_CHARS_MAX == len(encoded(failure))
+    assert SOLD_OUT == failure.refusal
 
 
-def test_a_refusal_that_is_too_long_is_left_out() -> None:
-    assert "no" == with_refusal("no", "x" * (REFUSAL_CHARS_MAX + 1))
+@pytest.mark.parametrize("refusal", [TOO_LONG, "[]", '{"reason": 1, "values": {}}', '{"reason": "a"}', "[" * 1_000])
+def test_refusal_that_is_too_long_or_malformed_is_left_out(refusal: str) -> None:
+    assert raised("no") == within_limits(raised("no", refusal=refusal))
 
 
-@pytest.mark.parametrize(
-    "words", ["no", "no\x1f", "a\x1fb", 'a\x1f{"reason": 1, "values": {}}', "a\x1f[]", "a\x1f[" * 9]
-)
-def test_handler_message_is_not_mistaken_for_a_refusal(words: str) -> None:
-    assert failure(words) == for_caller(failure(words))
+def test_value_is_read_only_from_a_refusal_with_the_expected_reason() -> None:
+    failure = refused(raised("no"), "sold_out", left=3)
+    assert 3 == refusal_value(failure, "sold_out", "left")
+    assert refusal_value(failure, "closed", "left") is None
+    assert refusal_value(raised("no"), "sold_out", "left") is None
 
 
 def test_insufficient_rights_are_reported_as_an_invalid_operation() -> None:
-    assert ErrorCode.INVALID_OPERATION is for_caller(failure(with_refusal("no", INSUFFICIENT_RIGHTS))).code
+    assert ErrorCode.INVALID_OPERATION is for_caller(raised("no", refusal=INSUFFICIENT_RIGHTS)).code
 
 
-@pytest.mark.parametrize("last", ["\x1c", "\x1d", "\x1e"])
-def test_last_character_of_a_handlers_message_is_not_taken_for_a_marker(last: str) -> None:
-    message = f"unknown barcode 0104{last}"
-    assert message == for_caller(failure(with_refusal(message, ""))).message
-
-
-def test_marker_of_an_invalid_argument_is_removed_with_the_marker_before_it() -> None:
-    seen = for_caller(failure(as_invalid_argument(as_final("x" * 5_000))))
-    assert seen.is_invalid_argument
-    assert {"x"} == set(seen.message)
-
-
-def test_handlers_own_message_does_not_blame_the_argument() -> None:
-    message = as_invalid_argument("unexpected ")
-    seen = for_caller(failure(with_refusal(message, "")))
-    assert not seen.is_invalid_argument
-    assert message == seen.message
+def test_unreadable_work_is_reported_as_a_handler_error() -> None:
+    assert raised("no") == for_caller(raised("no", code=ErrorCode.UNKNOWN_ACTION, is_unreadable=True))

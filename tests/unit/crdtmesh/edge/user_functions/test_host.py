@@ -14,7 +14,7 @@ from crdtmesh.edge.user_functions.host import HttpHost
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, RegistrationRefused
-from crdtmesh.runtime.messages import StateUpdate, TurnColumns
+from crdtmesh.runtime.messages import CallFailure, StateUpdate, TurnColumns
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import ActorInvocationResponse
 
 
@@ -23,7 +23,7 @@ class Engine:
 
     def __init__(self) -> None:
         self.answered: list[int] = []
-        self.failures: list[tuple[int, str, int]] = []
+        self.failures: list[CallFailure] = []
         self.is_offered = False
 
     def agreed_ms(self) -> int:
@@ -101,7 +101,7 @@ async def test_call_cancelled_within_its_batch_is_not_made() -> None:
     for _ in range(3):
         await asyncio.sleep(0)
     assert ["cancelled"] == outcomes
-    assert [(7, ErrorCode.HOST_LOST)] == [(number, code) for number, _, code in engine.failures]
+    assert [(7, ErrorCode.HOST_LOST)] == [(failure.id, failure.code) for failure in engine.failures]
     host.close()
 
 
@@ -122,7 +122,7 @@ async def test_a_user_function_that_is_back_before_its_last_turn_has_ended_stays
     function.stop()
     host.deliver_turns(turn(2, timeout_ms=100))
     await until(lambda: bool(engine.failures))
-    assert ErrorCode.NO_HOST is engine.failures[0][2]
+    assert ErrorCode.NO_HOST is engine.failures[0].code
     await function.start()
     host.deliver_turns(turn(3))
     await until(lambda: [3] == engine.answered)

@@ -9,8 +9,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable import dead_letters
 from crdtmesh.runtime.durable.dead_letters import RETENTION_MS
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
-from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.messages import CallExtra, turn_failure
 from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, stored_call
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping, listening, publish
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, TYPE_URL, Host, Node, definition, deliver, link, run
@@ -55,7 +54,7 @@ def test_failed_call_whose_metadata_fills_a_value_becomes_a_dead_letter_under_it
     metadata = {"document": "x" * (VALUE_SIZE_BYTES_MAX - 180), CALL_ID_METADATA: "c1"}
     node.reply(node.call(ECHO, "fail", extra=CallExtra(metadata, None, scheduled_ms=node.wall_ms + 100)))
     node.advance(100)
-    node.runtime.host_answered(host.id, (), [(one(host).number, "it broke " * 50, ErrorCode.HANDLER_ERROR)])
+    node.runtime.host_answered(host.id, (), [turn_failure(one(host).number, "it broke " * 50)])
     node.advance(1)
     (found,) = node.runtime.dead_letters
     assert (True, "c1") == (found.lacks_argument, found.call.call_id)

@@ -13,13 +13,12 @@ from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, TurnEffects
-from crdtmesh.runtime.refusals import with_refusal
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX
 from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.cluster import TILL, Cluster, answer
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked, listed
-from tests.unit.crdtmesh.runtime.mesh import MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
+from tests.unit.crdtmesh.runtime.mesh import MS_NS, SYSTEM, TYPE_URL, Host, Node, definition, raised
 
 CART = ActorAddress(SYSTEM, "cart")
 ANN = ActorAddress(SYSTEM, "ann", "cart")
@@ -311,7 +310,7 @@ class AuditedShop(Shop):
             host.answer([], [(turn.number, self.failure, 11)])
 
 
-NEEDS_A_VALUE = with_refusal("no value", f'{{"reason": "{VALUE_NEEDED}", "values": {{}}}}')
+NEEDS_A_VALUE = raised("no value", refusal=f'{{"reason": "{VALUE_NEEDED}", "values": {{}}}}')
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from crdtmesh.common.retry_policy import RetryPolicy, checked_policy, parse_poli
 from crdtmesh.runtime.durable.retry import CALL_DEFAULTS, JOB_DEFAULTS, MESSAGE_DEFAULTS, Retry, decide
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import as_final, with_refusal
+from tests.unit.crdtmesh.runtime.mesh import raised
 
 RAISED = CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, "it broke")
 HOST_LOST = CallFailure(0, ErrorCode.HOST_LOST, Outcome.UNKNOWN, "")
@@ -38,9 +38,11 @@ def test_declared_policy_doubles_up_to_its_maximum_with_jitter() -> None:
     assert all(0.75 * most <= pause <= most for pause, most in zip(first, (1, 2, 4, 5, 5), strict=True))
 
 
-@pytest.mark.parametrize("message", [with_refusal("no", '{"reason": "sold_out", "values": {}}'), as_final("KeyError")])
-def test_declared_policy_skips_refusals_and_excluded_errors(message) -> None:
-    assert [] == pauses_s(MESSAGE_DEFAULTS, RetryPolicy(5, 1, 1), RAISED._replace(message=message))
+@pytest.mark.parametrize(
+    "failure", [raised("no", refusal='{"reason": "sold_out", "values": {}}'), raised("KeyError", is_final=True)]
+)
+def test_declared_policy_skips_refusals_and_excluded_errors(failure) -> None:
+    assert [] == pauses_s(MESSAGE_DEFAULTS, RetryPolicy(5, 1, 1), failure)
 
 
 def test_single_attempt_still_survives_a_lost_host() -> None:

@@ -14,11 +14,10 @@ from crdtmesh.runtime.durable.call_index import CallIndex, id_of
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra
-from crdtmesh.runtime.refusals import as_final, with_refusal
 from crdtmesh.runtime.state import receipts
 from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.sites import LEDGER, LEDGER_KEY, Office, Shop
-from tests.unit.crdtmesh.runtime.mesh import CALLER
+from tests.unit.crdtmesh.runtime.mesh import CALLER, raised
 
 
 @pytest.fixture
@@ -302,7 +301,7 @@ def test_call_from_before_an_upgrade_is_still_a_duplicate_by_its_operation_id() 
 
 @pytest.mark.parametrize(
     ("error", "runs"),
-    [("down", 4), (as_final("wrong"), 1), (with_refusal("no", '{"reason": "closed", "values": {}}'), 1)],
+    [("down", 4), (raised("wrong", is_final=True), 1), (raised("no", refusal='{"reason": "closed", "values": {}}'), 1)],
 )
 def test_failed_call_is_retried_as_its_action_declares(error: str, runs: int) -> None:
     office = Office(retries=(("add", RetryPolicy(4, 1_000, 1_000)),))

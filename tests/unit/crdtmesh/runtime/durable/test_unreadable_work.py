@@ -6,10 +6,9 @@ from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_METADATA
 from crdtmesh.runtime.durable.retry import TRANSIENT_DELAY_MS, UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra
-from crdtmesh.runtime.refusals import as_unreadable
 from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import send
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import keeping, listening
-from tests.unit.crdtmesh.runtime.mesh import ECHO, Node, definition, link_voters, run
+from tests.unit.crdtmesh.runtime.mesh import ECHO, Node, definition, link_voters, raised, run
 
 JOB = {JOB_METADATA: "job-1"}
 each_kind = pytest.mark.parametrize("metadata", [{}, JOB], ids=["call", "job"])
@@ -22,7 +21,7 @@ def submit(node, metadata):
 
 def cannot_read(host):
     (turn,) = host.take()
-    host.answer([], [(turn.number, as_unreadable("unknown field 'note'"), ErrorCode.HANDLER_ERROR)])
+    host.answer([], [(turn.number, raised("unknown field 'note'", is_unreadable=True), ErrorCode.HANDLER_ERROR)])
 
 
 @each_kind

@@ -20,7 +20,6 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, TurnEffects
 from crdtmesh.runtime.origins import route_id_source
-from crdtmesh.runtime.refusals import as_final
 from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.state import state_lineage
 from crdtmesh.runtime.turns import task_pins
@@ -40,6 +39,7 @@ from tests.unit.crdtmesh.runtime.mesh import (
     definition,
     deliver,
     link,
+    raised,
 )
 
 DESK = ActorAddress(SYSTEM, "desk")
@@ -350,7 +350,7 @@ def test_route_that_never_succeeds_is_removed_after_a_week(node, host):
     start_task(node, LIST)
     pipe(host, ECHO)
     (turn,) = host.take()
-    host.answer([], [(turn.number, as_final("it broke"), ErrorCode.HANDLER_ERROR)])
+    host.answer([], [(turn.number, raised("it broke", is_final=True), ErrorCode.HANDLER_ERROR)])
     ids = ids_key(STOCK_KEY._replace(key=LIST.name))
     node.advance(OVERDUE_MS_MAX)
     assert node.replica.read(ids) is not None

@@ -20,12 +20,11 @@ from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import Call, CallExtra, CallFailure, TurnEffects
-from crdtmesh.runtime.refusals import as_final, with_refusal
 from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Route, RouteKind, Workflow
 from tests.unit.crdtmesh.runtime.durable.sites import OFFICE, Mesh, Shop
-from tests.unit.crdtmesh.runtime.mesh import CALLER, TYPE_URL, definition
+from tests.unit.crdtmesh.runtime.mesh import CALLER, TYPE_URL, definition, raised
 
 FIRST, BOOKS, PRINTER, CART = (ActorAddress(OFFICE, name) for name in ("first", "books", "printer", "cart"))
 WORK = b"work"
@@ -37,11 +36,11 @@ STATELESS, CRDT, SINGLE_WRITER = "stateless", "crdt", "single-writer"
 
 # How the work fails, besides with an error message.
 HANG = "hang"
-FINAL = as_final("out of paper")
+FINAL = raised("out of paper", is_final=True)
 
 
 def retry_after(delay_ms):
-    return with_refusal("later", json.dumps({"reason": RETRY_AFTER, "values": {"delay_ms": delay_ms}}))
+    return raised("later", refusal=json.dumps({"reason": RETRY_AFTER, "values": {"delay_ms": delay_ms}}))
 
 
 def actor(address, state, **changes):

@@ -15,7 +15,6 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, STATE_REPEATED, CallExtra, TurnEffects
-from crdtmesh.runtime.refusals import as_invalid_argument, as_unreadable
 from crdtmesh.runtime.registry.aliases import Alias
 from crdtmesh.runtime.state.state_lineage import stamp
 from crdtmesh.runtime.turns.retry_records import actions_key, results_key
@@ -34,6 +33,7 @@ from tests.unit.crdtmesh.runtime.mesh import (
     definition,
     deliver,
     link,
+    raised,
 )
 
 DESK = ActorAddress(SYSTEM, "desk")
@@ -321,9 +321,19 @@ def test_invalid_argument_is_reported_through_a_peer_unless_that_is_older(node, 
     monkeypatch.setattr(peer.runtime.gate_0_6, "older", older)
     failed = node.call(ECHO, "echo")
     deliver(node, peer)
-    host.answer([], [(host.take()[0].number, as_invalid_argument(as_unreadable("no int")), ErrorCode.HANDLER_ERROR)])
+    host.answer(
+        [],
+        [
+            (
+                host.take()[0].number,
+                raised("no int", is_unreadable=True, is_invalid_argument=True),
+                ErrorCode.HANDLER_ERROR,
+            )
+        ],
+    )
     deliver(node, peer)
-    assert ("no int" if older else as_invalid_argument("no int")) == node.failure(failed).message
+    assert "no int" == node.failure(failed).message
+    assert (not older) == node.failure(failed).is_invalid_argument
 
 
 def test_records_of_a_large_update_stay_as_the_worker_thread_got_them(monkeypatch):

@@ -13,11 +13,10 @@ from crdtmesh.runtime.durable.jobs import submissions
 from crdtmesh.runtime.durable.jobs.attempts import ANSWER_BYTES_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
-from crdtmesh.runtime.refusals import with_refusal
 from crdtmesh.runtime.workflow import Invocation, Workflow
 from tests.unit.crdtmesh.runtime.durable.helpers import restart
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
-from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, SYSTEM, TYPE_URL, definition
+from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, SYSTEM, TYPE_URL, definition, raised
 
 ORDER = ActorAddress(SYSTEM, "order")
 
@@ -78,7 +77,7 @@ def test_refusal_is_delivered_and_then_the_result_of_the_retried_dead_letter():
     shop = Shop()
     shop.pay()
     refusal = '{"reason": "declined", "values": {}}'
-    shop.fail(with_refusal("no funds", refusal))
+    shop.fail(raised("no funds", refusal=refusal))
     assert {"code": 4, "outcome": 1, "message": "no funds", "refusal": refusal} == shop.error()
     shop.runtime("a").calls.retry(CALLER, 99, "j1")
     shop.run(500)
