@@ -1,8 +1,8 @@
 """What a host and a node tell each other about a *nested call*: a call that a handler makes and waits for.
 
-If the calling turn has an operation id, the host derives an id for the call (`sdk.host.call_ids`), and describes it in
-the metadata `NESTED_METADATA`. The node may then put one of the marks below in front of the reply's type URL. That
-field passes unchanged through all nodes, and only a host that has sent the description gets a mark.
+If the calling turn has an operation id or names the call, the host derives an id for it (`sdk.host.call_ids`), and
+describes it in the metadata `NESTED_METADATA`. The node may then put one of the marks below in front of the reply's
+type URL. That field passes unchanged through all nodes, and only a host that has sent the description gets a mark.
 """
 
 from typing import Final, NamedTuple
@@ -23,6 +23,9 @@ RESULT_BYTES_MAX: Final = 8 * 1024
 
 FAMILY_CHARS: Final = 12
 """The ids of one task's calls of one action have a common prefix of this length."""
+
+JOB_TURN_PREFIX: Final = "job:"
+"""Precedes a job's turn among the turns that wait for a call. A job blocks no actor, so it cannot cause a deadlock."""
 
 
 class NestedCall(NamedTuple):

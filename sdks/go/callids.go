@@ -6,9 +6,11 @@ package crdtmesh
 import (
 	"bytes"
 	"cmp"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,12 +29,82 @@ const (
 	familyChars = 12
 )
 
-// identify gives a nested call its operation ID, which replaces the name that the handler may have given it.
-func (t *Turn) identify(next *call, argument any, isCommand bool) {
+// callID is the identity of a nested call: the first three values of nestedMetadata.
+type callID struct{ id, earlierID, retryPosition string }
+
+// namedRequest is what a named call has in common with the handler's retries of it.
+type namedRequest struct {
+	target                 actorName
+	action, name, argument string
+}
+
+// identify gives a nested call its operation ID, which replaces the name that the handler may have given it. The caller
+// must pass the call's error, or nil, to the returned function.
+//
+// After the outcome Unknown, the ID of a named call is in doubt, and equal calls reuse it until one succeeds. A request
+// has several such IDs only if equal calls have overlapped. The IDs whose retry is in flight are last.
+func (t *Turn) identify(next *call, argument any, isCommand bool) (ended func(error)) {
 	name := next.metadata[operationMetadata]
 	delete(next.metadata, operationMetadata)
-	if t.OperationID() == "" {
-		return
+	if name == "" {
+		if t.OperationID() != "" {
+			t.describe(next, t.nextID(next, argument, ""), isCommand)
+		}
+		return func(error) {}
+	}
+	request := namedRequest{next.actor, next.action, name, fingerprint(argument, next.typeURL, next.payload)}
+	id, isRetry := t.idInDoubt(request)
+	if !isRetry {
+		id = t.nextID(next, argument, name)
+	}
+	t.describe(next, id, isCommand)
+	return func(err error) { t.recordOutcome(request, id, isRetry, err) }
+}
+
+func (t *Turn) describe(next *call, id callID, isCommand bool) {
+	next.metadata[operationMetadata] = id.id
+	next.metadata[nestedMetadata] = strings.Join([]string{id.id, id.earlierID, id.retryPosition, digit(isCommand), digit(t.isOfJob())}, ",")
+}
+
+// idInDoubt returns the ID with which a request must be retried, if it has one.
+func (t *Turn) idInDoubt(request namedRequest) (id callID, isFound bool) {
+	t.turns.mutex.Lock()
+	defer t.turns.mutex.Unlock()
+	ids := t.inDoubt[request]
+	if len(ids) == 0 {
+		return callID{}, false
+	}
+	t.inDoubt[request] = append(ids[1:], ids[0])
+	return ids[0], true
+}
+
+func (t *Turn) recordOutcome(request namedRequest, id callID, isRetry bool, err error) {
+	t.turns.mutex.Lock()
+	defer t.turns.mutex.Unlock()
+	ids := t.inDoubt[request]
+	isInDoubt := MayHaveHappened(err)
+	if isRetry {
+		// A failed retry says nothing about the first call, which stays in doubt unless another retry has succeeded.
+		isInDoubt = err != nil && slices.Contains(ids, id)
+	}
+	ids = slices.DeleteFunc(ids, func(each callID) bool { return each == id })
+	if isInDoubt {
+		ids = slices.Insert(ids, 0, id)
+	}
+	switch {
+	case len(ids) == 0:
+		delete(t.inDoubt, request)
+	case t.inDoubt == nil:
+		t.inDoubt = map[namedRequest][]callID{request: ids}
+	default:
+		t.inDoubt[request] = ids
+	}
+}
+
+// nextID counts a call that is not the handler's retry of another, and derives its identity.
+func (t *Turn) nextID(next *call, argument any, name string) callID {
+	if t.OperationID() == "" { // no later attempt of the turn can be recognized
+		return callID{digest(rand.Text()), "", "0"}
 	}
 	scope, hasScope := t.metadata[scopeMetadata]
 	prefix := t.idPrefix(next.actor, next.action)
@@ -50,8 +122,7 @@ func (t *Turn) identify(next *call, argument any, isCommand bool) {
 			retryPosition = position
 		}
 	}
-	next.metadata[operationMetadata] = id
-	next.metadata[nestedMetadata] = strings.Join([]string{id, earlierID, retryPosition, digit(isCommand), digit(t.isOfJob())}, ",")
+	return callID{id, earlierID, retryPosition}
 }
 
 // idPrefix identifies this turn and a called action, by stored names, which a rename does not change.

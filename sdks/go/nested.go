@@ -11,6 +11,9 @@ import (
 // waitingMetadata lists the turns that wait for a call, so that the node can refuse a call that would deadlock.
 const waitingMetadata = "crdtmesh.waiting"
 
+// jobTurnPrefix precedes a job among the waiting turns. A job blocks no actor, and is named so that targets hold its IDs.
+const jobTurnPrefix = "job:"
+
 // The marks that a node puts before the type URL of a nested call's reply.
 const (
 	markReplayed  = "replayed"   // an earlier attempt applied the call, and this is its result
@@ -25,6 +28,9 @@ const (
 // again, and gets its first result. A job recognizes its calls by their arguments. If an argument differs between
 // attempts, as a timestamp does, name the call within this turn with [WithOperationID].
 //
+// In any turn, the handler itself may retry a named call after the outcome [Unknown]: calls with the same name and
+// argument are then applied once, until one of them succeeds.
+//
 // The code "unreadable_answer" means that the call was applied, but its result does not fit or was not stored.
 func (t *Turn) Call(ctx context.Context, actor Actor, action string, argument, result any, options ...CallOption) error {
 	if target := reflect.ValueOf(result); result != nil && (target.Kind() != reflect.Pointer || target.IsNil()) {
@@ -35,8 +41,9 @@ func (t *Turn) Call(ctx context.Context, actor Actor, action string, argument, r
 		return err
 	}
 	next.caller = t.self.name.id()
-	t.identify(&next, argument, result == nil)
+	ended := t.identify(&next, argument, result == nil)
 	reply := actor.mesh.invoke(ctx, next)
+	ended(reply.err)
 	if reply.err != nil {
 		return reply.err
 	}
@@ -51,11 +58,15 @@ func (t *Turn) Call(ctx context.Context, actor Actor, action string, argument, r
 	return decodeResult(action, typeURL, reply.payload, result)
 }
 
-// passWaiting is a CallOption that adds this turn to the waiting turns. A job does not block its actor.
+// passWaiting is a CallOption that adds this turn to the waiting turns.
 func (t *Turn) passWaiting(chosen *terms) {
 	waiting := t.metadata[waitingMetadata]
-	if t.progress == nil && t.turns.nodeRun != "" {
-		waiting = strings.TrimSpace(fmt.Sprintf("%s %s/%d", waiting, t.turns.nodeRun, t.number))
+	if t.turns.nodeRun != "" {
+		own := fmt.Sprintf("%s/%d", t.turns.nodeRun, t.number)
+		if t.progress != nil {
+			own = jobTurnPrefix + own
+		}
+		waiting = strings.TrimSpace(waiting + " " + own)
 	}
 	WithMetadata(waitingMetadata, waiting)(chosen)
 }

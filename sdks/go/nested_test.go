@@ -14,16 +14,23 @@ func TestNestedCallsGetTheIDsOfThePythonSDK(t *testing.T) {
 		Calls       []struct {
 			Argument     any
 			Name, Nested string
+			Fails        Outcome
 		}
 	}
 	text, _ := os.ReadFile("../conformance/nested.json")
 	expectEqual(t, nil, json.Unmarshal(text, &vectors))
 	for _, vector := range vectors {
+		var sent string
+		var failure error
 		till := NewActor("till", Stateless).Handle("do", func(ctx context.Context, _ *None) error {
 			for _, call := range vector.Calls {
-				turn, nested := TurnOf(ctx), ""
-				expectEqual(t, nil, turn.Call(ctx, turn.Actor("tea").Of("stock"), "take", call.Argument, &nested, WithOperationID(call.Name)))
-				expectEqual(t, call.Nested, nested)
+				failure = nil
+				if call.Fails != "" {
+					failure = &Error{Outcome: call.Fails}
+				}
+				turn := TurnOf(ctx)
+				expectEqual(t, failure, turn.Call(ctx, turn.Actor("tea").Of("stock"), "take", call.Argument, new(any), WithOperationID(call.Name)))
+				expectEqual(t, call.Nested, sent)
 			}
 			return nil
 		})
@@ -31,7 +38,10 @@ func TestNestedCallsGetTheIDsOfThePythonSDK(t *testing.T) {
 			till.RepeatCalls("do")
 		}
 		actor := NewTestActor("shop", till)
-		actor.OnCall = func(call TestCall) (any, error) { return call.Metadata[nestedMetadata], nil }
+		actor.OnCall = func(call TestCall) (any, error) {
+			sent = call.Metadata[nestedMetadata]
+			return 1, failure
+		}
 		_, err := actor.Call(t.Context(), "do", nil, func(chosen *terms) { chosen.metadata = vector.Metadata })
 		expectEqual(t, nil, err)
 	}

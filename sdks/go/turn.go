@@ -29,10 +29,11 @@ type Turn struct {
 
 	// For nested calls.
 	turns        *turns
-	number       uint64            // identifies the turn at its node
-	repeatsCalls bool              // see ActorType.RepeatCalls
-	callCounts   map[string]int    // guarded by turns.mutex
-	failedCalls  map[string]string // see swapFailed; guarded by turns.mutex
+	number       uint64                    // identifies the turn at its node
+	repeatsCalls bool                      // see ActorType.RepeatCalls
+	callCounts   map[string]int            // guarded by turns.mutex
+	failedCalls  map[string]string         // see swapFailed; guarded by turns.mutex
+	inDoubt      map[namedRequest][]callID // see identify; guarded by turns.mutex
 }
 
 type turnKey struct{}

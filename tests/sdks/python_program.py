@@ -139,6 +139,18 @@ class Runner:
     async def nest(self, ctx: Context, calls: list[Any]) -> list[Any]:
         return [await getattr(ctx.actor(SYSTEM, actor), name)(argument) for actor, name, argument in calls]
 
+    @action
+    async def insist(self, ctx: Context, calls: list[Any]) -> list[Any]:
+        results = []
+        for actor, name, argument, timeout in calls:
+            try:
+                results.append(
+                    await getattr(ctx.actor(SYSTEM, actor, timeout=timeout, operation_id="it"), name)(argument)
+                )
+            except CallError as error:
+                results.append(error.outcome)
+        return results
+
     @action(retry=Retry(attempts=2, backoff=0.001))
     async def flaky(self, ctx: Context, calls: list[Any]) -> list[Any]:
         results = await self.nest(ctx, calls)

@@ -110,8 +110,9 @@ class OwnName(str):
             name: the actor's name.
             parent: the actor's template; the instance is spawned if necessary. Not needed with a class.
             timeout: the timeout of each call in seconds, which cannot extend this turn's deadline.
-            operation_id: identifies the calls among the attempts of this turn, in place of their arguments. Use it if
-                an argument contains a timestamp or a random id.
+            operation_id: names the calls. After the outcome `unknown`, calls with the same name and argument are
+                retries, until one succeeds. Among the attempts of this turn, the name identifies a call in place of its
+                argument, which may then contain a timestamp or a random id.
             existing: if the instance does not exist, raise `Refused` with the reason "unknown_instance".
 
         Raises:

@@ -4,6 +4,9 @@ A call is identified by the turn's operation id, its target, its action, and how
 suits a turn that starts from the same state in every attempt. A job or another task of a stateless actor may resume
 from a checkpoint instead, so that its first call is not the first call of the earlier attempt. The node marks such a
 turn with `SCOPE_METADATA`, and the argument is then part of a call's identity.
+
+A handler may also retry a named call itself, after the outcome `unknown`. Such a retry gets the id of the call that is
+in doubt and is not counted, so the later calls have the same ids however many retries an attempt has needed.
 """
 
 from __future__ import annotations
@@ -11,8 +14,10 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 import json
-from collections import Counter
-from collections.abc import Mapping
+import secrets
+from collections import Counter, deque
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
 from google.protobuf.message import Message
@@ -21,6 +26,7 @@ from crdtmesh.common.call_metadata import RAISED_METADATA, SCOPE_METADATA
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.common.nested_calls import FAMILY_CHARS, NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import payloads
 
@@ -29,14 +35,14 @@ class CallIds:
     """The ids of the nested calls of one attempt. It keeps about 150 bytes for each distinct call.
 
     Args:
-        context: the context of a turn that has an operation id.
+        context: the turn's context. Without an operation id no later attempt can be recognized, so the ids are random.
         repeats_calls: an attempt that follows an exception gets new ids; see `Retry`.
         aliases: see `TurnBatch.aliases`. Ids use stored names, because a release with new names may make the retry.
     """
 
     def __init__(self, context: Context[Any], *, repeats_calls: bool, aliases: Mapping[str, str]) -> None:
         self._aliases = aliases
-        self._turn: tuple[str, ...] = (context.operation_id, *self._stored(context.ref))
+        self._turn: tuple[str, ...] = (context.operation_id or secrets.token_hex(16), *self._stored(context.ref))
         if repeats_calls and RAISED_METADATA in context.metadata:
             self._turn += (context.metadata[RAISED_METADATA],)
         self._scope = context.metadata.get(SCOPE_METADATA)
@@ -45,6 +51,44 @@ class CallIds:
         self._is_of_job = bool(self._scope) or (origin is not None and origin.is_of_job)
         self._is_retry = context.attempt > 1
         self._counts: Counter[str] = Counter()
+        # The ids that are in doubt, for each named request. There are several only if equal calls have overlapped.
+        # The ids whose retry is in flight are last.
+        self._in_doubt: dict[tuple[ActorRef, str, str, str], deque[NestedCall]] = {}
+
+    @contextmanager
+    def calling(
+        self, target: ActorRef, action: str, argument: Any, encoded: tuple[str, bytes], name: str
+    ) -> Iterator[NestedCall]:
+        """Yields the id for one call, and records its outcome. A cancellation counts as `unknown`."""
+        if not name:
+            yield self.next(target, action, argument, encoded, name)
+            return
+        request = target, action, name, _fingerprint(argument, *encoded)
+        is_retry = request in self._in_doubt
+        if is_retry:
+            call = self._in_doubt[request][0]
+            self._in_doubt[request].rotate(-1)
+        else:
+            call = self.next(target, action, argument, encoded, name)
+        try:
+            yield call
+        except BaseException as error:
+            is_unknown = not (isinstance(error, CallError) and error.outcome == "not_applied")
+            # A failed retry says nothing about the first call, which stays in doubt unless another retry has succeeded.
+            if self._remove(request, call) if is_retry else is_unknown:
+                self._in_doubt.setdefault(request, deque()).appendleft(call)
+            raise
+        self._remove(request, call)
+
+    def _remove(self, request: tuple[ActorRef, str, str, str], call: NestedCall) -> bool:
+        """Removes an id from those in doubt. Returns False if it is not among them."""
+        calls = self._in_doubt.get(request)
+        if calls is None or call not in calls:
+            return False
+        calls.remove(call)
+        if not calls:
+            del self._in_doubt[request]
+        return True
 
     def next(self, target: ActorRef, action: str, argument: Any, encoded: tuple[str, bytes], name: str) -> NestedCall:
         """Returns the id of the next call. A `name` that the program has chosen takes the place of the argument."""

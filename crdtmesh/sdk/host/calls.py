@@ -4,7 +4,7 @@ All turns of a host share one connection, which the first call opens. A call nam
 turn's deadline. It also lists the turns that wait for it, so that the node can reject a call that would deadlock.
 
 If the turn has an operation id, each call gets an id derived from it (`call_ids`), by which stateful actors
-deduplicate the writes of a retry.
+deduplicate the writes of a retry. A named call gets an id in any turn, because its handler may retry it.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import asyncio
 import logging
 import math
 from collections.abc import AsyncGenerator, Callable
-from contextlib import aclosing, suppress
+from contextlib import AbstractContextManager, aclosing, nullcontext, suppress
 from datetime import datetime
 from functools import partial
 from types import SimpleNamespace
@@ -133,12 +133,13 @@ class TurnCalls:
         host: provides the connection.
         context: the turn's context.
         deadline: when the turn's caller stops waiting, on the event loop's clock.
-        turn: the turn's number, or 0 if it blocks no other turn.
+        turn: the turn's number, or 0 if its calls do not name it.
         waiting: the turns that wait for this turn, in the format of `WAITING_METADATA`.
         retry: the retry policy of the turn's action, if it has one.
+        is_blocking: other calls may have to wait for the turn. Otherwise it is named as a job's turn.
     """
 
-    __slots__ = ("_context", "_deadline", "_host", "_ids", "_retry", "_turn", "_waiting")
+    __slots__ = ("_context", "_deadline", "_host", "_ids", "_is_blocking", "_retry", "_turn", "_waiting")
 
     def __init__(
         self,
@@ -149,6 +150,7 @@ class TurnCalls:
         waiting: str,
         *,
         retry: Retry | None = None,
+        is_blocking: bool = True,
     ) -> None:
         self._host = host
         self._context = context
@@ -156,6 +158,7 @@ class TurnCalls:
         self._turn = turn
         self._waiting = waiting
         self._retry = retry
+        self._is_blocking = is_blocking
         self._ids: CallIds | None = None
 
     def actor(
@@ -231,24 +234,18 @@ class TurnCalls:
         metadata = {WAITING_METADATA: self._waiting_turns(), **trace_context(self._context.metadata)}
         if existing:
             metadata[EXISTING_METADATA] = "true"
-        if self._context.operation_id:
-            if self._ids is None:
-                self._ids = CallIds(
-                    self._context,
-                    repeats_calls=bool(self._retry and self._retry.repeat_calls),
-                    aliases=self._host.aliases,
-                )
-            call = self._ids.next(target, action, argument, (type_url, payload), operation_id)
-            metadata[OPERATION_METADATA] = call.operation_id
-            metadata[nested_calls.NESTED_METADATA] = call._replace(is_command=action in commands).encoded()
-        type_url, payload = await self._host.stream.call(
-            *(target, action),
-            type_url=type_url,
-            payload=payload,
-            deadline=deadline,
-            metadata=metadata,
-            caller=self._context.ref,
-        )
+        with self._identified(target, action, argument, (type_url, payload), operation_id) as call:
+            if call is not None:
+                metadata[OPERATION_METADATA] = call.operation_id
+                metadata[nested_calls.NESTED_METADATA] = call._replace(is_command=action in commands).encoded()
+            type_url, payload = await self._host.stream.call(
+                *(target, action),
+                type_url=type_url,
+                payload=payload,
+                deadline=deadline,
+                metadata=metadata,
+                caller=self._context.ref,
+            )
         mark, type_url = nested_calls.split_mark(type_url)
         if mark:
             self._advise(mark, f"{target} {action}")
@@ -259,9 +256,21 @@ class TurnCalls:
             )
         return answer_as(type_url, payload, returns, action, may_repeat=OPERATION_METADATA in metadata)
 
+    def _identified(
+        self, target: ActorRef, action: str, argument: Any, encoded: tuple[str, bytes], name: str
+    ) -> AbstractContextManager[nested_calls.NestedCall | None]:
+        """Provides the id of one call (`CallIds.calling`); None if no retry could be recognized."""
+        if not (self._context.operation_id or name):
+            return nullcontext()
+        if self._ids is None:
+            repeats_calls = bool(self._retry and self._retry.repeat_calls)
+            self._ids = CallIds(self._context, repeats_calls=repeats_calls, aliases=self._host.aliases)
+        return self._ids.calling(target, action, argument, encoded, name)
+
     def _waiting_turns(self) -> str:
         if self._turn and self._host.run:
-            return f"{self._waiting} {self._host.run}/{self._turn}".lstrip()
+            prefix = "" if self._is_blocking else nested_calls.JOB_TURN_PREFIX
+            return f"{self._waiting} {prefix}{self._host.run}/{self._turn}".lstrip()
         return self._waiting
 
     def _advise(self, mark: str, called: str) -> None:

@@ -426,12 +426,13 @@ class Turns:
             deadline = math.inf
         else:
             deadline = self._now_s() + (TIMEOUT_DEFAULT_S if timeout_s is None else timeout_s)
-        # for deadlock detection; jobs and stateless streams do not block their actor, so they pass 0
-        is_blocking = self._table.records.get(record.ref) is record
+        # Jobs and stateless streams do not block their actor. A job is named anyway, so that targets hold its ids.
         holds_slot = self.may_overlap and record.spec.concurrency > 0
-        waits = turn if is_blocking or holds_slot else 0
+        is_blocking = holds_slot or self._table.records.get(record.ref) is record
+        named = turn if is_blocking or context.steps is not None else 0
         action = record.spec.actions.get(context.action)
-        return TurnCalls(self._calls, context, deadline, waits, waiting, retry=None if action is None else action.retry)
+        retry = None if action is None else action.retry
+        return TurnCalls(self._calls, context, deadline, named, waiting, retry=retry, is_blocking=is_blocking)
 
     def _arm(self, turn: int, timeout_s: float | None) -> None:
         """Assigns the current task to a turn, so that a cancellation or the deadline can cancel it."""

@@ -2,8 +2,8 @@
  * Derives the operation ids of nested calls, as "Nested calls" in sdks/wire.md specifies. The derivation must never
  * change, because another release may make the retry.
  */
-import { createHash } from 'node:crypto'
-import { inAscii } from './errors.js'
+import { createHash, randomUUID } from 'node:crypto'
+import { inAscii, MeshError } from './errors.js'
 import type { ActorName } from './handles.js'
 import { decodePayload } from './payloads.js'
 import { isObject } from './releases.js'
@@ -26,6 +26,11 @@ export class CallIds {
   readonly #isOfJob: boolean
   readonly #isRetry: boolean
   readonly #counts = new Map<string, number>()
+  /**
+   * The metadata of the calls that are in doubt, for each named request. There are several only if equal calls have
+   * overlapped. The calls whose retry is in flight are last.
+   */
+  readonly #inDoubt = new Map<string, Strings[]>()
 
   /** @param aliases The stored names of renamed actors and actions; see `TurnBatch.aliases`. */
   constructor(
@@ -35,13 +40,46 @@ export class CallIds {
     private readonly aliases: Strings,
   ) {
     const { system, name, parent } = this.#stored(self)
-    this.#turn = [operationId, system, name, parent]
+    // Without an operation id no later attempt can be recognized, so the ids are random.
+    this.#turn = [operationId || randomUUID(), system, name, parent]
     const raised = metadata[RAISED_METADATA]
     if (repeatsCalls && raised !== undefined) this.#turn.push(raised)
     this.#scope = metadata['crdtmesh.scope']
     const [ownId, , , , isOfJob] = metadata['crdtmesh.nested']?.split(',') ?? []
     this.#isOfJob = Boolean(this.#scope) || (ownId === operationId && isOfJob === '1')
     this.#isRetry = attempt > 1
+  }
+
+  /** Makes one call. After the outcome `unknown`, equal named calls get the same id until one of them succeeds. */
+  async calling<T>(
+    [target, action, argument, callName]: Parameters<CallIds['next']>,
+    send: (metadata: Strings) => Promise<T>,
+  ): Promise<T> {
+    if (!callName) return send(this.next(target, action, argument))
+    const request = digest(target.system, target.name, target.parent, action, callName, fingerprint(argument))
+    const [retried, ...others] = this.#inDoubt.get(request) ?? []
+    if (retried) this.#inDoubt.set(request, [...others, retried])
+    const metadata = retried ?? this.next(target, action, argument, callName)
+    try {
+      const reply = await send(metadata)
+      this.#remove(request, metadata)
+      return reply
+    } catch (error) {
+      const isUnknown = !(error instanceof MeshError && error.outcome === 'not_applied')
+      // A failed retry says nothing about the first call, which stays in doubt unless another retry has succeeded.
+      const isInDoubt = retried ? this.#remove(request, metadata) : isUnknown
+      if (isInDoubt) this.#inDoubt.set(request, [metadata, ...(this.#inDoubt.get(request) ?? [])])
+      throw error
+    }
+  }
+
+  /** Removes a call from those in doubt. Returns false if it is not among them. */
+  #remove(request: string, metadata: Strings): boolean {
+    const calls = this.#inDoubt.get(request) ?? []
+    const others = calls.filter((each) => each !== metadata)
+    if (others.length) this.#inDoubt.set(request, others)
+    else this.#inDoubt.delete(request)
+    return others.length < calls.length
   }
 
   /** Returns the metadata of the next call. A name that the handler has chosen takes the place of the argument. */

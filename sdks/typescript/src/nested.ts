@@ -13,6 +13,9 @@ import { warnOnce } from './warnings.js'
 /** Lists the turns that wait for a call, so that the node can refuse a call that would deadlock. */
 const WAITING_METADATA = 'crdtmesh.waiting'
 
+/** Precedes a job among the waiting turns. A job blocks no actor, and is named so that targets hold its ids. */
+const JOB_TURN_PREFIX = 'job:'
+
 /** A node marks the type URL of a reply if an earlier attempt has made the call, or another call in its place. */
 const MARKED_URL = /^(?:(replayed|not-stored|diverged):)?(.*)$/s
 
@@ -32,8 +35,9 @@ export interface NodeLink {
 }
 
 export interface NestedTerms {
-  /** The turn's number; undefined for a job, which does not block its actor. */
+  /** The turn's number. */
   number?: bigint | undefined
+  isJob?: boolean | undefined
   /** When the turn's caller stops waiting, by `performance.now()`. */
   deadline?: number | undefined
   repeatCalls?: boolean | undefined
@@ -52,14 +56,19 @@ export class NestedCalls implements TurnHost {
 
   async call(turn: Turn, actor: ActorName, action: string, argument: unknown, options: NestedCallOptions) {
     const [typeUrl, payload] = encodeArgument(action, argument)
-    const metadata = {
-      ...withTrace(withoutIdentity(options.metadata, turn.metadata), turn.metadata),
-      ...(options.existing && EXISTING),
-      ...this.#idsOf(turn)?.next(actor, action, [typeUrl, payload], options.operationId),
-      [WAITING_METADATA]: this.#waiting(turn),
+    const send = (ids?: Readonly<Record<string, string>>) => {
+      const metadata = {
+        ...withTrace(withoutIdentity(options.metadata, turn.metadata), turn.metadata),
+        ...(options.existing && EXISTING),
+        ...ids,
+        [WAITING_METADATA]: this.#waiting(turn),
+      }
+      const call = { actor, action, typeUrl, payload, metadata, caller: this.self, signal: turn.signal }
+      return this.link.mesh.invoke({ ...call, timeoutMs: this.#timeoutMs(options) })
     }
-    const call = { actor, action, typeUrl, payload, metadata, caller: this.self, signal: turn.signal }
-    const [markedUrl, result] = await this.link.mesh.invoke({ ...call, timeoutMs: this.#timeoutMs(options) })
+    const [markedUrl, result] = await (turn.operationId || options.operationId
+      ? this.#idsOf(turn).calling([actor, action, [typeUrl, payload], options.operationId], send)
+      : send())
     const [, mark, resultUrl = ''] = MARKED_URL.exec(markedUrl) ?? []
     if (mark) this.#advise(turn, mark)
     if (mark !== 'not-stored') return decodeResult(action, resultUrl, result)
@@ -67,15 +76,16 @@ export class NestedCalls implements TurnHost {
     throw new MeshError('unreadable_answer', 'unknown', `${action}: ${message}`)
   }
 
-  #idsOf(turn: Turn): CallIds | undefined {
-    if (turn.operationId) this.#ids ??= new CallIds(this.self, turn, this.terms.repeatCalls ?? false, this.link.aliases)
+  #idsOf(turn: Turn): CallIds {
+    this.#ids ??= new CallIds(this.self, turn, this.terms.repeatCalls ?? false, this.link.aliases)
     return this.#ids
   }
 
   #waiting(turn: Turn): string {
     const waiting = turn.metadata[WAITING_METADATA] ?? ''
-    const { number } = this.terms
-    return number && this.link.run ? `${waiting} ${this.link.run}/${number}`.trim() : waiting
+    const { number, isJob } = this.terms
+    const prefix = isJob ? JOB_TURN_PREFIX : ''
+    return number && this.link.run ? `${waiting} ${prefix}${this.link.run}/${number}`.trim() : waiting
   }
 
   #timeoutMs(options: NestedCallOptions): number {

@@ -27,7 +27,10 @@ export interface NestedCallOptions extends Pick<SendTerms, 'template' | 'existin
   system?: string
   /** In seconds. By default the call has the time that this turn's caller has left, or else the client's timeout. */
   timeout?: number
-  /** Names the call within this turn, so that a retry recognizes it even with another argument, such as a timestamp. */
+  /**
+   * Names the call within this turn. After the outcome `unknown`, calls with the same name and argument are retries,
+   * until one succeeds. A retry of the whole turn recognizes the call even with another argument, such as a timestamp.
+   */
   operationId?: string
 }
 

@@ -146,7 +146,7 @@ export class Turns {
     const timeoutMs = batch.timeoutMs[index]
     const deadline = timeoutMs && !extra?.isQueued ? at + timeoutMs : undefined
     const repeatCalls = cell.hosted?.options.retries?.[action]?.repeatCalls
-    const terms = { number: isJob ? undefined : turn, deadline, repeatCalls }
+    const terms = { number: turn, isJob, deadline, repeatCalls }
     const calls = new NestedCalls(this.#link, cell.actor, action, terms)
     const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal, this.#isNodeOlder, calls)
     const limit = isJob ? cell.hosted?.options.limits?.[action] : undefined

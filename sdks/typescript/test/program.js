@@ -173,11 +173,21 @@ async function flaky(state, calls, turn) {
   return results
 }
 
+async function insist(_, calls, turn) {
+  const results = []
+  for (const [name, action, argument, timeout] of calls) {
+    results.push(
+      await turn.call(name, action, argument, { timeout, operationId: 'it' }).catch((error) => error.outcome),
+    )
+  }
+  return results
+}
+
 const twice = { attempts: 2, backoff: 0.001 }
 const runner = actor(
   'runner',
   Stateless,
-  { nest, flaky, repeat: flaky },
+  { nest, insist, flaky, repeat: flaky },
   { retries: { flaky: twice, repeat: { ...twice, repeatCalls: true } } },
 )
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { actor, LWWMap, opaque, Stateless, TestActor } from 'crdtmesh'
+import { actor, LWWMap, MeshError, opaque, Stateless, TestActor } from 'crdtmesh'
 import { CallIds } from '../dist/call-ids.js'
 
 const handlers = {
@@ -41,17 +41,23 @@ test('a test actor rolls a failed turn back to the state that the test set', asy
 test('nested calls get the ids of the Python SDK', async () => {
   const vectors = JSON.parse(readFileSync(new URL('../../conformance/nested.json', import.meta.url)))
   for (const { metadata, calls, repeat_calls } of vectors) {
+    const sent = []
     const sell = async (_, __, turn) => {
-      for (const { argument, name, nested } of calls) {
-        assert.equal(
-          await turn.call('tea', 'take', argument ?? undefined, { template: 'stock', operationId: name }),
-          nested,
-        )
+      for (const { argument, name } of calls) {
+        await turn.call('tea', 'take', argument ?? undefined, { template: 'stock', operationId: name }).catch(() => {})
       }
     }
     const till = actor('till', Stateless, { sell }, { retries: { sell: { attempts: 2, repeatCalls: repeat_calls } } })
-    const onCall = (call) => call.metadata['crdtmesh.nested']
+    const onCall = (call) => {
+      const { fails } = calls[sent.length]
+      sent.push(call.metadata['crdtmesh.nested'])
+      if (fails) throw new MeshError('timeout', fails, 'failed')
+    }
     await new TestActor('shop', till, { onCall }).call('sell', undefined, { metadata })
+    assert.deepEqual(
+      calls.map((call) => call.nested),
+      sent,
+    )
   }
 })
 

@@ -1,13 +1,16 @@
 """The ids of nested calls are the same in every process and release that may run an attempt."""
 
+import asyncio
 import hashlib
 
+import pytest
 from pydantic import BaseModel
 
 from crdtmesh.common.call_metadata import ATTEMPT_METADATA, RAISED_METADATA, SCOPE_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall
 from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.host.call_ids import CallIds
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import payloads
@@ -61,3 +64,68 @@ def test_only_the_calls_of_a_job_ask_for_ids_that_outlast_it():
     assert [True, False, False] == [is_of_job(each) for each in (JOB, {SCOPE_METADATA: ""}, {})]
     assert is_of_job({NESTED_METADATA: NestedCall("job-7", is_of_job=True).encoded()})
     assert not is_of_job({NESTED_METADATA: NestedCall("job-7").encoded()})
+
+
+UNKNOWN = CallError("timed out", outcome="unknown")
+NOT_APPLIED = CallError("no host", outcome="not_applied")
+
+
+class NamedCall:
+    """A named call that is in flight until `end`."""
+
+    def __init__(self, ids, amount=100):
+        self._calling = ids.calling(ActorRef("s", "account"), "debit", amount, payloads.encode(amount), "debit-7")
+        self.id = self._calling.__enter__().operation_id
+
+    def end(self, error=None):
+        self._calling.__exit__(error and type(error), error, None)
+        return self.id
+
+
+def attempt(operation_id="pay-7"):
+    context = Context(None, ref=ActorRef("s", "work"), action="run")
+    context.metadata = {OPERATION_METADATA: operation_id}
+    return CallIds(context, repeats_calls=False, aliases={})
+
+
+@pytest.mark.parametrize("operation_id", ["pay-7", ""])
+@pytest.mark.parametrize("error", [UNKNOWN, asyncio.CancelledError()])
+def test_named_call_keeps_its_id_after_an_unknown_outcome_until_it_succeeds(operation_id, error):
+    ids = attempt(operation_id)
+    first = NamedCall(ids).end(error)
+
+    assert first != NamedCall(ids, amount=5).end()
+    assert first == NamedCall(ids).end(NOT_APPLIED)
+    assert first == NamedCall(ids).end()
+    assert first != NamedCall(ids).end()
+
+
+def test_retries_of_a_handler_do_not_change_the_ids_of_its_later_calls():
+    ids, next_attempt = attempt(), attempt()
+    NamedCall(ids).end(UNKNOWN)
+
+    assert [NamedCall(ids).end() for _ in range(2)] == [NamedCall(next_attempt).end() for _ in range(2)]
+
+
+def test_turns_without_an_id_share_no_ids():
+    assert NamedCall(attempt("")).end() != NamedCall(attempt("")).end()
+
+
+def test_overlapping_equal_calls_are_each_retried_with_their_own_id():
+    ids = attempt()
+    in_doubt = {call.end(UNKNOWN) for call in [NamedCall(ids), NamedCall(ids)]}
+    slow = NamedCall(ids)
+    NamedCall(ids).end(UNKNOWN)
+
+    assert 2 == len(in_doubt)
+    assert in_doubt == {slow.id, NamedCall(ids).id}
+
+
+def test_overlapping_retries_of_one_call_share_its_id_until_one_succeeds():
+    ids = attempt()
+    first = NamedCall(ids).end(UNKNOWN)
+    slow = NamedCall(ids)
+
+    assert first == NamedCall(ids).end()
+    assert first == slow.end(UNKNOWN)
+    assert first != NamedCall(ids).end()
