@@ -9,7 +9,8 @@ Invariants:
 
 - A replica id belongs to one run of one node. It is 16 new random bytes at each start.
 - An event is applied atomically. If `update` raises, nothing has changed.
-- With the default durability, no reply or message reveals an event before the event is on disk (`log`).
+- With the default durability, no reply or message reveals an event before the event is on disk (`log`). The
+  exception is a write under a ballot, which the voters get sooner (`early_sends`).
 - A shard tracks the events that it has applied separately from the dots that it has only heard of (`state.shard`).
 - A key has at most one open snapshot, and every local update of the key goes through that snapshot.
 - The log stores the same messages that peers exchange.

@@ -8,7 +8,7 @@ The module is long because each way in which an event arrives must log, push and
 """
 
 from collections import deque
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -18,7 +18,8 @@ from crdtmesh.common.entry_keys import DEADLINE_PREFIX, NAMESAKE_PREFIX, SCHEDUL
 from crdtmesh.crdts.core.base import WHOLE
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.persistence.base import LogRecord, Record
-from crdtmesh.replication import messages
+from crdtmesh.replication import early_sends, messages
+from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, until_in
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MESH_SYSTEM
@@ -64,6 +65,7 @@ class EventWriter:
 
     Args:
         expiry: is notified when a peer changes an expiry time or an expired entry.
+        voters_of: returns the voters of a system.
 
     Attributes:
         relay: batches events for forwarding along a spanning tree of the nodes, if the options enable that.
@@ -74,7 +76,7 @@ class EventWriter:
             an event.
     """
 
-    def __init__(self, kernel: Kernel, expiry: Expiry) -> None:
+    def __init__(self, kernel: Kernel, expiry: Expiry, voters_of: Callable[[str], Collection[str]]) -> None:
         options = kernel.options
         self.relay: Final = Relay(options, kernel.node, kernel.timers)
         self.checkpoints: Final = Checkpoints(options)
@@ -84,10 +86,13 @@ class EventWriter:
         self.changes: Final = kernel.systems.recent
         self._kernel: Final = kernel
         self._expiry: Final = expiry
+        self._voters_of: Final = voters_of
         self._frames: Final = FrameEncoder()
         self._recent: Final[dict[str, RecentFrames]] = {}
         # Local events that are applied but not yet encoded, by system and shard. Emptied before the next disk write.
         self._unsent: dict[str, dict[int, list[Event]]] = {}
+        # Whether all of these events may be sent before their commit.
+        self._is_unsent_early = True
         # For each shard transfer, the `Changed` events that are still to be emitted.
         self._delayed: Final[deque[Iterator[Changed]]] = deque()
         self._durability: Final = Durability(options.durability_rules)
@@ -104,13 +109,14 @@ class EventWriter:
 
     # --- local events
 
-    def queue(self, shard: Shard, event: Event, *, push: bytes = b"") -> None:
+    def queue(self, shard: Shard, event: Event, *, push: bytes = b"", early_under: Ballot | None = None) -> None:
         """Queues a local event for the log and for peers.
 
         Args:
             shard: the shard in which the event was applied.
             event: the event's dots and deltas.
             push: the body of a PUSH that contains only this event, if it is already encoded.
+            early_under: see `Update.early_under`.
         """
         self._kernel.due.add(FlushStep.EVENT_WRITER)
         for part in event.parts:
@@ -122,9 +128,9 @@ class EventWriter:
                 self._kernel.mesh_entry_changed(part.name.key)
         if push:
             self.encode_unsent()
-            self._expect(shard.system, event)
+            self._expect(shard.system, event, None)
             head = messages.header(messages.Kind.PUSH, self._kernel.systems.shards, shard.system)
-            self._log_and_send(shard.table, shard.system, head, push, [(shard.number, [event])])
+            self._log_and_send(shard.table, shard.system, head, push, [(shard.number, [event])], is_early=False)
             self._store_clock_bound()
             return
         sections = self._unsent.get(shard.system)
@@ -136,24 +142,27 @@ class EventWriter:
                 sections[shard.number] = [event]
             else:
                 events.append(event)
-        self._expect(shard.system, event)
+        is_early = self._expect(shard.system, event, early_under)
+        self._is_unsent_early = self._is_unsent_early and is_early
 
     def _check_deleted(self, system: str, name: EntryName) -> None:
         entry = self._kernel.systems.entry(EntryKey(system, *name))
         if entry is None or entry.is_bottom:
             self.erasures.deleted(system, name.key)
 
-    def _expect(self, system: str, event: Event) -> None:
+    def _expect(self, system: str, event: Event, early_under: Ballot | None) -> bool:
         """Schedules the disk write of an event, according to the durability rule of its keys.
 
-        With `sync`, all later replies and messages wait for the write. With any other rule nothing waits, and the write
-        is postponed.
+        With `sync`, later replies and messages wait for the write. With any other rule nothing waits, and the write is
+        postponed. Returns True if the write is awaited, but the event may be sent early.
         """
         interval_ms = self._durability.of(system, (event,))
-        if interval_ms == SYNC_MS:
-            self._kernel.barrier.expect()
-        else:
+        if interval_ms != SYNC_MS:
             self._postpone(interval_ms)
+            return False
+        is_early = early_under is not None and early_sends.permits(self._kernel, system, early_under)
+        self._kernel.barrier.expect(is_early=is_early)
+        return is_early
 
     # --- the log
 
@@ -395,8 +404,9 @@ class EventWriter:
             assert system is not None
             head = messages.header(messages.Kind.PUSH, systems.shards, name)
             for body, batch in self._frames.encode(system.table, systems.clock.time, sorted(sections.items())):
-                self._log_and_send(system.table, name, head, body, batch)
+                self._log_and_send(system.table, name, head, body, batch, is_early=self._is_unsent_early)
         self._unsent = {}
+        self._is_unsent_early = True
         self._store_clock_bound()
 
     def _store_clock_bound(self) -> None:
@@ -409,12 +419,23 @@ class EventWriter:
             self._kernel.barrier.postpone(clock_record(bound_ms))
 
     def _log_and_send(
-        self, table: ReplicaTable, system: str, head: bytes, body: bytes, sections: list[messages.ShardEvents]
+        self,
+        table: ReplicaTable,
+        system: str,
+        head: bytes,
+        body: bytes,
+        sections: list[messages.ShardEvents],
+        *,
+        is_early: bool,
     ) -> None:
         """Logs a PUSH message with local events, and queues it for the peers."""
         message = head + body
         self.recent(system).remember(message, sections)
         barrier, events = self._kernel.barrier, sum([len(events) for _, events in sections])
+        if is_early and early_sends.push(self._kernel, message, self._voters_of(system)):
+            barrier.postpone(LogRecord(message))  # `_expect` has made the commit due; `log` would raise the fence
+            self._logged(message, events)
+            return
         if barrier.is_open_awaited:
             self.log(message, events)
         else:
@@ -423,6 +444,7 @@ class EventWriter:
             self.relay.add(system, sections, len(message), None)
             return
         push = messages.LocalPush(message, head, table, self._kernel.systems.clock.time, sections)
+        barrier.fence()  # pushes leave in order
         if not barrier.hold("", push):
             self._kernel.outbox.add(push)
 
@@ -451,7 +473,7 @@ class EventWriter:
             for peer in self.relay.neighbours(outbox.peers):
                 for sections in self.relay.pushes(relayed, system, peer):
                     for body, _ in self._frames.encode_separately(system.table, systems.clock.time, sections):
-                        outbox.push(head + body, peer)
+                        outbox.push(head + body, (peer,))
 
 
 def _urgent_changes_of(rows: NamedRows) -> Iterator[Changed]:

@@ -18,7 +18,7 @@ from crdtmesh.replication import messages
 from crdtmesh.replication.errors import ReplicaIdLost, StorageFailed
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.levels import MESH_SYSTEM
-from crdtmesh.replication.log.commit_barrier import CommitBarrier, OwnCopy
+from crdtmesh.replication.log.commit_barrier import CommitBarrier, DirectedPush, Message, OwnCopy
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import (
     Alarm,
@@ -245,6 +245,15 @@ class Kernel:
         elif self.barrier.is_open_awaited:
             self.due.add(FlushStep.EVENT_WRITER)
 
+    def release(self, peer: str, message: Message) -> None:
+        """Passes a message to the outbox, once it no longer has to wait for the disk."""
+        if isinstance(message, bytes):
+            self.outbox.send(peer, message)
+        elif isinstance(message, DirectedPush):
+            self.outbox.push(message.message, message.peers)
+        else:
+            self.outbox.add(message)
+
     def send_body(self, peer: str, kind: messages.Kind, body: bytes, system: str = "") -> None:
         """Adds a header to a body and passes it to `send`. `system` is empty if the message concerns no system."""
         self.send(peer, messages.header(kind, self.options.shards, system) + body)
@@ -282,10 +291,7 @@ class Kernel:
         """
         for group in self.barrier.persisted(seq):
             for peer, message in group.sends:
-                if isinstance(message, bytes):
-                    self.outbox.send(peer, message)
-                else:
-                    self.outbox.add(message)
+                self.release(peer, message)
             for ticket in group.tickets:
                 self._complete(ticket, None)
         # A batched push needs a timer, which is set when the driver takes the output.

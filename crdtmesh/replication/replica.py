@@ -48,6 +48,7 @@ from crdtmesh.replication.quorum.lease import Lease, LeaseState
 from crdtmesh.replication.quorum.lease_voters import LeaseVoters
 from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.quorum.session_tokens import Tokens
+from crdtmesh.replication.quorum.voter_lists import VoterLists
 from crdtmesh.replication.quorum.voter_registrations import VoterList
 from crdtmesh.replication.receiver import Receiver
 from crdtmesh.replication.replay import Replay
@@ -112,7 +113,7 @@ class Replica:
         self._kernel = kernel = Kernel(options, node, self._systems, events, now_ns=now_ns, wall_ms=wall_ms)
         self._has_outbox_calls = False
         self._expiry: Final = Expiry(options, self._systems, wall_ms=wall_ms, now_ns=now_ns, changed=kernel.changed)
-        self._event_writer: Final = EventWriter(kernel, self._expiry)
+        self._event_writer: Final = EventWriter(kernel, self._expiry, VoterLists(kernel).of)
         self.lifetimes: Final = Lifetimes(self._systems, self._expiry, LeaseVoters(kernel, self._lease))
         self._updates: Final = Updates(kernel, self._event_writer, self._expiry, self.lifetimes)
         self.begin_offloaded: Final = self._updates.begin_offloaded
@@ -221,6 +222,7 @@ class Replica:
             kernel.reject(peer, "too_many_peers", f"at most {PEERS_MAX} links expected")
             return
         kernel.outbox.up(peer)
+        kernel.barrier.fence()  # the peer has missed the early writes so far, and later ones build on them
         self._receiver.peer_up(peer)
         self._exchange.trimmer.linked(peer, is_up=True)
         self._repairer.linked(peer)
@@ -256,6 +258,7 @@ class Replica:
     def refused(self, peer: str, *, now_ns: int) -> None:
         """Records that a full link dropped a payload, so that anti-entropy repairs the peer soon."""
         self._kernel.outbox.refused(peer)
+        self._kernel.barrier.fence()  # as in `peer_up`
 
     def worked(self, work: OffloadedWork, *, now_ns: int, wall_ms: int) -> None:
         """Applies the result of a task that a worker thread has finished.

@@ -5,6 +5,7 @@ from typing import Final
 
 from crdtmesh.crdts.core.base import Touched
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.levels import Level
 from crdtmesh.replication.offload import OffloadedWork
@@ -46,12 +47,14 @@ class Update:
         is_batch: True if the update changes several entries, or has a ttl or an operation id. A ttl or id does not
             count for an actor's turn or a linearizable write, because these check for duplicates themselves.
         is_rewrite: the operations leave an actor's state as it is, and so do not renew its lifetime (`lifetimes`).
+        early_under: the promised ballot of a write that may be sent before its commit (`early_sends`), or None.
         precomputed: the `OffloadedUpdate` that precomputed this update in a thread, if any.
     """
 
     __slots__ = (
         "answer",
         "companions",
+        "early_under",
         "id_source",
         "inside",
         "is_batch",
@@ -89,6 +92,7 @@ class Update:
         id_source: IdSource = IdSource.CLIENT,
         is_rewrite: bool = False,
         owner: bytes = b"",
+        early_under: Ballot | None = None,
     ) -> None:
         self.key: Final = key
         self.operations: Final = operations
@@ -106,6 +110,7 @@ class Update:
         self.is_rewrite: Final = is_rewrite
         self.owner: Final = owner
         self.answer: Final = answer
+        self.early_under: Final = early_under
         self.precomputed: OffloadedWork | None = None
         is_apart = view is None and not is_linearizable
         self.is_batch: Final = True if others else is_apart and (operation_id != "" or ttl_ms is not None)
@@ -124,7 +129,10 @@ class Update:
         return not self.operations and not self.is_batch
 
     def with_companions(self, companions: Sequence[Part]) -> "Update":
-        """Returns a copy with different `companions`. Resets `level`, `timeout_ms`, `wants_value` and `precomputed`."""
+        """Returns a copy with different `companions`.
+
+        Resets `level`, `timeout_ms`, `wants_value`, `early_under` and `precomputed`.
+        """
         return Update(
             self.key,
             self.operations,

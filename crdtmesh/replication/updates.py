@@ -15,6 +15,7 @@ from crdtmesh.crdts.core.dots import N_MAX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, UnknownType
 from crdtmesh.crdts.removals import empties, removal_of, replaces, shrinks
+from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.lifetime import Lifetime
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, embeds_calls
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError, SnapshotInUse
@@ -136,7 +137,7 @@ class Updates:
             self._kernel.wait(ticket)
             return UpdateResult(None, (), entry)
         event, touched = done
-        event_writer.queue(shard, event)
+        event_writer.queue(shard, event, early_under=update.early_under)
         self._kernel.wait(ticket)
         self._kernel.events.append(Changed(entry.key, touched, True, entry.version))
         if operation_ids.EXPIRY_MARK in key.key:
@@ -157,7 +158,7 @@ class Updates:
             entry = self._entry(shard, update.key, found, update.operations, made, update.view)
             expiry_entry, write = self._expiry_write(shard, update.key, ttl_ms, made)
             parts: list[_Part] = [(entry, update.operations), (expiry_entry, [write])]
-            run, changes = self._apply(shard, parts, ticket, update.view, made)
+            run, changes = self._apply(shard, parts, ticket, update.view, made, early_under=update.early_under)
         except Exception:
             self._drop_unused(shard, made)
             raise
@@ -191,7 +192,7 @@ class Updates:
         shard, made = prepared[0], list[Entry]()
         try:
             parts = self._parts(*prepared, made, update.view)
-            run, changes = self._apply(shard, parts, ticket, update.view, made)
+            run, changes = self._apply(shard, parts, ticket, update.view, made, early_under=update.early_under)
         except Exception:
             self._drop_unused(shard, made)  # these entries were created only for the rejected update
             raise
@@ -465,6 +466,8 @@ class Updates:
         ticket: Hashable | None,
         view: Snapshot | None,
         made: Sequence[Entry] = (),
+        *,
+        early_under: Ballot | None = None,
     ) -> tuple[EventRun | None, list[Change]]:
         """Applies operations on several entries as one event, and drops the new entries (`made`) that stayed empty.
 
@@ -488,14 +491,21 @@ class Updates:
             self._kernel.wait(ticket)
             return None, []
         event, changes = done
-        return self._publish(shard, event, changes, ticket), changes
+        return self._publish(shard, event, changes, ticket, early_under=early_under), changes
 
     def _publish(
-        self, shard: Shard, event: Event, changes: Sequence[Change], ticket: Hashable | None, *, push: bytes = b""
+        self,
+        shard: Shard,
+        event: Event,
+        changes: Sequence[Change],
+        ticket: Hashable | None,
+        *,
+        push: bytes = b"",
+        early_under: Ballot | None = None,
     ) -> EventRun:
         """Queues an applied event for the log and for peers, and emits `Changed` for each entry."""
         event_writer = self._event_writer
-        event_writer.queue(shard, event, push=push)
+        event_writer.queue(shard, event, push=push, early_under=early_under)
         self._kernel.wait(ticket)
         for entry, touched in changes:
             self._kernel.events.append(Changed(entry.key, touched, True, entry.version))

@@ -2,19 +2,30 @@
 
 The records of one flush form a *commit group*. A *ticket* is a caller's handle for awaiting the disk. A ticket or
 message waits for the newest unwritten group that has events which it could reveal. If there is no such group, it is
-released immediately. Every step is O(1) per ticket.
+released immediately. An early message (`early_sends`) waits only for the *fence*: the newest unwritten group with
+something that it must not overtake. Every step is O(1) per ticket.
 """
 
 from collections import deque
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from typing import NamedTuple
 
 from crdtmesh.persistence.base import Record
 from crdtmesh.replication.messages import LocalPush
 from crdtmesh.replication.outputs import Persist, ReadAt
 
-Send = tuple[str, bytes | LocalPush]
-"""A peer's name and a message for it. A push goes to all linked peers, and has an empty name."""
+
+class DirectedPush(NamedTuple):
+    """An encoded PUSH for some of the linked peers."""
+
+    message: bytes
+    peers: Sequence[str]
+
+
+Message = bytes | LocalPush | DirectedPush
+
+Send = tuple[str, Message]
+"""A peer's name and a message for it. A push has an empty name, and a `LocalPush` goes to all linked peers."""
 
 
 class OwnCopy(NamedTuple):
@@ -56,6 +67,8 @@ class CommitBarrier:
         # The group that new tickets and messages wait for: the open group if it has records that must be awaited,
         # otherwise the last group in flight, otherwise None.
         self._latest: Group | None = None
+        # The group that early messages wait for. It is never newer than `_latest`.
+        self._fence: Group | None = None
         self.is_open_awaited = False
 
     @property
@@ -82,10 +95,19 @@ class CommitBarrier:
         """Adds a record that no reply or message needs to wait for. Records are still written in order."""
         self._open.records.append(record)
 
-    def expect(self) -> None:
-        """Makes later replies and messages wait for the next disk write, whose record the caller adds later."""
+    def expect(self, *, is_early: bool = False) -> None:
+        """Makes later replies and messages wait for the next disk write, whose record the caller adds later.
+
+        With `is_early`, early messages do not wait for that record.
+        """
         self._latest = self._open
         self.is_open_awaited = True
+        if not is_early:
+            self._fence = self._open
+
+    def fence(self) -> None:
+        """Makes later early messages wait for everything that other messages wait for now."""
+        self._fence = self._latest
 
     def wait(self, ticket: Hashable) -> bool:
         """Holds a caller's ticket until the events visible now are on disk. Returns False if it need not wait."""
@@ -95,12 +117,21 @@ class CommitBarrier:
         group.tickets.append(ticket)
         return True
 
-    def hold(self, peer: str, message: bytes | LocalPush) -> bool:
+    def hold(self, peer: str, message: Message) -> bool:
         """Holds a message until the events visible now are on disk. Returns False if it need not wait."""
         group = self._awaited()
         if group is None:
             return False
         group.sends.append((peer, message))
+        return True
+
+    def hold_early(self, peer: str, message: Message) -> bool:
+        """Holds an early message until the fence is on disk. Returns False if it need not wait."""
+        if self._fence is None:
+            return False
+        if self._fence is self._open:
+            self.is_open_awaited = True
+        self._fence.sends.append((peer, message))
         return True
 
     def _awaited(self) -> Group | None:
@@ -132,6 +163,8 @@ class CommitBarrier:
         # records that are added later.
         if done and self._latest is not self._open:
             self._latest = self._pending[-1] if self._pending else None
+        if self._fence in done:
+            self._fence = None
         return done
 
     def abandon(self) -> list[Group]:
@@ -139,6 +172,6 @@ class CommitBarrier:
         groups = [*self._pending, self._open]
         self._pending.clear()
         self._open = Group()
-        self._latest = None
+        self._latest = self._fence = None
         self.is_open_awaited = False
         return groups

@@ -1,6 +1,6 @@
 """Durability modes: how soon an update must be written to the local disk.
 
-- `sync`, the default: the update is on disk before any reply or message can reveal it.
+- `sync`, the default: the update is on disk before any reply or message can reveal it, but see `early_sends`.
 - `interval(ms)`: the update is visible, acknowledged and sent immediately, and written within the interval.
 - `none`: the update is visible, acknowledged and sent immediately, and written with the next commit.
 

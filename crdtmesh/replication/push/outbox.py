@@ -213,10 +213,10 @@ class Outbox:
             batch, self._unmerged = self._unmerged, []
             self.push(merging.merge(batch))
 
-    def push(self, message: bytes, only: str | None = None) -> None:
-        """Queues a push for all peers, or for the peer `only`. A peer whose queue is full is marked as lagging."""
+    def push(self, message: bytes, only: Sequence[str] | None = None) -> None:
+        """Queues a push for all peers, or for those in `only`. A peer whose queue is full is marked as lagging."""
         self._merge()
-        peers = self.peers if only is None else [peer for peer in (only,) if peer in self._waiting]
+        peers = self.peers if only is None else [peer for peer in only if peer in self._waiting]
         if not peers:
             return
         compressed = self._compressor.compress(message)

@@ -1,6 +1,7 @@
 """Encodes and sends the coordinator's requests, and sends entries to voters that lack events."""
 
 from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.replication import early_sends
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.read_repair import entry_messages
 from crdtmesh.replication.fields import body_of
@@ -22,7 +23,7 @@ class RequestSender:
 
         Writes under ballots are sent as ACCEPT. Other writes are sent as CONFIRM, which older voters understand too. A
         voter may refuse a CONFIRM if it has promised a ballot for one of the entries. With `is_refused` the batch is
-        then sent as ACCEPT, whose response names these entries.
+        then sent as ACCEPT, whose response names these entries. An ACCEPT may leave before the local commit.
         """
         batch.asked[peer] = None
         # An urgent request makes the voter report missing events, which are then sent to it directly. If pushes travel
@@ -36,7 +37,11 @@ class RequestSender:
             else (wire.Kind.CONFIRM, quorum_wire.CONFIRM.write)
         )
         body = body_of(batch.shard.table, write, request)
-        self._kernel.send_body(peer, kind, body, batch.shard.system)
+        kernel, system = self._kernel, batch.shard.system
+        if batch.claims and all(early_sends.permits(kernel, system, claim.ballot) for claim in batch.claims):
+            early_sends.send(kernel, peer, wire.header(kind, kernel.options.shards, system) + body)
+        else:
+            kernel.send_body(peer, kind, body, system)
 
     def read(self, peer: str, read: QuorumRead) -> None:
         """Asks a voter for its state of an entry (READ), and also for a promise if the read has a ballot (PREPARE)."""

@@ -65,6 +65,7 @@ def write_state(  # noqa: PLR0913 - options by name
     assert activation.key is not None
     written, had_offsets = activation.claim.stamp, bool(lineage.places)
     companions: list[Part] = list(records)
+    moved: list[Part] = []  # data that leaves the value for entries of its own
     lineage = _renewed(replica, activation, lineage, is_change=is_change, wall_ms=wall_ms)
     if activation.claim.has_ballot:
         lineage = activation.claim.next_lineage(lineage, wall_ms)
@@ -110,17 +111,18 @@ def write_state(  # noqa: PLR0913 - options by name
         events, copied = activation.archive.step(replica, activation.key, lineage.events)
         if events is not lineage.events:
             lineage = lineage.with_events(events)
-        companions += copied
+        moved += copied
     if lineage.places:
         places, copied_offsets = _step_offsets(activation, lineage.places, is_first=not had_offsets)
         lineage = lineage._replace(places=places)
-        companions += copied_offsets
+        moved += copied_offsets
     if lineage.rows is not None and activation.claim.has_ballot:
         if activation.rows is None or activation.rows.epoch != lineage.rows.epoch:
             activation.rows = RowProgress(lineage.rows.epoch)
         rows, moved_rows = activation.rows.step(replica, activation.key, lineage.rows)
         lineage = lineage._replace(rows=rows)
-        companions += moved_rows
+        moved += moved_rows
+    moved += companion_parts(activation.key, relayed)
     update = Update(
         activation.key,
         [Operation("set", (opaque.to_plain(state, lineage),))],
@@ -131,8 +133,9 @@ def write_state(  # noqa: PLR0913 - options by name
         is_linearizable=activation.claim.has_ballot,
         inside=(activation.key,) if until_ms or lineage.lifetime is not None else (),
         is_rewrite=not is_change,
-        companions=[*companions, *companion_parts(activation.key, relayed)],
+        companions=[*companions, *moved],
         answer=answer,
+        early_under=activation.claim.ballot if activation.claim.has_ballot and not moved else None,
     )
     try:
         result = replica.apply(update, wall_ms=wall_ms)
