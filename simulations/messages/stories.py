@@ -6,7 +6,7 @@ from typing import Any
 
 from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.messages.instances import TTL_S
 from simulations.messages.listeners import BILLS, MessageWork
 from simulations.runs.plan import MessagePlan, RunPlan, WorkloadPlan
@@ -24,7 +24,7 @@ def _losing_repairs(node: SimulatedNode) -> Iterator[None]:
     handlers[Kind.REPAIR] = original
 
 
-def instance_is_used_behind_a_partition(seed: int) -> list[str]:
+def instance_is_used_behind_a_partition(seed: int, backlog_s: int = 0) -> list[str]:
     """The only node that changes an instance is partitioned for longer than the ttl, while the others are called."""
     plan = RunPlan(
         seed=seed,
@@ -41,9 +41,15 @@ def instance_is_used_behind_a_partition(seed: int) -> list[str]:
         run.cluster.network.cut(paths)
         run.advance(TTL_S + 4)
         run.cluster.network.heal(paths)
-        run.advance(2)
+        run.cluster.hold_back_data(run.cluster.names[0], backlog_s * SECOND_NS)
+        run.advance(backlog_s + 2)
         run.heal()
         return run.verdict(run.settle()).failures
+
+
+def instance_is_called_during_a_slow_catch_up(seed: int) -> list[str]:
+    """The only node that changes an instance returns from a partition, and its changes arrive long after that."""
+    return instance_is_used_behind_a_partition(seed, backlog_s=12)
 
 
 def publisher_restarts_before_its_push(seed: int) -> list[str]:

@@ -5,14 +5,16 @@ from typing import Any
 
 from crdtmesh.replication.agreement.lifetime import UNLIMITED, Lifetime
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.quorum.lease import Lease
 from crdtmesh.replication.quorum.lease_voters import LeaseVoters
 from crdtmesh.replication.state.lifetimes import Lifetimes
 from crdtmesh.runtime.durable.instance_expiry import InstanceExpiry
-from simulations.messages.stories import instance_is_used_behind_a_partition
+from simulations.messages.stories import instance_is_called_during_a_slow_catch_up, instance_is_used_behind_a_partition
 from simulations.planted.messages import _only
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import FaultPlan, RunPlan
+from simulations.tasks.late_retries import instance_expires_while_its_pipe_waits
 
 
 def keep_the_old_time_after_a_release(patch: Patch) -> None:
@@ -29,6 +31,16 @@ def keep_the_old_time_after_a_release(patch: Patch) -> None:
 def expire_an_instance_in_a_partition(patch: Patch) -> None:
     """Violates: a call does not end an instance that an unreachable voter may have changed."""
     patch.setattr(LeaseVoters, "has_heard_all", lambda _: True)
+
+
+def take_an_answer_for_a_catch_up(patch: Patch) -> None:
+    """Violates: a call ends a hidden instance only after this node has fetched the writes of every voter."""
+    patch.setattr(Lease, "has_caught_up_with_all", Lease._all_answer)
+
+
+def remove_a_value_with_open_work(patch: Patch) -> None:
+    """Violates: an expired single-writer value stays while open work has a pin or hold in it."""
+    patch.setattr(Lifetimes, "hold_values", lambda *_: None)
 
 
 def expire_an_instance_by_the_own_clock(patch: Patch) -> None:
@@ -54,6 +66,8 @@ def instances_with_a_wrong_clock(plan: RunPlan) -> RunPlan:
 PLANTED: Sequence[Planted] = (
     Planted(keep_the_old_time_after_a_release, instances_without_faults),
     Planted(expire_an_instance_in_a_partition, history=instance_is_used_behind_a_partition),
+    Planted(take_an_answer_for_a_catch_up, history=instance_is_called_during_a_slow_catch_up),
+    Planted(remove_a_value_with_open_work, history=instance_expires_while_its_pipe_waits),
     Planted(expire_an_instance_by_the_own_clock, instances_with_a_wrong_clock),
     Planted(keep_the_record_of_an_expired_instance, instances_without_faults),
 )

@@ -66,6 +66,7 @@ FAULTS: Final = {
     "retransmission": "a segment of a link was lost, and later segments wait for it",
     "rollback": "under `voters_max`, a voter stops while another member announces the previous release",
     "sleep": "a machine is suspended, or its processes are stopped, and it wakes without a network",
+    "slow_catch_up": "a node returns from a partition and answers its peers, but its data takes seconds to arrive",
     "slow_node": "every iteration of a process's event loop takes longer",
     "snapshot_started": "a node starts on a snapshot that was taken while it ran",
     "start_refused": "a node would not start on such a disk, and got an empty one",

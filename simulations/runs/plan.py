@@ -49,6 +49,7 @@ class FaultPlan:
         hanging_disks: how often a disk, or every disk, holds back all commits while its node keeps running.
         firewalls: how often a firewall rejects the connections of a live node.
         orderly_stops: how often a node stops in an orderly way while two other nodes have no link.
+        slow_catch_ups: how often a node returns from a partition, and its data takes seconds to arrive.
     """
 
     partitions: int = 0
@@ -68,6 +69,7 @@ class FaultPlan:
     vanishings: int = 0
     firewalls: int = 0
     orderly_stops: int = 0
+    slow_catch_ups: int = 0
     host_crashes: int = 0
     pauses: int = 0
     pause_ns_max: int = 8 * SECOND_NS

@@ -65,7 +65,9 @@ def reduce_to(workload: str, plan: RunPlan, rng: random.Random) -> RunPlan:
         case "flows":
             return replace(small, flows=replace(draw_flows(rng), think_ns_mean=THINK_NS))
         case "messages" if plan.seed % INSTANCES_EVERY == 0:
-            return replace(small, messages=replace(draw_messages(rng), think_ns_mean=THINK_NS, parts=("instances",)))
+            instances = replace(draw_messages(rng), think_ns_mean=THINK_NS, parts=("instances",))
+            faults = small.faults if plan.is_fault_free else replace(small.faults, slow_catch_ups=rng.randint(0, 2))
+            return replace(small, messages=instances, faults=faults)
         case "messages":
             return replace(small, messages=replace(draw_messages(rng), think_ns_mean=THINK_NS))
         case "stock":

@@ -18,6 +18,7 @@ from crdtmesh.runtime.durable.dead_letters import DeadLetter
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.runtime.state import state_lineage
+from crdtmesh.sdk import Context, action
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.testing.cluster.world.clocks import MachineClock
 from crdtmesh.wire import payloads
@@ -35,6 +36,18 @@ _Replies = list[Reply | CallFailure]
 # Replaces a target's 1,024 ids, whose calls would take 15 s to simulate. It has no effect on compiled cores.
 _WINDOW: Final = 32
 
+_CART: Final = "late-cart"
+
+
+class _Cart:
+    @action
+    def put(self, ctx: Context[Any], item: str) -> None:
+        ctx.state["item"] = item
+
+    @action
+    def check_out(self, ctx: Context[Any]) -> Any:
+        return ctx.pipe(ANNEX, "record", ctx.state.pop("item", "an empty cart"))
+
 
 class _Shop(Workload):
     """Declares the actors, and makes requests at random nodes."""
@@ -49,14 +62,16 @@ class _Shop(Workload):
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
         del node, rng, clock
         late_actors.declare(system)
+        system.actor(_CART, unnamed=True, state=dict, ttl=5)(_Cart)
         if self.has_annex:
             late_actors.declare_annex(system)
 
     def call(self, actor: str, action: str, *arguments: object, kind: str = "", ids: str = "") -> _Replies:
         """Makes a call for each argument, and waits for the replies. `kind` is "durable", "job" or empty."""
         node = self._cluster.nodes[self._rng.choice(self._cluster.names)]
-        calls, name = PendingCalls(node.engine), ids if actor == TILL else actor
-        address = ActorAddress(SYSTEM, name or "till", TILL if actor == TILL else "")
+        calls, address = PendingCalls(node.engine), ActorAddress(SYSTEM, actor)
+        if actor in (TILL, _CART):
+            address = ActorAddress(SYSTEM, ids or actor.removeprefix("late-"), actor)
         replies: _Replies = []
 
         async def invoke(number: int, argument: object) -> None:
@@ -132,8 +147,8 @@ def work_is_retried_after_the_window(seed: int) -> list[str]:
         early = [] if len(shop.dead_letters()) == 5 else [f"{len(shop.dead_letters())} dead letters instead of 5"]
         shop.restart_a_node()
         shop.story.expire_operation_ids()
-        for actor, action in ((FRONT, "reserve"), (FRONT, "pass_on"), (TILL, "sell")):
-            shop.call(actor, action, *[""] * 10, kind="durable")
+        for actor, name in ((FRONT, "reserve"), (FRONT, "pass_on"), (TILL, "sell")):
+            shop.call(actor, name, *[""] * 10, kind="durable")
             shop.story.advance(2)
         shop.call(PRINTER, "jam", False)
         shop.retry_dead_letters()
@@ -150,6 +165,17 @@ def target_has_no_host(seed: int) -> list[str]:
         shop.story.advance(50)
         shop.deploy(has_annex=True)
         return shop.verdict_on(ANNEX, ["durable", "job"])
+
+
+def instance_expires_while_its_pipe_waits(seed: int) -> list[str]:
+    """A durable call empties a cart, which then expires because the target of the call's pipe has no host."""
+    with _open_shop(seed) as shop:
+        shop.deploy(has_annex=False)
+        shop.call(_CART, "put", "milk")
+        shop.call(_CART, "check_out", None, kind="durable")
+        shop.story.advance(50)
+        shop.deploy(has_annex=True)
+        return shop.verdict_on(ANNEX, ["milk"])
 
 
 def client_retries_at_a_busy_target(seed: int) -> list[str]:

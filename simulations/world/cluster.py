@@ -30,6 +30,7 @@ from simulations.clients.state_clients import state_actors
 from simulations.clients.watchers import Reader
 from simulations.clients.workload import SYSTEM, Done, actors_of, is_brief
 from simulations.runs.plan import RunPlan
+from simulations.world.backlogs import lose_data
 from simulations.world.faults import FaultInjector
 from simulations.world.hostile import Hostile
 from simulations.world.hosts import HostProcess, system_of
@@ -360,6 +361,13 @@ class Cluster:
         self.scheduler.after(duration_ns, partial(setattr, node.loop, "lag_ns", 0))
         self._record_stall(name, duration_ns)
         return True
+
+    def hold_back_data(self, name: str, duration_ns: int) -> None:
+        """Keeps a node's data from its peers for a while. Its other messages arrive."""
+        until_ns = self.scheduler.now_ns + duration_ns
+        for node in self.nodes.values():
+            lose_data(node, name, lambda: self.scheduler.now_ns < until_ns)
+        self._record_stall(name, duration_ns)
 
     # --- faults of machines
 

@@ -45,6 +45,8 @@ DRAIN_NS_MAX: Final = 5 * SECOND_NS
 # The shortest isolation that causes a takeover. Peers declare a node dead after about 7 s.
 TAKEOVER_NS_MIN: Final = 9 * SECOND_NS
 TAKEOVER_NS_MAX: Final = 14 * SECOND_NS
+# The longest time that a returning node's backlog takes, of which its links need a few seconds to come up.
+BACKLOG_NS_MAX: Final = 10 * SECOND_NS
 
 
 class FaultTarget(Protocol):
@@ -89,6 +91,10 @@ class FaultTarget(Protocol):
 
     def slow_down(self, name: str, lag_ns: int, duration_ns: int) -> bool:
         """Temporarily delays every iteration of a node's event loop."""
+        ...
+
+    def hold_back_data(self, name: str, duration_ns: int) -> None:
+        """Keeps a node's data from its peers for a while. Its other messages arrive."""
         ...
 
     def fill_disk(self, name: str, duration_ns: int) -> bool:
@@ -178,6 +184,7 @@ class FaultInjector:
             (plan.vanishings, self._vanish),
             (plan.firewalls, self._firewall),
             (plan.orderly_stops, self._stop_in_a_partial_partition),
+            (plan.slow_catch_ups, self._return_with_a_backlog),
         ):
             for _ in range(count):
                 self._scheduler.at(self._rng.randrange(until_ns), partial(self._unless_healed, action))
@@ -253,6 +260,15 @@ class FaultInjector:
         self._cut_for(around(name, names), length_ns)
         for _ in range(self._plan.list_changes):
             self._scheduler.after(self._rng.randrange(length_ns), partial(self._unless_healed, self._change_list))
+
+    def _return_with_a_backlog(self) -> None:
+        """Isolates a node, and then lets it answer its peers long before they have its writes."""
+        name, *_ = names = self._shuffled()
+        self._happened("slow_catch_up", name)
+        length_ns = self._rng.randint(SECOND_NS, TAKEOVER_NS_MAX)
+        self._cut_for(around(name, names), length_ns)
+        hold_back = partial(self._target.hold_back_data, name, self._rng.randint(SECOND_NS, BACKLOG_NS_MAX))
+        self._scheduler.after(length_ns, partial(self._unless_healed, hold_back))
 
     def _firewall(self) -> None:
         """Rejects the connections between a live node and all of its peers, or all but one."""
