@@ -87,6 +87,7 @@ if TYPE_CHECKING:
     from gossip.transport.base import Transport as Transport
     from gossip.transport.memory import MemoryNetwork as MemoryNetwork
     from gossip.transport.sockets import SocketTransport as SocketTransport
+    from gossip.transport.tcp import TcpStreams as TcpStreams
 
 _HOMES = {
     "agent": ("Agent",),
@@ -139,6 +140,7 @@ _HOMES = {
     "transport.base": ("Receiver", "Transport"),
     "transport.memory": ("MemoryNetwork",),
     "transport.sockets": ("SocketTransport",),
+    "transport.tcp": ("TcpStreams",),
 }
 
 _HOME_OF = {name: home for home, names in _HOMES.items() for name in names}

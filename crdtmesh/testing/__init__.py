@@ -2,7 +2,8 @@
 
 `ActorTestKit(system)` runs actors without a node, and `ActorTestKit.running(system)` also runs their durable work.
 `Replicas` runs an actor with CRDT state under partitions. These have no further dependencies. `check_actor` searches
-for a history of such replicas that breaks an invariant.
+for a history of such replicas that breaks an invariant. `simulated` runs a whole application on a cluster in virtual
+time, under faults. It needs time-machine, which the extra `testing` installs.
 
 `check_laws` checks the lattice laws of a data type, and `check_convergence` runs random histories with partitions,
 duplicates and reordering:
@@ -29,10 +30,12 @@ if TYPE_CHECKING:
     from crdtmesh.testing.actors import ProjectionFailed as ProjectionFailed
     from crdtmesh.testing.checks import check_convergence as check_convergence
     from crdtmesh.testing.checks import check_laws as check_laws
+    from crdtmesh.testing.cluster.cluster import SimulatedCluster as SimulatedCluster
+    from crdtmesh.testing.cluster.decorator import simulated as simulated
+    from crdtmesh.testing.counterexample import Counterexample as Counterexample
     from crdtmesh.testing.histories import Event as Event
     from crdtmesh.testing.histories import History as History
     from crdtmesh.testing.histories import Recorder as Recorder
-    from crdtmesh.testing.partitions.check import Counterexample as Counterexample
     from crdtmesh.testing.partitions.check import check_actor as check_actor
     from crdtmesh.testing.partitions.replicas import Replicas as Replicas
     from crdtmesh.testing.partitions.story import Call as Call
@@ -54,6 +57,7 @@ _MODULES: Final = {
     "ProjectionFailed": "actors",
     "Recorder": "histories",
     "Replicas": "partitions.replicas",
+    "SimulatedCluster": "cluster.cluster",
     "Step": "worlds",
     "SystemKit": "system.kit",
     "World": "worlds",
@@ -61,6 +65,7 @@ _MODULES: Final = {
     "check_convergence": "checks",
     "check_laws": "checks",
     "operation": "strategies",
+    "simulated": "cluster.decorator",
 }
 
 
@@ -73,8 +78,8 @@ if not TYPE_CHECKING:  # otherwise type checkers would accept any misspelt name
         try:
             module = importlib.import_module(f"{__name__}.{_MODULES[name]}")
         except ModuleNotFoundError as error:
-            if error.name != "hypothesis":
+            if error.name not in ("hypothesis", "time_machine"):
                 raise
-            words = f"crdtmesh.testing.{name} needs hypothesis, which is not installed"
+            words = f"crdtmesh.testing.{name} needs {error.name.replace('_', '-')}, which is not installed"
             raise ModuleNotFoundError(f"{words}; pip install 'crdtmesh[testing]'", name=error.name) from error
         return getattr(module, name)

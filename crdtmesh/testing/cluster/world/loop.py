@@ -210,12 +210,10 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     def create_task(
         self,
         coro: Coroutine[Any, Any, Any] | Generator[Any, None, Any],
-        *,
-        name: str | None = None,
-        context: contextvars.Context | None = None,
+        **options: Any,
     ) -> asyncio.Task[Any]:
         """A task of this loop."""
-        task = asyncio.Task(coro, loop=self, name=name, context=context)
+        task = self._new_task(coro, **options)
         task._log_destroy_pending = False  # type: ignore[attr-defined]  # a kill is no mistake
         self._tasks.append(task)
         if len(self._tasks) >= self._tasks_max:
@@ -293,6 +291,9 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self._failed(f"{self.name}: {context.get('message')}: {error!r:.300}")
 
     # --- inside
+
+    def _new_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        return asyncio.Task(coro, loop=self, **options)
 
     def _schedule(self, timer: Due) -> None:
         due_ns = self._clock.scheduled_ns(math.ceil(timer.when() * SECOND_NS))

@@ -7,7 +7,7 @@ schedules an event must recognize when it is stale, for example by an epoch.
 import hashlib
 import random
 from collections.abc import Callable
-from heapq import heappop, heappush
+from heapq import heapify, heappop, heappush
 from typing import Final
 
 MILLISECOND_NS: Final = 1_000_000
@@ -24,7 +24,7 @@ class TimeStandsStillError(RuntimeError):
 
 
 class Scheduler:
-    """The clock of one run. It moves only inside `run_until`, from event to event."""
+    """The clock of one run. It moves from event to event, and only when it is told to run."""
 
     __slots__ = ("_heap", "_late", "_late_ns", "_sequence", "now_ns")
 
@@ -68,6 +68,17 @@ class Scheduler:
     def is_due(self) -> bool:
         """Whether another event is due at this instant."""
         return bool(self._heap) and self._heap[0][0] <= self.now_ns
+
+    def run_next(self) -> None:
+        """Runs the next event, and sets the clock to its time. There must be one."""
+        self.now_ns, _, action = heappop(self._heap)
+        action()
+
+    def skip_to(self, time_ns: int) -> None:
+        """Sets the clock forward without running events. Those that it passes are postponed to that time."""
+        self._heap[:] = [(max(at_ns, time_ns), sequence, action) for at_ns, sequence, action in self._heap]
+        heapify(self._heap)
+        self.now_ns = time_ns
 
     def run_until(self, time_ns: int) -> None:
         """Runs every event that is due by `time_ns`, including new events, and sets the clock to that time."""

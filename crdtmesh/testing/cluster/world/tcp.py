@@ -231,6 +231,10 @@ class TcpFabric:
                 side.waiting.clear()
                 self.reset(side)
 
+    def sides_of(self, loop: VirtualLoop) -> list[SimulatedTransport]:
+        """Returns a process's ends of its connections."""
+        return [side for side in self._sides if side.loop is loop]
+
     def reset_between(self, first: str, second: str) -> bool:
         """Resets the connections between two machines. Returns True if there were any."""
         found = [side for side in self._sides if {side.own, side.peer} == {first, second}]

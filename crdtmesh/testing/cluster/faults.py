@@ -1,0 +1,198 @@
+"""Faults: what each one does, and how a seed chooses them.
+
+The windows in which an application is vulnerable last milliseconds, so faults at random times find almost nothing.
+Most faults therefore begin just after a *moment*: a handler, a client's call or an outside call, on that machine.
+"""
+
+import random
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from typing import Final
+
+from crdtmesh.testing.cluster import rpc
+from crdtmesh.testing.cluster.deployment import Deployment, host_of
+from crdtmesh.testing.cluster.process import Process
+from crdtmesh.testing.cluster.simulation import CALM_NS, TEST, Simulation
+from crdtmesh.testing.cluster.world.network import Path
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+
+KINDS: Final = ("crash", "crash_host", "stop", "partition", "pause", "disconnect", "skew")
+
+# A seed uses few kinds, so that one does not hide another (swarm testing), and few faults, so that its story is short.
+KINDS_MAX: Final = 3
+FAULTS_MAX: Final = 5
+
+_RATES: Final = (0.05, 0.15, 0.4)
+"""The probabilities that the first moment has a fault. Each seed uses one."""
+_FAULTS_PER_E_FOLD: Final = 3.0
+"""The probability falls with the number of moments, so that a long test does not get all its faults at its start."""
+_DELAYS_MS_MAX: Final = (0, 0, 5, 30)
+_ELSEWHERE: Final = 0.2
+"""The share of faults that hit any node, because the actor's owner or a voter may be on another machine."""
+_DURATIONS_S: Final = (0.5, 3, 12, 25)
+"""Shorter than any timeout, a few seconds, longer than a call's timeout, and longer than all failure detectors."""
+_SKEWS_S: Final = (-300, -5, 5, 300)
+
+
+class Disruptions:
+    """The faults that do not end a process, and their repairs."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self.partitions: list[Sequence[str]] = []
+        self.skewed: dict[str, None] = {}
+
+    def partition(self, nodes: Sequence[str]) -> None:
+        """Separates the machines of these nodes from those of the others."""
+        self._simulation.tell_fault(f"a partition separates {', '.join(nodes)} from the other nodes")
+        self._simulation.network.cut(self._paths(nodes))
+        self.partitions.append(nodes)
+
+    def heal(self, nodes: Sequence[str]) -> None:
+        """Ends one partition, if it still exists."""
+        if nodes in self.partitions:
+            self._simulation.tell_fault(f"the partition of {', '.join(nodes)} heals")
+            self._simulation.network.heal(self._paths(nodes))
+            self.partitions.remove(nodes)
+
+    def pause(self, name: str, duration_s: float) -> None:
+        """Freezes a process, if it is running."""
+        simulation, duration_ns = self._simulation, round(duration_s * SECOND_NS)
+        if (process := simulation.processes.get(name)) is not None:
+            simulation.tell_fault(f"{name} freezes for {duration_s:g} s")
+            simulation.scheduler.after(duration_ns, partial(self._pause_ends, process))
+            process.pause(duration_ns)
+
+    def disconnect(self, name: str) -> None:
+        """Resets a process's gRPC connections, if it has any."""
+        process = self._simulation.processes.get(name)
+        if process is not None and (sides := self._simulation.fabric(rpc.PORT).sides_of(process)):
+            self._simulation.tell_fault(f"{name} loses its connections")
+            for side in sides:
+                for each in filter(None, (side, side.other)):
+                    each.lose(ConnectionResetError("connection reset"))
+
+    def skew(self, node: str, ahead_s: float) -> None:
+        """Sets how far a machine's wall clock is ahead."""
+        error = f"{abs(ahead_s):g} s {'ahead' if ahead_s > 0 else 'behind'}" if ahead_s else "right"
+        self._simulation.tell_fault(f"the clock of {node} is {error}")
+        clock = self._simulation.machines[node].clock
+        clock.jump(self._simulation.true_ms() + round(ahead_s * 1_000) - clock.wall_ms())
+        self.skewed[node] = None
+        if not ahead_s:
+            del self.skewed[node]
+
+    def repair(self) -> None:
+        """Ends all partitions, pauses and wrong clocks."""
+        for nodes in list(self.partitions):
+            self.heal(nodes)
+        for node in list(self.skewed):
+            self.skew(node, 0)
+        for process in self._simulation.processes.values():
+            if process.is_stopped:
+                self._simulation.tell_fault(f"{process.label} continues")
+                process.resume()
+
+    def _pause_ends(self, process: Process) -> None:
+        if process.is_stopped and not process.is_gone:
+            self._simulation.keep_busy(CALM_NS)
+
+    def _paths(self, nodes: Sequence[str]) -> list[Path]:
+        machines = self._simulation.machines
+        inside = [machines[name].address for name in nodes]
+        outside = [machines[name].address for name in self._simulation.names if name not in nodes]
+        return [path for near in inside for far in outside for path in ((near, far), (far, near))]
+
+
+class SeededFaults:
+    """Chooses the faults of one run. They stay within what the guarantees assume, so that a correct program passes.
+
+    Args:
+        allowed: the numbers of the faults to inject, or None for all. Each fault has its own random stream, so it
+            keeps its kind and length when others are left out.
+
+    Attributes:
+        is_wanted: whether the test has asked for faults.
+        injected: the numbers of the faults that have hit something.
+    """
+
+    def __init__(
+        self, simulation: Simulation, deployment: Deployment, disruptions: Disruptions, allowed: Collection[int] | None
+    ) -> None:
+        self.is_wanted = False
+        self.injected: list[int] = []
+        self._simulation = simulation
+        self._deployment = deployment
+        self._disruptions = disruptions
+        self._allowed = allowed
+        self._rng = simulation.streams.stream("moments")
+        self._rate = self._rng.choice(_RATES)
+        self._kinds: Sequence[str] = ()
+        self._moments = self._planned = 0
+
+    def begin(self, kinds: Sequence[str]) -> None:
+        """Starts to inject some of these kinds."""
+        if self._kinds:
+            raise RuntimeError("cluster.faults() is already active; use one block around all the work")
+        rng = self._simulation.streams.stream("kinds")
+        self._kinds = rng.sample(kinds, rng.randint(1, min(KINDS_MAX, len(kinds))))
+        self._simulation.on_moment = self._moment
+
+    def end(self) -> None:
+        """Injects no more faults, and leaves the repairs to the caller."""
+        self._kinds = ()
+        self._simulation.on_moment = None
+
+    def _moment(self, process: Process, node: str) -> None:
+        probability = self._rate / (1 + self._moments * self._rate / _FAULTS_PER_E_FOLD)
+        self._moments += 1
+        if self._rng.random() < probability and self._planned < FAULTS_MAX:
+            self._planned = number = self._planned + 1
+            if self._allowed is None or number in self._allowed:
+                rng = self._simulation.streams.stream("fault", number)
+                delay_ns = rng.randint(0, rng.choice(_DELAYS_MS_MAX) * MILLISECOND_NS)
+                self._later(delay_ns, partial(self._inject, number, rng, process.label, node))
+
+    def _inject(self, number: int, rng: random.Random, process: str, node: str) -> None:
+        simulation, lines = self._simulation, len(self._simulation.story.lines)
+        kind = rng.choice(self._kinds)
+        duration_s = rng.choice(_DURATIONS_S)
+        if rng.random() < _ELSEWHERE or node == TEST:
+            node = rng.choice(simulation.names)
+        hits_node = rng.random() < 0.5
+        if kind == "pause" and process != TEST and rng.random() < 0.75:
+            self._disruptions.pause(process, duration_s)
+        elif kind == "disconnect":
+            self._disruptions.disconnect(process)
+        elif kind == "skew":
+            # The nodes take the median of their clocks for the time, so a majority must be right.
+            if 2 * len({*self._disruptions.skewed, node}) < len(simulation.names):
+                self._disruptions.skew(node, rng.choice(_SKEWS_S))
+        elif kind == "crash_host" or (kind == "stop" and not hits_node):
+            self._interrupt(kind, host_of(node), duration_s)
+        else:
+            # A reader waits for some node only as long as its `patience`, so the last one must be back at once.
+            is_last = not any(self._is_reachable(name) for name in simulation.names if name != node)
+            self._interrupt(kind, node, min(_DURATIONS_S) if is_last else duration_s)
+        if len(simulation.story.lines) > lines:
+            self.injected.append(number)
+
+    def _interrupt(self, kind: str, name: str, duration_s: float) -> None:
+        duration_ns = round(duration_s * SECOND_NS)
+        if kind == "pause":
+            self._disruptions.pause(name, duration_s)
+        elif kind != "partition":
+            (self._deployment.stop if kind == "stop" else self._deployment.crash)(name)
+            self._later(duration_ns, partial(self._deployment.start, name))
+        elif len(self._simulation.names) > 1:
+            self._disruptions.partition([name])
+            self._later(duration_ns, partial(self._disruptions.heal, [name]))
+
+    def _is_reachable(self, node: str) -> bool:
+        return self._deployment.is_working(node) and [node] not in self._disruptions.partitions
+
+    def _later(self, delay_ns: int, action: Callable[[], None]) -> None:
+        """Schedules an action, which is dropped if the block has ended by then."""
+        kinds = self._kinds
+        self._simulation.keep_busy(delay_ns)
+        self._simulation.scheduler.after(delay_ns, lambda: action() if self._kinds is kinds else None)

@@ -1,0 +1,135 @@
+"""Wraps handlers and clients, so that their calls appear in the story and attract faults."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import functools
+import inspect
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.specs import ActionSpec
+from crdtmesh.sdk.actors.system import System
+from crdtmesh.sdk.errors import CallError
+from crdtmesh.sdk.transport.in_process import IS_POLLING, running
+from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.cluster.story import shown, without_addresses
+from crdtmesh.testing.cluster.threads import own
+
+if TYPE_CHECKING:
+    from crdtmesh.testing.cluster.process import Process
+
+_MESSAGE_CHARS_MAX: Final = 100
+
+
+def tell(process: Process, text: str) -> None:
+    """Adds a line for a process, unless it is dead and only runs its `finally` blocks."""
+    if not process.is_gone:
+        process.simulation.tell(process.label, text)
+
+
+def raised(error: BaseException) -> str:
+    """Describes how a call has failed."""
+    if isinstance(error, asyncio.CancelledError):
+        return "is cancelled"
+    outcome = f" (outcome {error.outcome})" if isinstance(error, CallError) else ""
+    message = without_addresses(str(error)).partition("\n")[0][:_MESSAGE_CHARS_MAX]
+    return f"raises {type(error).__name__}{outcome}{': ' if message else ''}{message}"
+
+
+def narrated(system: System) -> System:
+    """Returns a copy of a system whose handlers are narrated."""
+    copied = copy.copy(system)
+    copied._actors = {
+        name: replace(actor, actions={key: _narrated_action(action) for key, action in actor.actions.items()})
+        for name, actor in system.actors.items()
+    }
+    return copied
+
+
+def _narrated_action(action: ActionSpec) -> ActionSpec:
+    @functools.wraps(action.call)
+    def call(user: object, context: Context[Any], *arguments: Any) -> Any:
+        attempt = f" attempt {context.attempt}" if context.attempt > 1 else ""
+        listed = "..." if action.reads_requests else shown(*arguments)
+        turn = _Turn(f"{_name_of(context.ref)}.{action.name}({listed}){attempt}", action)
+        try:
+            result = action.call(user, context, *arguments)
+        except BaseException as error:
+            turn.end(raised(error))
+            raise
+        if inspect.iscoroutine(result):
+            return turn.awaited(result)
+        turn.end("opens a stream" if action.is_stream else f"-> {shown(result)}")
+        return result
+
+    return replace(action, call=call)
+
+
+class _Turn:
+    """One run of a handler. It has one line if nothing else happens meanwhile, and otherwise two."""
+
+    def __init__(self, name: str, action: ActionSpec) -> None:
+        self._name = name
+        self._is_timed = action.is_timed
+        self._process = process = cast("Process", running.process)
+        self._simulation = simulation = process.simulation
+        simulation.has_run_code = True
+        self._tell("begins")
+        self._line = simulation.story.lines[-1:]
+        process.handlers.append(name)
+        if action.is_async or own.thread is not None:  # nothing can interrupt another handler
+            simulation.moment(process)
+
+    async def awaited(self, coroutine: Awaitable[Any]) -> Any:
+        try:
+            result = await coroutine
+        except BaseException as error:
+            self.end(raised(error))
+            raise
+        self.end(f"-> {shown(result)}")
+        return result
+
+    def end(self, text: str) -> None:
+        lines = self._simulation.story.lines
+        self._process.handlers.remove(self._name)
+        if not self._process.is_gone and lines[-1:] == self._line:
+            lines.pop()
+        self._tell(text)
+        self._simulation.moment(self._process)
+
+    def _tell(self, text: str) -> None:
+        tell(self._process, f"{self._name} {text}")
+        if not self._is_timed:
+            self._simulation.last_work_ns = self._simulation.scheduler.now_ns
+
+
+def narrate_calls(process: Process, stream: Any) -> None:
+    """Wraps the methods of one `NodeStream`. Only failed calls get a line, because a handler tells of the others."""
+
+    async def narrate(name: str, call: Callable[[], Awaitable[Any]]) -> Any:
+        if IS_POLLING.get():
+            return await call()
+        machine = process.simulation.machine_at(stream.address or "")
+        process.simulation.moment(process, "" if machine is None else machine.name)
+        try:
+            return await call()
+        except CallError as error:
+            tell(process, f"calls {name}, which {raised(error)}")
+            raise
+
+    def call(actor: ActorRef, action: str, *arguments: Any, **options: Any) -> Any:
+        return narrate(f"{_name_of(actor)}.{action}", lambda: kind.call(stream, actor, action, *arguments, **options))
+
+    def unary(method: str, *arguments: Any, **options: Any) -> Any:
+        return narrate(method, lambda: kind.unary(stream, method, *arguments, **options))
+
+    kind = type(stream)
+    stream.call, stream.unary = call, unary
+
+
+def _name_of(actor: ActorRef) -> str:
+    return f"{actor.parent}/{actor.name}" if actor.parent else actor.name

@@ -1,0 +1,108 @@
+"""Fakes of outside services, whose calls take time, appear in the story and attract faults."""
+
+import asyncio
+import functools
+import inspect
+import time
+from collections.abc import Callable
+from typing import Any, Final
+
+from crdtmesh.sdk.transport.in_process import running
+from crdtmesh.testing.cluster.errors import Killed
+from crdtmesh.testing.cluster.narration import raised, tell
+from crdtmesh.testing.cluster.process import Process, current, resolve
+from crdtmesh.testing.cluster.simulation import TEST
+from crdtmesh.testing.cluster.story import shown
+from crdtmesh.testing.cluster.threads import own
+
+# The range of the time that a request or a response travels.
+_TRAVEL_S_MIN: Final = 0.001
+_TRAVEL_S_MAX: Final = 0.02
+
+
+class Outside:
+    """Stands for a fake: it wraps the fake's methods, and passes its other attributes through."""
+
+    def __init__(self, fake: object, name: str) -> None:
+        vars(self).update(_fake=fake, _name=name)
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._fake, name)
+        return wrapped(value, f"{self._name}.{name}") if callable(value) and not isinstance(value, type) else value
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self._fake, name, value)
+
+    def __repr__(self) -> str:
+        return f"outside({self._name})"
+
+
+def wrapped(function: Callable[..., Any], name: str) -> Callable[..., Any]:
+    """Returns a function that calls a fake's function as a remote service."""
+
+    def call(*arguments: Any, **named: Any) -> Any:
+        if running.process is None:  # after the run
+            return function(*arguments, **named)
+        caller = _living_caller()
+        caller.simulation.moment(caller)
+        _travel(caller)
+        text = f"  {name}({shown(*arguments, **named)})"
+        try:
+            result = function(*arguments, **named)
+        except Exception as error:
+            _respond(caller, f"{text} {raised(error)}")
+            _travel(caller)
+            raise
+        _respond(caller, f"{text} -> {shown(result)}")
+        _travel(caller)
+        return result
+
+    async def call_async(*arguments: Any, **named: Any) -> Any:
+        caller = _living_caller()
+        caller.simulation.moment(caller)
+        await asyncio.sleep(_TRAVEL_S_MIN)  # a process may freeze just before it sends the request
+        text = f"  {name}({shown(*arguments, **named)})"
+        response = caller.create_future()
+        request = functools.partial(function, *arguments, **named)
+        caller.simulation.processes[TEST].spawn(_serve(caller, request, text, response))
+        return await response
+
+    return functools.wraps(function, updated=())(call_async if inspect.iscoroutinefunction(function) else call)
+
+
+async def _serve(caller: Process, request: Callable[[], Any], text: str, response: asyncio.Future[Any]) -> None:
+    """Runs in the test's process, because a real request arrives even if its caller has given up or crashed."""
+    await asyncio.sleep(_travel_s(caller))
+    result = failure = None
+    try:
+        result = await request()
+    except Exception as error:
+        failure = error
+    ending = f"-> {shown(result)}" if failure is None else raised(failure)
+    unheard = ", but the caller is gone" if caller.is_gone or response.done() else ""
+    caller.simulation.tell(caller.label, f"{text} {ending}{unheard}")
+    caller.simulation.moment(caller)
+    await asyncio.sleep(_travel_s(caller))
+    resolve(response, result, error=failure)
+
+
+def _living_caller() -> Process:
+    caller = current()
+    if caller.is_gone:
+        raise Killed  # the `finally` blocks of a process that has crashed must not reach the outside
+    return caller
+
+
+def _respond(caller: Process, text: str) -> None:
+    tell(caller, text)
+    caller.simulation.moment(caller)
+
+
+def _travel(caller: Process) -> None:
+    """Lets a thread wait. On the event loop, a synchronous call takes no time."""
+    if own.thread is not None:
+        time.sleep(_travel_s(caller))
+
+
+def _travel_s(caller: Process) -> float:
+    return caller.entropy.uniform(_TRAVEL_S_MIN, _TRAVEL_S_MAX)

@@ -1,0 +1,76 @@
+"""Waits until a cluster is up, and until its work is done."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from crdtmesh.sdk.client.client import Client
+from crdtmesh.sdk.client.kept_calls import KeptCall
+from crdtmesh.sdk.errors import CallError
+from crdtmesh.sdk.transport.in_process import polling
+from crdtmesh.testing.cluster.deployment import Deployment
+from crdtmesh.testing.cluster.simulation import CALM_NS, Simulation
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
+from crdtmesh.testing.system.kit import NotSettled
+
+_START_POLL_S: Final = 0.1
+_START_S_MAX: Final = 120
+_SETTLE_POLL_S: Final = 1
+_SETTLE_S_MAX: Final = 600
+_RETRY_MS_MAX: Final = 60_000
+_LISTED_MAX: Final = 10_000
+
+
+async def start_all(simulation: Simulation, deployment: Deployment) -> None:
+    """Starts the nodes and hosts that are down, and waits until all serve."""
+    for _ in range(round(_START_S_MAX / _START_POLL_S)):
+        for name in deployment.names:
+            deployment.start(name)
+        if not (problems := [*filter(None, map(deployment.problem, simulation.names))]):
+            return
+        await asyncio.sleep(_START_POLL_S)
+    warnings = "".join(f"\n  {line}" for line in simulation.log[-3:])
+    raise NotSettled(f"after {_START_S_MAX} simulated seconds, {', '.join(problems)}. The last warnings:{warnings}")
+
+
+async def settle(simulation: Simulation, deployment: Deployment, client_of: Callable[[str], Client]) -> list[KeptCall]:
+    """Waits until no handler has run for a whole poll, and no work is due. Returns the durable work that is left."""
+    scheduler, began_ns = simulation.scheduler, simulation.scheduler.now_ns
+    while True:
+        since_ns = scheduler.now_ns
+        await asyncio.sleep(_SETTLE_POLL_S)
+        calls = await _listed(simulation, deployment, client_of)
+        pending = [name for process in simulation.processes.values() for name in process.handlers]
+        pending += [
+            f"{call.kind} {call.actor}.{call.action}" for call in calls if _is_pending(simulation, call, began_ns)
+        ]
+        if not pending and simulation.last_work_ns <= since_ns:
+            return calls
+        if scheduler.now_ns - began_ns > _SETTLE_S_MAX * SECOND_NS:
+            names = ", ".join(sorted(set(pending))[:5]) or "calls that keep causing further calls"
+            raise NotSettled(f"still running after {_SETTLE_S_MAX} simulated seconds: {names}")
+
+
+def _is_pending(simulation: Simulation, call: KeptCall, began_ns: int) -> bool:
+    if call.phase == "given up" or call.times:
+        return False
+    wait_ms = call.at_ms - simulation.true_ms()
+    if wait_ms > 0 and call.phase != "running":
+        return bool(call.reason) and wait_ms < _RETRY_MS_MAX
+    # Work that is due but has not moved for so long waits for the test: it is paused, or its host or majority is away.
+    moved_ns = max(simulation.last_work_ns, began_ns)
+    return simulation.scheduler.now_ns < max(moved_ns + CALM_NS, simulation.calm_at_ns)
+
+
+async def _listed(simulation: Simulation, deployment: Deployment, client_of: Callable[[str], Client]) -> list[KeptCall]:
+    """Asks each working node, because a node may not know yet what another has accepted."""
+
+    async def ask(node: str) -> Sequence[KeptCall]:
+        with polling(), contextlib.suppress(CallError):
+            async with client_of(node) as client:
+                return await client.kept_calls(limit=_LISTED_MAX)
+        return ()
+
+    lists = await asyncio.gather(*(ask(node) for node in simulation.names if deployment.is_working(node)))
+    return list({(call.id, call.phase): call for calls in lists for call in calls}.values())

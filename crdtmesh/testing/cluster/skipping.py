@@ -1,0 +1,104 @@
+"""Runs a simulation's events, and skips the time in which nothing but periodic checks would happen.
+
+Three idle nodes cost about 20 ms of CPU time per simulated second, or half an hour per day. After a quiet second, the
+clock therefore jumps to just before the next timer, due call or expiry. The engines see a pause of the whole cluster,
+which they handle. Links and gossip use a clock that leaves the jump out, because otherwise every link would time out.
+"""
+
+import asyncio
+import math
+from collections import Counter
+from typing import Any, Final
+
+from crdtmesh.testing.cluster.errors import Endless, awaited_by, location
+from crdtmesh.testing.cluster.process import Process
+from crdtmesh.testing.cluster.simulation import QUIET_NS, Simulation
+from crdtmesh.testing.cluster.story import FAULT
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+
+_SKIP_NS_MIN: Final = 2 * SECOND_NS
+_SKIP_NS_MAX: Final = 3_600 * SECOND_NS
+"""Periodic checks, such as that for calls to unknown actors, run at least this often."""
+_LEAD_NS: Final = QUIET_NS // 2
+"""A jump ends this long before the work, because the nodes need a moment to renew their leases."""
+_RETRY_NS: Final = 100 * MILLISECOND_NS
+
+STRETCH_S_MAX = 900
+"""Limit on the seconds that are simulated in full without a jump. They take about half a minute."""
+BUSY_S_MAX = 7_200
+"""Limit on all seconds of a run that are simulated in full."""
+
+
+def run_until_done(simulation: Simulation, task: asyncio.Task[Any]) -> None:
+    """Runs events until the test's task has ended, or the run has failed.
+
+    Raises:
+        Endless: the test waits for something that cannot happen, or has passed a limit.
+    """
+    scheduler, errors = simulation.scheduler, simulation.errors
+    check_ns = skipped_at_ns = 0
+    while not (task.done() or errors):
+        scheduler.run_next()
+        if scheduler.now_ns < check_ns:
+            continue
+        if scheduler.now_ns > simulation.busy_until_ns and not task.done() and _skip(simulation):
+            skipped_at_ns = scheduler.now_ns
+        check_ns = scheduler.now_ns + _RETRY_NS
+        if scheduler.now_ns - skipped_at_ns > STRETCH_S_MAX * SECOND_NS:
+            raise _endless(simulation, task, f"no time could be skipped for {STRETCH_S_MAX} s")
+        if scheduler.now_ns - simulation.skipped_ns > BUSY_S_MAX * SECOND_NS:
+            raise _endless(simulation, task, f"{BUSY_S_MAX} s were simulated in full")
+
+
+def _skip(simulation: Simulation) -> bool:
+    """Jumps to the next work. Returns False if that is too near."""
+    scheduler = simulation.scheduler
+    work_ns = min(_next_work_ns(simulation, process) for process in simulation.processes.values())
+    if work_ns - scheduler.now_ns < _SKIP_NS_MIN:
+        return False
+    until_ns = int(min(work_ns, scheduler.now_ns + _SKIP_NS_MAX)) - _LEAD_NS
+    simulation.skipped_ns += until_ns - scheduler.now_ns
+    scheduler.skip_to(until_ns)
+    simulation.keep_busy(QUIET_NS)
+    return True
+
+
+def _next_work_ns(simulation: Simulation, process: Process) -> float:
+    """Returns the scheduler's time at which a process has something to do."""
+    now_ns, clock = simulation.scheduler.now_ns, process.machine.clock
+    if process.paused_until_ns is not None:
+        return process.paused_until_ns
+    if not process.is_node:
+        if process.is_busy:
+            return now_ns
+        timers = process.timers()
+        return clock.scheduled_ns(math.ceil(timers[0].when * SECOND_NS)) if timers else math.inf
+    node = process.machine.node
+    if node is None or not node.engine.is_settled:
+        return now_ns
+    expiry_ns = now_ns + (node.engine.replica.next_expiry_ms - clock.wall_ms()) * MILLISECOND_NS
+    return min(clock.scheduled_ns(node.engine.runtime.next_work_ns()), expiry_ns)
+
+
+def _endless(simulation: Simulation, task: asyncio.Task[Any], reason: str) -> Endless:
+    """Returns an error that says where the test waits, and what keeps the cluster busy."""
+    causes = [
+        f"{process.label} has a timer in {_owner(timer.task, timer.due)}"
+        for process in simulation.processes.values()
+        for timer in process.timers()
+        if not timer.due.cancelled() and 0 <= timer.when - process.time() < 10
+    ]
+    recent = Counter(line.text.partition("(")[0].strip() for line in simulation.story.lines[-100:] if line.who != FAULT)
+    causes += [f"{name} is in {count} of the story's last lines" for name, count in recent.most_common(3) if count > 10]
+    listed = "".join(f"\n  {cause}" for cause in dict.fromkeys(causes))
+    return Endless(
+        f"the test is still waiting in {location(awaited_by(task.get_coro()))}, and {reason}. "
+        f"Time is skipped only between timers that are at least {(_SKIP_NS_MIN + QUIET_NS) // SECOND_NS} s apart; "
+        f"lengthen their period in the test.{listed}"
+    )
+
+
+def _owner(task: asyncio.Task[Any] | None, due: Any) -> str:
+    if task is not None and not task.done():
+        return location(awaited_by(task.get_coro()))
+    return str(getattr(due.callback, "__qualname__", due.callback))

@@ -1,0 +1,75 @@
+"""Fails a run whose code blocks in real time, on something that the simulation does not control."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import sys
+import threading
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from crdtmesh.sdk.host.blocking import is_in_debugger
+from crdtmesh.sdk.transport.in_process import running
+from crdtmesh.testing.cluster.errors import location, stack_of
+
+if TYPE_CHECKING:
+    from crdtmesh.testing.cluster.simulation import Simulation
+
+BLOCKED_S = 20.0
+"""Real seconds without any progress of virtual time. It leaves room for a handler that imports a large library."""
+
+_TICKS: Final = 40
+"""The time is counted in this many ticks, so that a suspend of the whole test process counts as only one."""
+
+_REMEDY: Final = (
+    "it made no progress for many real seconds; a thread can wait only in time.sleep, join, "
+    "or an Event, Condition, Semaphore, Queue or Future, and must not hold a plain Lock meanwhile"
+)
+
+
+class Watchdog:
+    """Watches one run from a real thread."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._loop_thread = threading.current_thread()
+        self._is_blocked = False
+
+    @contextlib.contextmanager
+    def watching(self) -> Iterator[None]:
+        """Watches during the block."""
+        stopped = threading.Event()
+        with contextlib.ExitStack() as stack:
+            # Only a signal interrupts a wait for a lock. SIGURG is ignored by default, and pytest-timeout has SIGALRM.
+            number = getattr(signal, "SIGURG", None) if self._loop_thread is threading.main_thread() else None
+            if number is not None:
+                before = signal.signal(number, lambda *_: self.check())
+                stack.callback(signal.signal, number, before or signal.SIG_DFL)
+            thread = threading.Thread(target=self._watch, args=(stopped, number), name="crdtmesh watchdog", daemon=True)
+            thread.start()
+            stack.callback(thread.join)
+            stack.callback(stopped.set)
+            yield
+
+    def check(self) -> None:
+        """Called in the thread of the event loops. Fails the run if the running process is blocked."""
+        if self._is_blocked and (process := running.process) is not None:
+            self._is_blocked = False
+            frames = stack_of(sys._current_frames().get(self._running_ident()))
+            outer = (frame for frame in frames if frame.f_globals is not globals())
+            process.refuse(f"the wait or endless loop in {location(outer)}", _REMEDY)
+
+    def _running_ident(self) -> int:
+        return (self._simulation.running_thread or self._loop_thread).ident or 0
+
+    def _watch(self, stopped: threading.Event, number: int | None) -> None:
+        ticks, seen_ns = 0, -1
+        while not stopped.wait(BLOCKED_S / _TICKS):
+            now_ns = self._simulation.scheduler.now_ns
+            ticks += 1
+            if now_ns != seen_ns or is_in_debugger(self._running_ident()):
+                ticks, seen_ns = 0, now_ns
+            self._is_blocked = ticks >= _TICKS
+            if self._is_blocked and number is not None and sys.platform != "win32":
+                signal.pthread_kill(self._loop_thread.ident or 0, number)
