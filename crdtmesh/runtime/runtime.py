@@ -81,6 +81,7 @@ class Runtime:
             itself.
 
     Attributes:
+        node_name: the name of this node.
         dead_letters, crons: the dead letters and the cron schedules.
         calls: the operator commands for durable calls.
         jobs: durable calls whose results are stored.
@@ -110,6 +111,7 @@ class Runtime:
     ) -> None:
         self._kernel = Kernel(options, placement=placement, replica=replica, now_ns=now_ns)
         parts = Parts(self._kernel, encode_state)
+        self.node_name = placement.node
         self.gate = self._kernel.gate
         self.gate_0_4 = self._kernel.gate_0_4
         self.gate_0_5 = self._kernel.gate_0_5

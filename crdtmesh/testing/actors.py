@@ -34,7 +34,7 @@ from crdtmesh.runtime.refusals import for_caller, within_limits
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.call_options import answer_as
-from crdtmesh.sdk.actors.context import AnswerT, utc_now
+from crdtmesh.sdk.actors.context import TEST_NODE_NAME, AnswerT, utc_now
 from crdtmesh.sdk.actors.proxy import ActorProxy
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.actors.typed_proxy import proxy_of
@@ -119,12 +119,14 @@ class ActorTestKit:
 
     Args:
         system: the system under test. Calls to other systems raise `UnknownActor`.
+        node_name: the value of `ctx.node_name`.
 
     Attributes:
         asked: the durable calls (with a delay or `keep=True`) and broadcasts that turns have requested, in order.
     """
 
-    def __init__(self, system: System) -> None:
+    def __init__(self, system: System, *, node_name: str = TEST_NODE_NAME) -> None:
+        self._node_name = node_name
         self.asked: list[Asked] = []
         self._system = system
         self._users = {name: spec.actor_class() for name, spec in system.actors.items() if not spec.is_template}
@@ -187,7 +189,7 @@ class ActorTestKit:
     def _turns(self) -> Turns:
         """The host. It is created at the first call, because it needs a running event loop."""
         self._warn_of_lifespan()
-        return Turns(self._system, self._users, _Calls(self, self._now), answered=self._hand_out)
+        return Turns(self._system, self._users, _Calls(self, self._now, self._node_name), answered=self._hand_out)
 
     def _warn_of_lifespan(self) -> None:
         if self._system.lifespan is not None and self._lifespan is None:
@@ -518,14 +520,15 @@ class ActorTestKit:
 class _Calls(HostCalls):
     """Routes the calls between actors to the kit instead of a node."""
 
-    def __init__(self, kit: ActorTestKit, now: Callable[[], datetime]) -> None:
+    def __init__(self, kit: ActorTestKit, now: Callable[[], datetime], node_name: str) -> None:
         super().__init__("127.0.0.1:1", now)
         self.run = "kit"
         self._kit = kit
+        self._node_name = node_name
 
     def surroundings(self) -> Surroundings:
-        """Returns the kit's clock, and no clients."""
-        return Surroundings(None, self._now)
+        """Returns the kit's clock and name, and no clients."""
+        return Surroundings(None, self._now, self._node_name)
 
     @property
     def stream(self) -> Any:

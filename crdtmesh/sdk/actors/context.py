@@ -47,13 +47,18 @@ _NOBODY: Final = ActorRef("", "")
 _UNNAMED: Final = "self"
 """The target of an effect to the running actor, if a test has created the context without `ref`."""
 
+TEST_NODE_NAME: Final = "kit"
+"""The value of `ctx.node_name` in a test that sets no other."""
+
 
 def utc_now() -> datetime:
     """Returns this machine's time."""
     return datetime.now(UTC)
 
 
-class _Clock(Protocol):
+class _Surroundings(Protocol):
+    node_name: str
+
     def now(self) -> datetime: ...
 
 
@@ -66,11 +71,12 @@ class Context(Generic[StateT]):
         calls: used by the host: makes calls to other actors; None if the action cannot await them.
         steps: used by the host: receives the reports of `progress`; None unless the call is a job.
         journal: used by the host: the events that the turn emits; None for an actor without a history.
-        surroundings: used by the host: provides `now` and the clients; None outside of a host.
+        surroundings: used by the host: provides `now`, `node_name` and the clients; None outside of a host.
     """
 
     __slots__ = (
         "_headers",
+        "_node_name",
         "_now",
         "action",
         "asks",
@@ -87,7 +93,7 @@ class Context(Generic[StateT]):
         "tags",
     )
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - options by name
         self,
         state: StateT,
         *,
@@ -98,10 +104,12 @@ class Context(Generic[StateT]):
         tags: Mapping[str, str] = _NO_METADATA,
         headers: Mapping[str, str] | str = _NO_METADATA,
         now: datetime | None = None,
+        node_name: str = TEST_NODE_NAME,
     ) -> None:
         if now is not None and not (isinstance(now, datetime) and now.tzinfo):
             raise ValueError(f"now: expected a datetime with a time zone, got {now!r:.64}")
         self._now = now
+        self._node_name = node_name
         self.state: StateT = state
         self.ref = ref
         self.action = action
@@ -115,7 +123,7 @@ class Context(Generic[StateT]):
         self.journal: Journal | None = None
         self.steps: Progress | None = None
         self.shutdown: Event | None = None
-        self.surroundings: _Clock | None = None
+        self.surroundings: _Surroundings | None = None
 
     @property
     def now(self) -> datetime:
@@ -126,6 +134,21 @@ class Context(Generic[StateT]):
         if self._now is not None:
             return self._now.astimezone(UTC)
         return utc_now() if self.surroundings is None else self.surroundings.now()
+
+    @property
+    def node_name(self) -> str:
+        """The name of the node that runs this turn. No other member has it, so it can prefix ids that are made offline.
+
+        In `Replicas` and `check_actor` it is the replica's name. In other tests it is `kit`, unless `ActorTestKit` or
+        `Context` gets a `node_name`.
+
+        Raises:
+            RuntimeError: the node has version 0.6.0 or older, and does not send its name.
+        """
+        name = self._node_name if self.surroundings is None else self.surroundings.node_name
+        if not name:
+            raise RuntimeError("ctx.node_name needs a node that is newer than version 0.6.0")
+        return name
 
     @property
     def headers(self) -> Mapping[str, str]:

@@ -197,6 +197,7 @@ class HostSession:
         if not first.knows_concurrent:
             warn_of_serial_actors(self._system)
         self._calls.run = first.node
+        self._calls.surroundings().node_name = first.node_name
         self._calls.aliases = dict(first.aliases)
         self.is_registered = True
         self._on_registered()

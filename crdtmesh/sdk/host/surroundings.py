@@ -13,15 +13,17 @@ if TYPE_CHECKING:
 
 
 class Surroundings:
-    """Provides `ctx.now`, `ctx.client` and `ctx.blocking_client`. Create it on the host's event loop.
+    """Provides `ctx.now`, `ctx.node_name`, `ctx.client` and `ctx.blocking_client`. Create it on the host's event loop.
 
     Args:
         endpoint: the address of the host's node; None in a test kit that has no node.
         now: returns the time in UTC.
+        node_name: the name of the host's node. A host sets it at each registration, because it may change nodes.
     """
 
-    def __init__(self, endpoint: str | None, now: Callable[[], datetime]) -> None:
+    def __init__(self, endpoint: str | None, now: Callable[[], datetime], node_name: str = "") -> None:
         self.now = now
+        self.node_name = node_name
         self._endpoint = endpoint
         self._loop = asyncio.get_running_loop()
         self._lock = threading.Lock()  # jobs run in threads

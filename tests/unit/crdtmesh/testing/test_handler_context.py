@@ -56,6 +56,30 @@ class Report:
         return ctx.now
 
 
+@system.actor("tickets", state=LWWMap)
+class Tickets:
+    @action
+    def issue(self, ctx: Context[LWWMap[int]]) -> str:
+        number = ctx.state[ctx.node_name] = ctx.state.get(ctx.node_name, 0) + 1
+        return f"{ctx.node_name}-{number}"
+
+
+async def test_handler_gets_the_name_of_its_kit():
+    assert "till-1" == await ActorTestKit(system, node_name="till").actor(Tickets, "tickets").issue()
+    assert "till-1" == Tickets().issue(Context(LWWMap(), node_name="till"))
+
+
+@pytest.mark.slow
+async def test_handler_gets_the_name_that_its_node_sends():
+    async with ActorTestKit.running(system) as kit:
+        assert "kit-1" == await kit.actor(Tickets, "tickets").issue()
+
+
+def test_node_name_is_an_error_if_an_older_node_has_sent_none():
+    with pytest.raises(RuntimeError, match="needs a node that is newer"):
+        Tickets().issue(Context(LWWMap(), node_name=""))
+
+
 @pytest.mark.slow
 async def test_actor_that_reschedules_itself_follows_the_clock_of_the_kit():
     async with ActorTestKit.running(system, now=NEW_YEAR) as kit:

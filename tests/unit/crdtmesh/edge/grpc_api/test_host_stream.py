@@ -83,6 +83,7 @@ async def test_host_that_disconnects_while_its_registration_is_acknowledged_is_c
 
     engine = Mock(replica=Mock(replica_id=bytes(16)))
     engine.runtime.instances.aliases.encoded.return_value = {}
+    engine.runtime.node_name = "a"
     with pytest.raises(asyncio.CancelledError):
         await HostStream(engine, Mock(write=AsyncMock(side_effect=asyncio.CancelledError))).run(requests())
     engine.close_host.assert_called_once_with(engine.open_host.return_value)
