@@ -161,6 +161,10 @@ class Contracts:
         """The descriptor pool with the types of all files."""
         return self.transcoding.pool
 
+    def types(self) -> DescriptorPool:
+        """Returns `pool`, for a caller that outlasts a reload."""
+        return self.pool
+
     @property
     def warnings(self) -> list[str]:
         """Warnings for an operator."""

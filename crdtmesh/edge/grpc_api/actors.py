@@ -10,6 +10,7 @@ from crdtmesh.common.call_metadata import STORE_METADATA, TRACEPARENT, VIA_METAD
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.adapters import registration
 from crdtmesh.edge.adapters.invocations import address_from
+from crdtmesh.edge.adapters.json_arguments import ContractTypes
 from crdtmesh.edge.deletion import Removal
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.answer_watch import AnswerWatches
@@ -324,7 +325,14 @@ def _state_fields(definition: ActorDefinition | None) -> list[str]:
 class ActorHostServicer(actors_pb2_grpc.ActorHostServicer):
     """The `ActorHost` service, to which hosts connect."""
 
-    def __init__(self, engine: Engine, schemas: ActionSchemas, read_definitions: registration.DefinitionReader) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        schemas: ActionSchemas,
+        read_definitions: registration.DefinitionReader,
+        types: ContractTypes | None = None,
+    ) -> None:
+        self._types = types
         self._read_definitions = read_definitions
         self._engine = engine
         self._schemas = schemas
@@ -333,4 +341,6 @@ class ActorHostServicer(actors_pb2_grpc.ActorHostServicer):
         self, request_iterator: AsyncIterator[actors_pb2.HostBatch], context: Context
     ) -> None:
         """Serves one host until its stream ends."""
-        await HostStream(self._engine, context, self._schemas, self._read_definitions).run(request_iterator)
+        await HostStream(self._engine, context, self._schemas, self._read_definitions, self._types).run(
+            request_iterator
+        )

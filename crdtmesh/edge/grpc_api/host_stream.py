@@ -16,6 +16,7 @@ import grpc
 from crdtmesh.common.state_formats import parse_format
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
+from crdtmesh.edge.adapters import json_arguments
 from crdtmesh.edge.adapters.invocations import has_delay
 from crdtmesh.edge.adapters.registration import DefinitionReader, accepted, definitions_from, refused
 from crdtmesh.edge.adapters.rollbacks import STREAM_ITEM, HostResult, with_rollback
@@ -71,7 +72,11 @@ class HostStream:
         context: Context,
         schemas: ActionSchemas | None = None,
         read_definitions: DefinitionReader = definitions_from,
+        types: json_arguments.ContractTypes | None = None,
     ) -> None:
+        self._contract_types = types
+        # The types by which arguments are converted to JSON; None unless the host has asked for that.
+        self._json_types: json_arguments.ContractTypes | None = None
         self._read_definitions = read_definitions
         self._engine = engine
         self._schemas = ActionSchemas() if schemas is None else schemas
@@ -118,7 +123,12 @@ class HostStream:
             aliases = self._engine.runtime.instances.aliases.encoded()
             await self._context.write(
                 actors_pb2.TurnBatch(
-                    registered=accepted(), node=run, knows_renames=True, knows_concurrent=True, aliases=aliases
+                    registered=accepted(),
+                    node=run,
+                    node_name=self._engine.runtime.node_name,
+                    knows_renames=True,
+                    knows_concurrent=True,
+                    aliases=aliases,
                 )
             )
             async with companion(self._pump.run()), companion(self._announce_shutdown()):
@@ -144,6 +154,7 @@ class HostStream:
         if self._spans is not None and columns.extras:
             _trace(columns, self._spans)
         takes_long = bool(columns.states) and any(update.is_large for update in columns.states)
+        takes_long |= self._json_types is not None and json_arguments.takes_long(columns)
         self._pump.put(columns, size + len(columns.turns) * TURN_OVERHEAD_BYTES, takes_long=takes_long)
 
     def _refuse_large(self, columns: TurnColumns) -> None:
@@ -219,6 +230,7 @@ class HostStream:
             raise RegistrationRefused("the first message of a host must carry `register`")
         self._is_own = first.node_pid == os.getpid()
         self._returns_turns = first.returns_turns
+        self._json_types = self._contract_types if first.wants_json else None
         definitions = [
             replace(each, state_format=text)
             if parse_format(text := first.state_formats.get(each.address.name, ""))
@@ -308,6 +320,8 @@ class HostStream:
             notices, self._notices = self._notices, []
             yield actors_pb2.TurnBatch(notices=notices)
         for columns in _merged(items):
+            if self._json_types is not None:
+                json_arguments.convert_arguments(columns, self._json_types())
             released = self._binder.actors.of_all(columns.released)
             for update in columns.states:
                 # filled in place, because copying a large value takes as long and cannot be split

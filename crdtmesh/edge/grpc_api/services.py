@@ -6,6 +6,7 @@ from asyncio import Future
 from functools import partial
 
 from crdtmesh.edge.access import Access
+from crdtmesh.edge.adapters.json_arguments import ContractTypes
 from crdtmesh.edge.adapters.registration import DefinitionReader
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.actors import ActorHostServicer, ActorsServicer
@@ -31,6 +32,7 @@ def services_of(  # noqa: PLR0913
     schemas: ActionSchemas,
     read_definitions: DefinitionReader,
     large: LargeUpdates,
+    types: ContractTypes | None = None,
 ) -> list[Service]:
     """Returns a node's services. `node` completes once it has started, and `system` is the default actor system."""
     actors = ActorsServicer(
@@ -43,7 +45,7 @@ def services_of(  # noqa: PLR0913
         node=node,
         read_definitions=read_definitions,
     )
-    hosts = ActorHostServicer(engine, schemas, read_definitions)
+    hosts = ActorHostServicer(engine, schemas, read_definitions, types)
     state = StateServicer(engine, pending, system=system, large=large)
     return [
         Service(
