@@ -12,6 +12,7 @@ _INTERNAL: Final = {
     "Context": {"asks", "calls", "journal", "response", "steps", "surroundings"},
     "Lock": {"__init__"},
     "Refused": {"refusal"},
+    "Replicas": {"now"},
     "Session": {"saw"},
 }
 _INTERNAL_IN_STATES: Final = {

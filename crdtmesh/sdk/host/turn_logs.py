@@ -5,10 +5,11 @@ A turn only sets a context variable, which its tasks and its job's thread inheri
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import logging
 import traceback
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator
 from contextvars import ContextVar
 from typing import Any, Final, TypeAlias
 
@@ -23,6 +24,8 @@ RunningCall: TypeAlias = tuple[ActorRef, str, pb.TurnExtra | None]
 """The actor, the action and the optional fields of a turn. It is a plain tuple, because every turn creates one."""
 
 RUNNING_CALL: Final[ContextVar[RunningCall]] = ContextVar("running_call")
+
+_COLLECTED: Final[ContextVar[list[BaseException] | None]] = ContextVar("collected_failures", default=None)
 
 # Connections log here. They outlive the turn that happens to open them, and serve other turns.
 _CONNECTION_LOGGER: Final = "crdtmesh.sdk.client"
@@ -53,6 +56,17 @@ def fields_of(call: RunningCall | None) -> dict[str, Any]:
     return call_fields(actor, action, {} if extra is None else extra.metadata)
 
 
+@contextlib.contextmanager
+def collected_failures() -> Iterator[list[BaseException]]:
+    """Collects the unexpected exceptions of the turns that a test starts in this block, also if none is logged."""
+    collected: list[BaseException] = []
+    token = _COLLECTED.set(collected)
+    try:
+        yield collected
+    finally:
+        _COLLECTED.reset(token)
+
+
 class FailureLog:
     """Logs tracebacks at a bounded rate, because callers can make handlers raise at any rate.
 
@@ -66,6 +80,8 @@ class FailureLog:
 
     def add(self, error: BaseException) -> None:
         """Logs or counts the failure of the running turn."""
+        if (collected := _COLLECTED.get()) is not None:
+            collected.append(error)
         fields = fields_of(RUNNING_CALL.get(None))
         lines = frozenset((frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(error.__traceback__))
         limit = self._limit_of((fields.get("actor"), fields.get("action"), type(error).__qualname__, lines))

@@ -9,18 +9,19 @@ import logging
 import random
 import textwrap
 import warnings
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final
 
 import hypothesis
 from hypothesis.errors import NoSuchExample
+from hypothesis.strategies import SearchStrategy
 
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.testing.checks import search_settings
 from crdtmesh.testing.partitions.replicas import COUNT_DEFAULT, Replicas, find_spec, replica_names
 from crdtmesh.testing.partitions.steps import Plan, Values, actions_of, plans
-from crdtmesh.testing.partitions.story import Call, Invariant, Story, play
+from crdtmesh.testing.partitions.story import Call, Crash, Invariant, Setup, Story, play
 
 HISTORIES: Final = 200
 """Default number of histories: about two seconds for a small actor."""
@@ -49,10 +50,13 @@ def check_actor(  # noqa: PLR0913 - options by name
     count: int = COUNT_DEFAULT,
     examples: int = HISTORIES,
     seed: int = 0,
+    setup: Setup | None = None,
+    thorough: bool = False,
 ) -> None:
     """Asserts an invariant of an actor with CRDT state after random calls, partitions and clock skews.
 
-    Each history runs on new `Replicas`, with a check after each call. Call this from a synchronous test.
+    Each history has up to 16 steps on new `Replicas`, with a check after each call. Call this from a synchronous test.
+    If a handler raises an exception other than a refusal or a `ValueError`, it warns with the history.
 
     Args:
         system: the system under test.
@@ -66,6 +70,10 @@ def check_actor(  # noqa: PLR0913 - options by name
         count: the number of replicas.
         examples: how many histories to try.
         seed: selects the histories.
+        setup: an async function that gets the `Replicas` before each history, and prepares their state. Its calls are
+            not among those that the invariant gets.
+        thorough: adds pauses of up to 400 days and calls at the same instant, and draws arguments within Pydantic's
+            constraints. Otherwise each call comes a second after the previous one.
 
     Raises:
         Counterexample: the invariant does not hold. The message has the shortest such history that was found.
@@ -75,28 +83,66 @@ def check_actor(  # noqa: PLR0913 - options by name
     __tracebackhide__ = True  # pytest then shows the story directly below the user's test
     _check_use(invariant, count)
     called = actions_of(find_spec(system, actor, name), actions)
-    histories = plans(called, arguments or {}, replica_names(count))
-    violations: dict[str, Story | None] = {}
-    coverage = _Coverage()
+    histories = plans(called, arguments or {}, replica_names(count), is_thorough=thorough)
+    opening = _opening(actor, name, count)
 
-    def is_violation(plan: Plan) -> bool:
+    def run(plan: Plan) -> Story:
+        return runner.run(play(plan, Replicas(system, actor, name, count=count), called, invariant, setup))
+
+    search = _Search(histories, run, examples, seed)
+    with asyncio.Runner() as runner, _without_host_logs():
+        story = search.shortest(lambda story: story.is_violation)
+        if story is not None:
+            raise Counterexample("\n    ".join([opening, *story.lines])) from story.error
+        crashes = {crash: search.lines_of(crash) for crash in list(search.crashes)}
+    for crash, lines in crashes.items():
+        history = textwrap.indent("\n    ".join([opening, *lines]), "    ")
+        message = f"a call of {crash.action} raised {crash.exception.__name__} after this history:\n\n{history}"
+        warnings.warn(message, stacklevel=2)
+    search.coverage.report()
+
+
+class _Search:
+    """Searches the histories of one seed, and runs each of them once.
+
+    Attributes:
+        coverage: the actions that have succeeded.
+        crashes: for each kind of unexpected exception, the lines of the first history that met it.
+    """
+
+    def __init__(self, histories: SearchStrategy[Plan], run: Callable[[Plan], Story], examples: int, seed: int) -> None:
+        self.coverage = _Coverage()
+        self.crashes: dict[Crash, list[str]] = {}
+        self._histories = histories
+        self._run = run
+        self._settings = search_settings(examples, shrink=True)
+        self._seed = seed
+        self._stories: dict[str, Story] = {}
+
+    def shortest(self, is_wanted: Callable[[Story], bool]) -> Story | None:
+        """Returns a shrunk story that meets a condition, or None if no history does."""
+        rng = random.Random(self._seed)  # noqa: S311 - makes the search repeatable
+        try:
+            plan = hypothesis.find(
+                self._histories, lambda plan: is_wanted(self._story_of(plan)), settings=self._settings, random=rng
+            )
+        except NoSuchExample:
+            return None
+        return self._story_of(plan)
+
+    def lines_of(self, crash: Crash) -> list[str]:
+        """Returns the shortest history that was found for one of `crashes`."""
+        story = self.shortest(lambda story: crash in story.crashes)
+        return self.crashes[crash] if story is None else story.crashes[crash]
+
+    def _story_of(self, plan: Plan) -> Story:
         key = repr(plan)  # while it shrinks, Hypothesis draws the same history in many ways
-        if key not in violations:
-            story = runner.run(play(plan, Replicas(system, actor, name, count=count), called, invariant))
-            coverage.record(story.calls)
-            violations[key] = story if story.is_violation else None
-        return violations[key] is not None
-
-    settings = search_settings(examples, shrink=True)
-    story = None
-    with asyncio.Runner() as runner, _without_host_logs(), contextlib.suppress(NoSuchExample):
-        rng = random.Random(seed)  # noqa: S311 - makes the search repeatable
-        story = violations[repr(hypothesis.find(histories, is_violation, settings=settings, random=rng))]
-    if story is None:
-        coverage.report()
-        return
-    lines = [_opening(actor, name, count), *story.lines]
-    raise Counterexample("\n    ".join(lines)) from story.error
+        if key not in self._stories:
+            story = self._stories[key] = self._run(plan)
+            self.coverage.record(story.calls)
+            story.calls.clear()  # their results can be large
+            self.crashes = story.crashes | self.crashes
+        return self._stories[key]
 
 
 def _opening(actor: type, name: str, count: int) -> str:

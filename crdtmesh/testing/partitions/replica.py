@@ -22,10 +22,21 @@ CALL_MS: Final = 1_000
 
 
 class Timeline:
-    """The true time of a test, in Unix milliseconds, which its replicas share."""
+    """The true time of a test, which its replicas share.
+
+    Attributes:
+        now_ms: in Unix milliseconds.
+        pause_ms: how far the next call moves it.
+    """
 
     def __init__(self, now_ms: int) -> None:
         self.now_ms = now_ms
+        self.pause_ms = CALL_MS
+
+    def begin_call(self) -> None:
+        """Moves the time to that of the next call."""
+        self.now_ms += self.pause_ms
+        self.pause_ms = CALL_MS
 
 
 class ReplicaKit(ActorTestKit):
@@ -48,7 +59,7 @@ class ReplicaKit(ActorTestKit):
 
     async def invoke(self, *arguments: Any, **options: Any) -> Any:
         """Moves the clocks, and calls an action."""
-        self._timeline.now_ms += CALL_MS
+        self._timeline.begin_call()
         return await super().invoke(*arguments, **options)
 
     async def close(self) -> None:

@@ -65,7 +65,7 @@ class Replicas(Generic[A]):
             self._actor = ActorRef(system.name, spec.name)
         self._stack = contextlib.AsyncExitStack()
         self._table = table = ReplicaTable()
-        timeline = Timeline(round(START.timestamp() * 1_000))
+        self._timeline = timeline = Timeline(round(START.timestamp() * 1_000))
         self.names = replica_names(count)
         self._kits = {each: ReplicaKit(system, table, replica_id_of(each), timeline) for each in self.names}
 
@@ -111,6 +111,18 @@ class Replicas(Generic[A]):
     def skew(self, replica: str, ahead: Duration) -> None:
         """Sets how far a replica's clock is ahead of the true time. With -5 or "-5s", it is behind."""
         self._kit(replica).skew_ms = round(seconds("ahead", ahead) * 1_000)
+
+    def next_call_after(self, pause: Duration) -> None:
+        """Sets the time until the next call, which is otherwise a second. With 0, it runs at the same instant."""
+        pause_s = seconds("pause", pause)
+        if pause_s < 0:
+            raise ValueError(f"pause: expected no negative duration, got {pause!r}; use `skew` to set a clock back")
+        self._timeline.pause_ms = round(pause_s * 1_000)
+
+    def now(self, replica: str = "") -> datetime:
+        """Returns the time of the latest call: on a replica's clock, or without a name, the true time."""
+        now_ms = self._kit(replica).wall_ms() if replica else self._timeline.now_ms
+        return datetime.fromtimestamp(now_ms / 1_000, UTC)
 
     def _kit(self, replica: str) -> ReplicaKit:
         if replica not in self._kits:

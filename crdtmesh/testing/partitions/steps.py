@@ -27,13 +27,21 @@ _CALLS_PER_EXCHANGE: Final = 4
 # In seconds. An hour is beyond the drift guard, so the stamps of such a clock do not move the other clocks.
 _SKEWS_S: Final = (0, 20, -20, 3_600, -3_600)
 
+# Seconds since the previous call, in a thorough search. None is the usual second, and comes first so that a story
+# shrinks to it. The long pauses are just beyond the usual limits: a minute, an hour, a day, a month and a year.
+_PAUSES_S: Final = (*[None] * 6, 0, 0, 0, 90, 2 * 3_600, 2 * 86_400, 40 * 86_400, 400 * 86_400)
+
 
 class CallStep(NamedTuple):
-    """A call of the method `action` at a replica. A parameter that is not in `arguments` has its default."""
+    """A call of the method `action` at a replica. A parameter that is not in `arguments` has its default.
+
+    `pause_s` is the time since the previous call, unless it is the usual second.
+    """
 
     replica: str
     action: str
     arguments: Mapping[str, Any]
+    pause_s: int | None
 
 
 class Exchange(NamedTuple):
@@ -71,13 +79,14 @@ def actions_of(spec: ActorSpec, wanted: Collection[str] | None) -> dict[str, Act
 
 
 def plans(
-    actions: Mapping[str, ActionSpec], given: Mapping[str, Values], replicas: Sequence[str]
+    actions: Mapping[str, ActionSpec], given: Mapping[str, Values], replicas: Sequence[str], *, is_thorough: bool
 ) -> st.SearchStrategy[Plan]:
     """Returns a strategy for histories. `given` has the author's values, by `parameter` or `action.parameter`."""
     _check_names(given, actions)
     replica = st.sampled_from(replicas)
+    pauses = st.sampled_from(_PAUSES_S) if is_thorough else st.none()
     calls = [
-        st.builds(CallStep, replica, st.just(method), _arguments(method, action, given))
+        st.builds(CallStep, replica, st.just(method), _arguments(method, action, given, is_thorough), pauses)
         for method, action in actions.items()
     ]
     groups = st.sampled_from([tuple(replicas), *itertools.combinations(replicas, 2)])
@@ -98,24 +107,29 @@ def _check_names(given: Collection[str], actions: Mapping[str, ActionSpec]) -> N
             raise ValueError(f"arguments: no action has the parameter {name!r:.64}; {nearest(name, known)}")
 
 
-def _arguments(method: str, action: ActionSpec, given: Mapping[str, Values]) -> st.SearchStrategy[dict[str, Any]]:
+def _arguments(
+    method: str, action: ActionSpec, given: Mapping[str, Values], is_constrained: bool
+) -> st.SearchStrategy[dict[str, Any]]:
     """A parameter with a default is sometimes left out, unless the author has given its values."""
     required: dict[str, st.SearchStrategy[Any]] = {}
     optional: dict[str, st.SearchStrategy[Any]] = {}
     for each in action.signature.parameters:
         is_given = each.name in given or f"{method}.{each.name}" in given
-        (required if is_given or each.default is MISSING else optional)[each.name] = _argument(method, each, given)
+        values = _argument(method, each, given, is_constrained)
+        (required if is_given or each.default is MISSING else optional)[each.name] = values
     return st.fixed_dictionaries(required, optional=optional)
 
 
-def _argument(method: str, parameter: Parameter, given: Mapping[str, Values]) -> st.SearchStrategy[Any]:
+def _argument(
+    method: str, parameter: Parameter, given: Mapping[str, Values], is_constrained: bool
+) -> st.SearchStrategy[Any]:
     name = f"{method}.{parameter.name}"
     values = given.get(name, given.get(parameter.name))
     if isinstance(values, st.SearchStrategy):
         return values.map(as_sent)
     if values is None:
         try:
-            return values_of(parameter.annotation)
+            return values_of(parameter.annotation, is_constrained=is_constrained)
         except NoValues as error:
             raise ValueError(f"{name}: {error}; pass arguments={{{name!r}: ...}}") from None
     if isinstance(values, str | bytes) or not isinstance(values, Sequence) or not values:

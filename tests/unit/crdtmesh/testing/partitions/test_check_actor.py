@@ -1,9 +1,7 @@
 """The search for a history that breaks an actor's invariant."""
 
-import asyncio
 import enum
 import sys
-import textwrap
 from dataclasses import dataclass
 from datetime import date, datetime
 from decimal import Decimal
@@ -12,16 +10,16 @@ from uuid import UUID
 
 import pydantic
 import pytest
-from google.protobuf import text_format
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 from hypothesis import strategies as st
 
-from crdtmesh.sdk import Context, GCounter, LWWRegister, Refused, SoldOut, System, action
-from crdtmesh.testing import Counterexample, Replicas, check_actor
+from crdtmesh.sdk import Context, GCounter, LWWRegister, Refused, System, action
+from crdtmesh.testing import Counterexample, check_actor
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import InvocationRequest
 from tests.unit.crdtmesh.testing.partitions import mistakes
 from tests.unit.crdtmesh.testing.partitions.mistakes import MISTAKES, BoundedStock, CheckedStock, CountInMap
+from tests.unit.crdtmesh.testing.partitions.stories import replay
 
 system = System("office")
 
@@ -127,15 +125,6 @@ class Sign:
 def all_calls_count(state, calls):
     assert [] == [call for call in calls if call.error]
     assert len(calls) == state.value
-
-
-def replay(story, module):
-    """Runs a story as the body of a test, and returns its last expression."""
-    *statements, last = story.splitlines()
-    body = textwrap.indent("\n".join([*statements, f"    return {last.strip()}"]), "    ")
-    names = {**vars(module), "SoldOut": SoldOut, "Replicas": Replicas, "pytest": pytest, "text_format": text_format}
-    exec(f"async def test():\n{body}", names)
-    return asyncio.run(names["test"]())
 
 
 @pytest.mark.slow
