@@ -17,7 +17,7 @@ from typing import Final
 from crdtmesh.common.sqlite_collations import DECIMAL_COLLATION, TIME_COLLATION
 from crdtmesh.common.state_formats import DECIMAL, NUMBER, TIME
 from crdtmesh.sdk.entries import strftime
-from crdtmesh.sdk.entries.query_words import STRFTIME, Parameters, Words
+from crdtmesh.sdk.entries.query_words import Parameters, Words
 from crdtmesh.sdk.entries.table import Table
 
 _COLLATIONS: Final = {DECIMAL: DECIMAL_COLLATION, TIME: TIME_COLLATION}
@@ -31,10 +31,16 @@ _ANNOTATIONS: Final = re.compile(
 
 
 def by_value(
-    query: str, words: Words, tables: Collection[Table], parameters: Parameters, *, has_numeric_decimals: bool
+    query: str,
+    words: Words,
+    tables: Collection[Table],
+    parameters: Parameters,
+    formatted: strftime.Rewriting,
+    *,
+    has_numeric_decimals: bool,
 ) -> str:
-    """Returns a query with the annotations that the fields of its tables and its parameters need."""
-    kinds = _kinds(tables)
+    """Returns a query with the annotations that the fields of its tables, its parameters and `strftime` need."""
+    kinds = field_kinds(tables)
     if has_numeric_decimals:
         kinds = {name: kind for name, kind in kinds.items() if kind != DECIMAL}
     names = [words.name(at) for at in range(len(words.all))]
@@ -43,10 +49,7 @@ def by_value(
     others = {*kinds, *(column.lower() for table in tables for column in (*table.keys, *table.columns.values()))}
     others -= words.own_columns()
     others |= words.aliases(others)
-    # A function such as `max` drops the affinity that `strftime.insertions` gives, so its numbers are cast too.
-    formatted = {STRFTIME} | words.aliases({STRFTIME}) if "strftime" in words.all else set()
     values = words.parameters(parameters)
-    before, after = strftime.insertions(strftime.calls_in(words, values))
     parts, end = [], 0
     for at, match in enumerate(words.matches):
         token = text = match[0]
@@ -54,20 +57,19 @@ def by_value(
         other = words.compared_with(at)
         operand = set() if other is None else words.operand_names(other, 1 if other > at else -1)
         is_other_decimal = other is not None and kinds.get(words.name(other)) == DECIMAL
-        is_other_text = is_other_decimal or bool(operand & formatted)
-        if other is not None and (isinstance(value, Decimal) or (is_number and (decimals or is_other_text))):
-            needs_cast = isinstance(value, Decimal) or operand & (decimals | formatted) or not operand & others
+        if other is not None and (isinstance(value, Decimal) or (is_number and (decimals or is_other_decimal))):
+            needs_cast = isinstance(value, Decimal) or operand & decimals or not operand & others
             # A decimal's column compares exactly by itself, and the name of an actor is text.
             is_typed = (is_other_decimal and words[other][:1] != "'") or words[other] in ("name", ".name")
             if needs_cast and not is_typed:
                 text = f"CAST({token} AS crdtmesh_number)"
-        elif kinds.get(names[at]) == NUMBER and is_other_text and words[at + 1][:1] not in ("(", "."):
+        elif kinds.get(names[at]) == NUMBER and is_other_decimal and words[at + 1][:1] not in ("(", "."):
             text = f"{token} * 1/*crdtmesh*/"  # SQLite converts an expression to the type of a column, but no column
         elif isinstance(value, dt.datetime) and other is not None:
             text = f"{token} {TIME_COLLATION}"
         elif kinds.get(names[at]) in _COLLATIONS and (token[0] == "'" or _is_passed_on(words, at)):
             text = f"{token} {_COLLATIONS[kinds[names[at]]]}"
-        parts += [query[end : match.start()], before.get(at, ""), text, after.get(at, "")]
+        parts += [query[end : match.start()], formatted.before.get(at, ""), text, formatted.after.get(at, "")]
         end = match.end()
     return "".join([*parts, query[end:]])
 
@@ -77,7 +79,7 @@ def without_annotations(column: str) -> str:
     return _ANNOTATIONS.sub(lambda match: match[1] or "", column)
 
 
-def _kinds(tables: Collection[Table]) -> dict[str, str]:
+def field_kinds(tables: Collection[Table]) -> dict[str, str]:
     """Returns the `Shape.kind` of each field by its name in lower case; empty if fields of that name differ."""
     kinds: dict[str, str] = {}
     for name, kind in (pair for table in tables for each in table.formats for pair in each.field_kinds()):

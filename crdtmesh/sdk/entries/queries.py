@@ -8,9 +8,9 @@ import sqlite3
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.sqlite_values import only_reads, quoted
-from crdtmesh.sdk.entries.comparisons import by_value
+from crdtmesh.sdk.entries.comparisons import by_value, field_kinds
 from crdtmesh.sdk.entries.query_words import Parameters, Words
-from crdtmesh.sdk.entries.strftime import compares_text_with_number
+from crdtmesh.sdk.entries.strftime import Rewriting
 from crdtmesh.sdk.entries.table import Table
 from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.entries.text_decimals import may_compare_as_text
@@ -19,8 +19,6 @@ MIXED_ZONES: Final = (
     "a time without a zone counts as UTC, but was compared with times of another zone; "
     "give it an offset, as in 2030-01-31T00:00-08:00"
 )
-
-_TEXT_AND_NUMBER: Final = "this format of strftime returns text, which SQLite finds greater than any number; use text"
 
 # In these versions, the Bloom filter of an automatic index ignores the collation, so a join misses 9.5 = 9.50.
 _HAS_FAULTY_BLOOM_FILTER: Final = (3, 38) <= sqlite3.sqlite_version_info < (3, 42)
@@ -52,9 +50,9 @@ def prepare(tables: Tables, query: str, option: str, parameters: Parameters = ()
     warnings = [warning for table in read for warning in table.warnings()]
     if not tables.has_numeric_decimals and (risky := _risky_columns(words, read, parameters)):
         warnings.append(f"the decimals in {', '.join(risky)} are text, and may compare as text here; use {option}")
-    if compares_text_with_number(words, words.parameters(parameters)):
-        warnings.append(_TEXT_AND_NUMBER)
-    text = by_value(query, words, read, parameters, has_numeric_decimals=tables.has_numeric_decimals)
+    formatted = Rewriting(words, words.parameters(parameters), field_kinds(read))
+    warnings += sorted(formatted.warnings)
+    text = by_value(query, words, read, parameters, formatted, has_numeric_decimals=tables.has_numeric_decimals)
     if _HAS_FAULTY_BLOOM_FILTER:
         program = _explain(database, text, cells, {})
         if any(opcode == "OpenAutoindex" and "crdtmesh_" in str(operands) for _, opcode, *operands in program):

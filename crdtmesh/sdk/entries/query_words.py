@@ -10,9 +10,6 @@ from crdtmesh.common.sqlite_values import TOKEN
 
 Parameters = Sequence[Any] | Mapping[str, Any]
 
-STRFTIME: Final = "strftime("
-"""Stands for a call of that function among the names of an operand."""
-
 COMPARISONS: Final = frozenset({"=", "==", "!=", "<>", "<", "<=", ">", ">=", "between"})
 
 BOUNDARIES: Final = COMPARISONS | {
@@ -103,8 +100,6 @@ class Words:
                 break
             if self[at + 1][:1] not in ("(", "."):  # those are functions and tables
                 names.add(self.name(at))
-            elif self[at] == "strftime":
-                names.add(STRFTIME)
             at += step
         return names
 

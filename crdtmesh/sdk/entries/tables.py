@@ -18,7 +18,7 @@ from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.common.sqlite_collations import ZoneCheck, add_value_collations
 from crdtmesh.common.sqlite_values import quoted, scalar_cell
 from crdtmesh.common.state_formats import StateFormat
-from crdtmesh.sdk.entries.strftime import add_width_collations
+from crdtmesh.sdk.entries.strftime import add_comparable_function
 from crdtmesh.sdk.entries.table import OWN, Table, ValueRules, free_name
 
 APPLICATION_ID: Final = 0x6D657368
@@ -105,7 +105,7 @@ class Tables:
         self.zones = ZoneCheck()
         self._own_formats = [] if own_format is None else [own_format]
         add_value_collations(database, self.zones)
-        add_width_collations(database)
+        add_comparable_function(database)
         self.journals = journals
         require_mirror(database)
         database.execute("PRAGMA secure_delete = ON")  # deleted data must not remain in free pages
