@@ -1,7 +1,6 @@
 """The application under test: a shop in every release that `Release` describes, and its head office."""
 
 import asyncio
-import inspect
 import json
 import os
 from dataclasses import dataclass, field, make_dataclass
@@ -237,13 +236,10 @@ def shop_of(release: Release) -> System:
     system.actor("board", state=JsonDocument)(Board)
     system.actor("desk", state=Ids)(Desk)
     system.actor("routed", state=Ids)(Routed)
-    has_option = "concurrent" in inspect.signature(system.actor).parameters  # the previous release lacks it
-    concurrent = {"concurrent": 2} if has_option else {}
-    system.actor("worker", **concurrent)(Worker)
-    system.actor("front", **concurrent)(Front)
-    has_ttl = "ttl" in inspect.signature(system.actor).parameters
+    system.actor("worker", concurrent=2)(Worker)
+    system.actor("front", concurrent=2)(Front)
     for name, ttl_s in {"guest": 1, "regular": 86_400}.items():
-        system.actor(name, unnamed=True, state=Ids, **({"ttl": ttl_s} if has_ttl else {}))(Ledger)
+        system.actor(name, unnamed=True, state=Ids, ttl=ttl_s)(Ledger)
     system.actor("takings", state=PNCounter)(Takings)
     system.actor("prices", state=LWWMap[Product])(Prices)
     was = [f"account{number}" for number in range(release.actor_name)]
