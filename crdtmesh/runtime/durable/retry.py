@@ -13,7 +13,7 @@ from crdtmesh.common.retry_policy import RETRY_AFTER, RetryPolicy
 from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import refusal_value
-from crdtmesh.runtime.turns.waiting_routes import Wait, wait_in
+from crdtmesh.runtime.turns.waiting_routes import Wait, is_unreadable, wait_in
 
 MS_NS: Final = 1_000_000
 
@@ -168,6 +168,6 @@ def backoff_ns(policy: RetryPolicy, attempts: int, name: str) -> int:
 
 def reason_of(failure: CallFailure) -> str:
     """Returns the text that lists of calls and dead letters show for a failure."""
-    if failure.is_unreadable:
+    if is_unreadable(failure):
         return UNREADABLE_PREFIX + failure.message
     return f"{failure.code.name.lower()}: {failure.message}"

@@ -20,7 +20,7 @@ from crdtmesh.runtime.turns.pending_routes import PendingRoutes, is_of_task, is_
 from crdtmesh.runtime.turns.piped_results import PIPED_BYTES_MAX
 from crdtmesh.runtime.turns.replays import replayed
 from crdtmesh.runtime.turns.replies import Replies
-from crdtmesh.runtime.turns.waiting_routes import Wait, as_waiting, wait_in
+from crdtmesh.runtime.turns.waiting_routes import Wait, as_waiting, is_unreadable, wait_in
 from crdtmesh.runtime.workflow import REPEAT_ROUTE, Route, RouteCall
 
 HOPS_MAX: Final = 32
@@ -137,6 +137,9 @@ class RouteRunner:
                 failure = as_waiting(failure, wait)
             if wait is not Wait.UNDECLARED:  # version 0.5.0 ignores the mark, but retries a timeout
                 code = ErrorCode.TIMEOUT
+        elif is_unreadable(failure):  # it may not wait, so it is an ordinary error of the target
+            failure = failure._replace(refusal="", is_unreadable=False)
+            code = ErrorCode.HANDLER_ERROR
         elif route.is_stored and route.turn.origin is Origin.TASK and code in _UNAVAILABLE:
             code = ErrorCode.TIMEOUT
         elif route.turn.origin is Origin.EVENT:  # too large to be stored, and projections do not log transient errors
@@ -146,6 +149,8 @@ class RouteRunner:
     def _wait_for(self, route: _InFlight, failure: CallFailure) -> Wait | None:
         """Returns why the route of stored work must wait for its target; None if the attempt has failed."""
         if not is_of_task(route.turn) or (is_stateful(route.turn) and not route.is_stored):
+            return None
+        if _is_ordered(route.turn) and is_unreadable(failure):  # one malformed message would hold its topic for a day
             return None
         if failure.outcome is Outcome.UNKNOWN or wait_in(failure) is not None:
             return wait_in(failure)
@@ -194,3 +199,9 @@ class RouteRunner:
         elif type_url == STATE_REPEATED:  # a nested call must learn that there is no result
             type_url, payload = replayed(turn, Answer(STATE_REPEATED))
         self._replies.reply(turn, type_url, payload)
+
+
+def _is_ordered(turn: Turn) -> bool:
+    """Whether a turn is a task of an ordered subscriber."""
+    activation = turn.activation
+    return turn.origin is Origin.TASK and activation is not None and turn.action in activation.definition.in_order

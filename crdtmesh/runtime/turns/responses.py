@@ -25,6 +25,7 @@ from crdtmesh.runtime.turns import event_pipeline, replays
 from crdtmesh.runtime.turns.built_in_turns import is_outdated
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
 from crdtmesh.runtime.turns.first_calls import is_init, only_read_init
+from crdtmesh.runtime.turns.pending_routes import is_of_task
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.workflow import Workflow
 
@@ -216,13 +217,15 @@ class Responses:
         """Returns the failure of a turn, for the failure that its host has reported.
 
         A task that its host cannot read gets the code of an unknown action. The node that owns the task then waits for
-        another release without counting an attempt, even if that node runs version 0.2.0.
+        another release without counting an attempt, even if that node runs version 0.2.0. So does a task's route,
+        unless version 0.6.0 may have sent it, which would also let the route of an ordered subscriber wait.
         """
         if failure.code is ErrorCode.NO_HOST and turn.origin is Origin.EVENT and host.keeps_state:
             return failure._replace(code=ErrorCode.UNDONE)  # the host gave it back
         if not failure.is_unreadable:
             return failure
-        if turn.origin not in ATTEMPTS:
+        is_tasks_route = turn.origin is Origin.ROUTE and is_of_task(turn) and self._kernel.gate_0_7.is_open
+        if turn.origin not in ATTEMPTS and not is_tasks_route:
             return failure._replace(is_unreadable=False)
         self._kernel.unreadable.add(Unreadable(turn.actor, turn.action, host.id, failure.message, self._kernel.now_ns))
         return failure._replace(code=ErrorCode.UNKNOWN_ACTION)

@@ -41,7 +41,7 @@ class Wait(enum.StrEnum):
     ABSENT = "absent"
     """The target has no host."""
     UNDECLARED = "undeclared"
-    """No host has declared the target or its action, so the work ends after a day, as a direct call does."""
+    """No host has declared the target or its action, or can read the call. As a direct call, it ends after a day."""
 
 
 class _Waiting(NamedTuple):
@@ -116,7 +116,16 @@ class WaitingRoutes:
 
 def as_waiting(failure: CallFailure, wait: Wait) -> CallFailure:
     """Returns a failure with the refusal of a waiting route. A refusal also reaches another mesh."""
+    if failure.is_unreadable:
+        return refused(failure, _REASON, wait=wait.value, is_unreadable=True)
     return refused(failure, _REASON, wait=wait.value)
+
+
+def is_unreadable(failure: CallFailure) -> bool:
+    """Whether a host could not read a call, or the last call of its chain of routes."""
+    return failure.is_unreadable or (
+        wait_in(failure) is not None and refusal_value(failure, _REASON, "is_unreadable") is True
+    )
 
 
 def wait_in(failure: CallFailure) -> Wait | None:

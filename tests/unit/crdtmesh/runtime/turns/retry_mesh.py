@@ -37,6 +37,7 @@ STATELESS, CRDT, SINGLE_WRITER = "stateless", "crdt", "single-writer"
 # How the work fails, besides with an error message.
 HANG = "hang"
 FINAL = raised("out of paper", is_final=True)
+UNREADABLE = raised("unknown field", is_unreadable=True)
 
 
 def retry_after(delay_ms):
@@ -230,6 +231,9 @@ class RetryMesh(Mesh):
             self._answer(host, turn, _forward(PRINTER)._replace(effects=[effect] if self.does == "effect" else []))
 
     def _books(self, host, turn):
+        if self.books_failure is UNREADABLE:
+            host.answer([], [(turn.number, UNREADABLE, ErrorCode.HANDLER_ERROR)])
+            return
         if self.books_failure is not None:
             host.answer([], [(turn.number, "it broke", self.books_failure)])
             return

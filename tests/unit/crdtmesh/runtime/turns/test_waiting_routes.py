@@ -25,6 +25,7 @@ from tests.unit.crdtmesh.runtime.turns.retry_mesh import (
     PRINTER,
     SINGLE_WRITER,
     STATELESS,
+    UNREADABLE,
     WORK,
     RetryMesh,
 )
@@ -111,6 +112,51 @@ def test_route_to_an_undeclared_actor_becomes_a_dead_letter_after_a_day(origin, 
     (letter,) = mesh.dead_letters()
     assert letter.reason.startswith("unknown_actor: actor office/first ran")
     assert {FIRST: 1} == mesh.ran
+
+
+@pytest.mark.parametrize(("origin", "first"), [*WORK_KINDS, ("remote", STATELESS)])
+def test_route_waits_for_a_host_that_can_read_it(origin, first):
+    mesh = RetryMesh(first, "forward")
+    mesh.books_failure = UNREADABLE
+    mesh.begin(origin)
+    mesh.wait(HOUR_MS)
+    assert [] == mesh.dead_letters()
+
+    mesh.books_failure = None
+    mesh.wait(6 * MINUTE_MS)
+
+    assert {FIRST: 1, BOOKS: 1, PRINTER: 1} == mesh.ran
+
+
+def test_unreadable_route_becomes_a_dead_letter_after_a_day():
+    mesh = RetryMesh(STATELESS, "forward")
+    mesh.books_failure = UNREADABLE
+    mesh.begin("call")
+    mesh.wait(25 * HOUR_MS)
+
+    (letter,) = mesh.dead_letters()
+    assert "unreadable: actor office/first ran, and the call that it routed to failed: unknown field" == letter.reason
+
+
+@pytest.mark.parametrize("unreadable_at", ["books_failure", "failure"], ids=["target", "end of a chain"])
+def test_unreadable_route_of_an_ordered_subscriber_uses_its_attempts(unreadable_at):
+    mesh = RetryMesh(STATELESS, "forward", in_order=frozenset({"echo"}))
+    setattr(mesh, unreadable_at, UNREADABLE)
+    mesh.begin("message")
+    mesh.wait(MINUTE_MS)
+
+    (letter,) = mesh.dead_letters()
+    assert letter.reason.startswith("handler_error: ")
+
+
+def test_unreadable_route_uses_its_attempts_beside_a_node_of_0_6(monkeypatch):
+    mesh = RetryMesh(STATELESS, "forward")
+    monkeypatch.setattr(mesh.runtime("a").gate_0_7, "older", ["b"])
+    mesh.books_failure = UNREADABLE
+    mesh.begin("call")
+    mesh.wait(MINUTE_MS)
+
+    assert 1 == len(mesh.dead_letters())
 
 
 @pytest.mark.parametrize(("origin", "first"), WORK_KINDS[:4])
