@@ -20,8 +20,17 @@ from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.workflow import RouteCall
 
 WAITING_MAX: Final = 1_024
+"""With this many waiting routes, a stateful actor's further work waits before its handler runs.
+
+Each route takes a record in the actor's state. A stateless actor has no such limit, because the routes to one absent
+host would stop its work for all other targets.
+"""
+
 WAITING_BYTES_MAX: Final = 64 << 20
-"""With this many waiting routes, or bytes of them in memory, an actor's further work waits before its handler runs."""
+"""With this many bytes of waiting routes in memory, any actor's further work waits before its handler runs."""
+
+ROUTE_BYTES: Final = 1_024
+"""The memory that a waiting route takes besides its argument, rounded up. It also bounds routes without an argument."""
 
 SWEEP_NS: Final = 5_000_000_000
 _SWEEP_MAX: Final = 1_024
@@ -48,6 +57,11 @@ class _Waiting(NamedTuple):
     group: ActorAddress
     call: RouteCall | None
     since_ns: int
+    has_state: bool
+
+    @property
+    def size_bytes(self) -> int:
+        return ROUTE_BYTES + (0 if self.call is None else len(self.call.payload))
 
 
 class WaitingRoutes:
@@ -69,9 +83,10 @@ class WaitingRoutes:
         self.take(turn)
         # The instances of a stateless template share a limit, because their routes take memory.
         group = turn.actor if call is None else declared_as(turn.actor)
-        self._routes[_key_of(turn)] = _Waiting(group, call, self._kernel.now_ns)
-        self._counts[group] += 1
-        self._sizes[group] += 0 if call is None else len(call.payload)
+        has_state = turn.activation is not None and turn.activation.key is not None
+        route = self._routes[_key_of(turn)] = _Waiting(group, call, self._kernel.now_ns, has_state)
+        self._counts[group] += has_state
+        self._sizes[group] += route.size_bytes
         self._kernel.timers.arm_by(TimedTask.WAITING_ROUTES, self._kernel.now_ns + SWEEP_NS)
 
     def has(self, turn: Turn) -> bool:
@@ -107,9 +122,9 @@ class WaitingRoutes:
         route = self._routes.pop(key, None)
         if route is None:
             return None
-        self._counts[route.group] -= 1
-        self._sizes[route.group] -= 0 if route.call is None else len(route.call.payload)
-        if not self._counts[route.group]:
+        self._counts[route.group] -= route.has_state
+        self._sizes[route.group] -= route.size_bytes
+        if not self._sizes[route.group]:
             del self._counts[route.group], self._sizes[route.group]
         return route.call
 

@@ -159,9 +159,25 @@ def test_unreadable_route_uses_its_attempts_beside_a_node_of_0_6(monkeypatch):
     assert 1 == len(mesh.dead_letters())
 
 
+@pytest.mark.parametrize("origin", ["call", "message"])
+def test_number_of_waiting_routes_does_not_stop_a_stateless_actor(origin, monkeypatch):
+    monkeypatch.setattr(waiting_routes, "WAITING_MAX", 2)
+    mesh = RetryMesh(STATELESS, "forward")
+    mesh.lose_books()
+    for _ in range(3):
+        mesh.begin(origin)
+    mesh.does = "write"
+    mesh.begin(origin)
+
+    assert {FIRST: 4, PRINTER: 1} == mesh.ran
+
+
 @pytest.mark.parametrize(("origin", "first"), WORK_KINDS[:4])
 def test_further_work_waits_before_its_handler_when_too_many_routes_wait(origin, first, monkeypatch):
-    monkeypatch.setattr(waiting_routes, "WAITING_MAX", 2)
+    if first == STATELESS:
+        monkeypatch.setattr(waiting_routes, "WAITING_BYTES_MAX", 2 * waiting_routes.ROUTE_BYTES)
+    else:
+        monkeypatch.setattr(waiting_routes, "WAITING_MAX", 2)
     mesh = RetryMesh(first, "forward")
     mesh.lose_books()
     for _ in range(3):
