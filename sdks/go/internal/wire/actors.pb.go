@@ -1196,8 +1196,11 @@ type TurnFailure struct {
 	IsUnreadable bool `protobuf:"varint,7,opt,name=is_unreadable,json=isUnreadable,proto3" json:"is_unreadable,omitempty"`
 	// Set if the handler did not run because the turn's own argument does not fit it. The JSON API then blames the caller.
 	IsInvalidArgument bool `protobuf:"varint,13,opt,name=is_invalid_argument,json=isInvalidArgument,proto3" json:"is_invalid_argument,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set if the handler did not catch the error of a call whose outcome is unknown. The turn is rolled back, but that
+	// call may have taken effect, so the caller gets the outcome `unknown`.
+	IsOutcomeUnknown bool `protobuf:"varint,14,opt,name=is_outcome_unknown,json=isOutcomeUnknown,proto3" json:"is_outcome_unknown,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TurnFailure) Reset() {
@@ -1289,6 +1292,13 @@ func (x *TurnFailure) GetIsUnreadable() bool {
 func (x *TurnFailure) GetIsInvalidArgument() bool {
 	if x != nil {
 		return x.IsInvalidArgument
+	}
+	return false
+}
+
+func (x *TurnFailure) GetIsOutcomeUnknown() bool {
+	if x != nil {
+		return x.IsOutcomeUnknown
 	}
 	return false
 }
@@ -2132,7 +2142,10 @@ type StreamItem struct {
 	ReadsRequests bool `protobuf:"varint,8,opt,name=reads_requests,json=readsRequests,proto3" json:"reads_requests,omitempty"`
 	// The action waits for a request. Call it with the next request and `send:ID`, or with `done:ID` if there are no
 	// more.
-	WantsRequest  bool `protobuf:"varint,9,opt,name=wants_request,json=wantsRequest,proto3" json:"wants_request,omitempty"`
+	WantsRequest bool `protobuf:"varint,9,opt,name=wants_request,json=wantsRequest,proto3" json:"wants_request,omitempty"`
+	// With `status` and an unknown outcome: a handler has raised the status, but an earlier actor of the call's pipes and
+	// forwards has taken effect. Only nodes set this. A host marks a raised status by the outcome `NOT_APPLIED`.
+	IsRaised      bool `protobuf:"varint,10,opt,name=is_raised,json=isRaised,proto3" json:"is_raised,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2226,6 +2239,13 @@ func (x *StreamItem) GetReadsRequests() bool {
 func (x *StreamItem) GetWantsRequest() bool {
 	if x != nil {
 		return x.WantsRequest
+	}
+	return false
+}
+
+func (x *StreamItem) GetIsRaised() bool {
+	if x != nil {
+		return x.IsRaised
 	}
 	return false
 }
@@ -4698,7 +4718,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\"T\n" +
 	"\x10HistoryBeginning\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\x04R\x05place\x12*\n" +
-	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xab\x02\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xd9\x02\n" +
 	"\vTurnFailure\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12%\n" +
@@ -4709,7 +4729,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\vis_returned\x18\f \x01(\bR\n" +
 	"isReturned\x12#\n" +
 	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\x12.\n" +
-	"\x13is_invalid_argument\x18\r \x01(\bR\x11isInvalidArgument\"\x82\a\n" +
+	"\x13is_invalid_argument\x18\r \x01(\bR\x11isInvalidArgument\x12,\n" +
+	"\x12is_outcome_unknown\x18\x0e \x01(\bR\x10isOutcomeUnknown\"\x82\a\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +
@@ -4790,7 +4811,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aremoved\x18\x03 \x03(\tR\aremoved\x1aM\n" +
 	"\fChangedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12'\n" +
-	"\x05value\x18\x02 \x01(\v2\x11.crdtmesh.v1.DataR\x05value:\x028\x01\"\xa2\x04\n" +
+	"\x05value\x18\x02 \x01(\v2\x11.crdtmesh.v1.DataR\x05value:\x028\x01\"\xbf\x04\n" +
 	"\n" +
 	"StreamItem\x12\x15\n" +
 	"\x06is_end\x18\x01 \x01(\bR\x05isEnd\x12*\n" +
@@ -4801,7 +4822,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x06status\x18\x06 \x01(\v2\x17.crdtmesh.v1.CallStatusR\x06status\x12.\n" +
 	"\aoutcome\x18\a \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12%\n" +
 	"\x0ereads_requests\x18\b \x01(\bR\rreadsRequests\x12#\n" +
-	"\rwants_request\x18\t \x01(\bR\fwantsRequest\x1a:\n" +
+	"\rwants_request\x18\t \x01(\bR\fwantsRequest\x12\x1b\n" +
+	"\tis_raised\x18\n" +
+	" \x01(\bR\bisRaised\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +

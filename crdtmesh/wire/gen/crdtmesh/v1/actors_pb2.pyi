@@ -233,7 +233,7 @@ class HistoryBeginning(_message.Message):
     def __init__(self, place: _Optional[int] = ..., state: _Optional[_Union[_any_pb2.Any, _Mapping]] = ...) -> None: ...
 
 class TurnFailure(_message.Message):
-    __slots__ = ("turn", "message", "unknown_action", "refusal", "traceback", "is_final", "is_returned", "is_unreadable", "is_invalid_argument")
+    __slots__ = ("turn", "message", "unknown_action", "refusal", "traceback", "is_final", "is_returned", "is_unreadable", "is_invalid_argument", "is_outcome_unknown")
     TURN_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     UNKNOWN_ACTION_FIELD_NUMBER: _ClassVar[int]
@@ -243,6 +243,7 @@ class TurnFailure(_message.Message):
     IS_RETURNED_FIELD_NUMBER: _ClassVar[int]
     IS_UNREADABLE_FIELD_NUMBER: _ClassVar[int]
     IS_INVALID_ARGUMENT_FIELD_NUMBER: _ClassVar[int]
+    IS_OUTCOME_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
     turn: int
     message: str
     unknown_action: bool
@@ -252,7 +253,8 @@ class TurnFailure(_message.Message):
     is_returned: bool
     is_unreadable: bool
     is_invalid_argument: bool
-    def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ..., is_returned: _Optional[bool] = ..., is_unreadable: _Optional[bool] = ..., is_invalid_argument: _Optional[bool] = ...) -> None: ...
+    is_outcome_unknown: bool
+    def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ..., is_returned: _Optional[bool] = ..., is_unreadable: _Optional[bool] = ..., is_invalid_argument: _Optional[bool] = ..., is_outcome_unknown: _Optional[bool] = ...) -> None: ...
 
 class TurnBatch(_message.Message):
     __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down", "recalled", "knows_renames", "aliases", "wants_report", "knows_concurrent", "knows_deletion", "node_name")
@@ -419,7 +421,7 @@ class ChangedKeys(_message.Message):
     def __init__(self, path: _Optional[_Iterable[str]] = ..., changed: _Optional[_Mapping[str, _values_pb2.Data]] = ..., removed: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StreamItem(_message.Message):
-    __slots__ = ("is_end", "value", "more", "headers", "trailers", "status", "outcome", "reads_requests", "wants_request")
+    __slots__ = ("is_end", "value", "more", "headers", "trailers", "status", "outcome", "reads_requests", "wants_request", "is_raised")
     class HeadersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -443,6 +445,7 @@ class StreamItem(_message.Message):
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
     READS_REQUESTS_FIELD_NUMBER: _ClassVar[int]
     WANTS_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    IS_RAISED_FIELD_NUMBER: _ClassVar[int]
     is_end: bool
     value: _any_pb2.Any
     more: _containers.RepeatedCompositeFieldContainer[_any_pb2.Any]
@@ -452,7 +455,8 @@ class StreamItem(_message.Message):
     outcome: _values_pb2.Outcome
     reads_requests: bool
     wants_request: bool
-    def __init__(self, is_end: _Optional[bool] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., more: _Optional[_Iterable[_Union[_any_pb2.Any, _Mapping]]] = ..., headers: _Optional[_Mapping[str, str]] = ..., trailers: _Optional[_Mapping[str, str]] = ..., status: _Optional[_Union[CallStatus, _Mapping]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., reads_requests: _Optional[bool] = ..., wants_request: _Optional[bool] = ...) -> None: ...
+    is_raised: bool
+    def __init__(self, is_end: _Optional[bool] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., more: _Optional[_Iterable[_Union[_any_pb2.Any, _Mapping]]] = ..., headers: _Optional[_Mapping[str, str]] = ..., trailers: _Optional[_Mapping[str, str]] = ..., status: _Optional[_Union[CallStatus, _Mapping]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., reads_requests: _Optional[bool] = ..., wants_request: _Optional[bool] = ..., is_raised: _Optional[bool] = ...) -> None: ...
 
 class CallStatus(_message.Message):
     __slots__ = ("code", "message", "details")
