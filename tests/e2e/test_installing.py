@@ -55,7 +55,7 @@ async def test_a_new_project_passes_its_test_and_runs_its_actor(installed: Path,
         return await asyncio.to_thread(subprocess.check_output, command, cwd=folder, env=variables, text=True)
 
     created = json.loads(await python("crdtmesh", "new", "my-inn", "--format", "json", folder=tmp_path))
-    assert "2 passed" in await python("pytest", folder=project)
+    assert "3 passed" in await python("pytest", folder=project)
     # The project needs no index for crdtmesh, and runs on the wheel that it carries.
     (wheel,) = (project / "vendor").iterdir()
     environment["PYTHONPATH"] = target = str(tmp_path / "deployed")
