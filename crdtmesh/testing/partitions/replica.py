@@ -47,8 +47,8 @@ class ReplicaKit(ActorTestKit):
         skew_ms: how far this replica's clock is ahead.
     """
 
-    def __init__(self, system: System, table: ReplicaTable, replica_id: bytes, timeline: Timeline) -> None:
-        super().__init__(system)
+    def __init__(self, system: System, name: str, table: ReplicaTable, replica_id: bytes, timeline: Timeline) -> None:
+        super().__init__(system, node_name=name)
         self.skew_ms = 0
         self._timeline = timeline
         self._states = self.states = ReplicatedStates(table, replica_id, self.wall_ms)

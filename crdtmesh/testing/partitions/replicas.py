@@ -67,7 +67,7 @@ class Replicas(Generic[A]):
         self._table = table = ReplicaTable()
         self._timeline = timeline = Timeline(round(START.timestamp() * 1_000))
         self.names = replica_names(count)
-        self._kits = {each: ReplicaKit(system, table, replica_id_of(each), timeline) for each in self.names}
+        self._kits = {each: ReplicaKit(system, each, table, replica_id_of(each), timeline) for each in self.names}
 
     async def __aenter__(self) -> Self:
         await self._stack.enter_async_context(lifespan_of(self._system))

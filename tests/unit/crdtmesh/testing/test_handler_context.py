@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta, timezone
 import pytest
 
 from crdtmesh.sdk import CallError, Context, FWWRegister, LWWMap, LWWRegister, MVRegister, System, action
-from crdtmesh.testing import ActorTestKit
+from crdtmesh.testing import ActorTestKit, Replicas
 from crdtmesh.wire.payloads import PayloadError
 
 NEW_YEAR = datetime(2030, 1, 1, tzinfo=UTC)
@@ -64,7 +64,9 @@ class Tickets:
         return f"{ctx.node_name}-{number}"
 
 
-async def test_handler_gets_the_name_of_its_kit():
+async def test_handler_gets_the_name_of_its_replica_or_kit():
+    async with Replicas(system, Tickets) as replicas:
+        assert ["n1-1", "n2-1", "n1-2"] == [await replicas.at(name).issue() for name in ("n1", "n2", "n1")]
     assert "till-1" == await ActorTestKit(system, node_name="till").actor(Tickets, "tickets").issue()
     assert "till-1" == Tickets().issue(Context(LWWMap(), node_name="till"))
 
