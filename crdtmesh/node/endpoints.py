@@ -69,6 +69,7 @@ class Endpoints:
         access, credentials = self._security.access, self._security.endpoints.grpc_credentials()
         schemas = ActionSchemas()
         self.contracts = await Contracts.read(config, engine, self._spawn, schemas)
+        types = None if self.contracts is None else self.contracts.types
         large = LargeUpdates(engine)
         services = services_of(
             cluster,
@@ -80,8 +81,9 @@ class Endpoints:
             schemas=schemas,
             read_definitions=definitions_from if self.contracts is None else self.contracts.definitions,
             large=large,
+            types=types,
         )
-        self._page = OwnPage(config.name, services, engine.runtime.instances)
+        self._page = OwnPage(config.name, services, engine.runtime.instances, types)
         self.grpc = self._platform.grpc_server(
             services,
             on_rejected=engine.client_rejected,

@@ -26,8 +26,10 @@ from crdtmesh.edge.http_api.routes import Route, Unusable
 from crdtmesh.observability.call_fields import trace_id_of
 from crdtmesh.sdk.actors.effects import invocation
 from crdtmesh.sdk.client.cluster import actors_of, calls_of, explanation_of, members_of, status_of
+from crdtmesh.sdk.client.state_edits import operation_for_node
 from crdtmesh.sdk.entries.entry_changes import changes_of
 from crdtmesh.sdk.entries.json_values import payload_json, plain_json
+from crdtmesh.sdk.entries.message_fields import MessageFields
 from crdtmesh.sdk.errors import CallError, InvalidRequest, Refused
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -183,6 +185,10 @@ class MeshApi:
             raise Unusable(404, f"no node {name!r:.64} can be asked here; there are {', '.join(self._sources)}")
         return self._sources[name]
 
+    async def _readable_reply(self, request: Inputs, value: object) -> Reply:
+        """Returns a JSON response that shows the fields of the protobuf messages in a value."""
+        return json_reply(await MessageFields(self._source(request).find_types).add(value))
+
     # --- the mesh
 
     async def _index(self, _: Inputs) -> Reply:
@@ -210,7 +216,7 @@ class MeshApi:
 
     async def _kept_calls(self, request: Inputs) -> Reply:
         limit = _number(request.query.get("limit", "1000"))
-        return json_reply(await work.calls(self._source(request).unary, request.query, limit))
+        return await self._readable_reply(request, await work.calls(self._source(request).unary, request.query, limit))
 
     async def _retry_calls(self, request: Inputs) -> Reply:
         return json_reply(await work.retry(self._source(request).unary, request.tracked(await request.body())))
@@ -228,7 +234,7 @@ class MeshApi:
         actor = ActorRef(system, query.get("key", name), query.get("parent", ""))
         after = work.whole_number(query, "after") if "after" in query else None
         limit = _number(query.get("limit", str(CHANGES)))
-        return json_reply(await work.history(self._source(request).unary, actor, after, limit))
+        return await self._readable_reply(request, await work.history(self._source(request).unary, actor, after, limit))
 
     async def _change_call(self, method: str, name: str, request: Inputs) -> Reply:
         request.tracked(await request.body())
@@ -268,12 +274,14 @@ class MeshApi:
         key = request.key(key)
         if key:
             entry = await state.get(system, key, query.get("type", ""), read=query.get("read"))
-            return tell(404, _no_state(system, key)) if entry is None else json_reply(views.entry(entry))
+            if entry is None:
+                return tell(404, _no_state(system, key))
+            return await self._readable_reply(request, views.entry(entry))
         limit = _number(query.get("limit", str(PAGE_SIZE)))
         after, read = query.get("after", ""), query.get("read")
         prefix = request.stored_key(query.get("prefix", ""))
         entries, after = await state.page(system, prefix, size=limit, token=after, read=read)
-        return json_reply({"entries": [*map(views.entry, entries)], "next": after})
+        return await self._readable_reply(request, {"entries": [*map(views.entry, entries)], "next": after})
 
     async def _update(self, system: str, key: str, request: Inputs) -> Reply:
         fields = request.tracked(await request.body())
@@ -285,11 +293,16 @@ class MeshApi:
             raise Unusable(400, 'operations: [{"name": "add", "arguments": ["milk"]}] expected') from None
         if isinstance(ttl := fields.get("ttl"), str):  # unlike the Python API, the OpenAPI document has only numbers
             raise Unusable(400, f"ttl: expected a number of seconds, got {ttl!r:.64}")
+        source, key, type_name = self._source(request), request.key(key), str(fields.get("type", ""))
+        messages, entry = MessageFields(source.find_types), ActorRef(system, *split_entry_key(key))
         try:
-            changed, value = await StateClient(self._source(request).unary).update(
+            operations = [
+                await operation_for_node(source.unary, messages, entry, type_name, each) for each in operations
+            ]
+            changed, value = await StateClient(source.unary).update(
                 system,
-                request.key(key),
-                str(fields.get("type", "")),
+                key,
+                type_name,
                 operations,
                 ttl=ttl,
                 write=fields.get("write"),
@@ -297,7 +310,7 @@ class MeshApi:
             )
         except TypeError as error:  # its message names the field
             raise Unusable(400, str(error)) from None
-        return json_reply({"is_changed": changed, "value": plain_json(value)})
+        return await self._readable_reply(request, {"is_changed": changed, "value": plain_json(value)})
 
     async def _delete(self, system: str, key: str, request: Inputs) -> Reply:
         state, query = StateClient(self._source(request).unary), request.query
@@ -308,12 +321,14 @@ class MeshApi:
         query, unary = request.query, self._source(request).unary
         name = system, request.key(key), query.get("type", "")
         found = await _told_of(unary, name, explanation_of(unary, name, query.get("peer", ""), None))
-        return json_reply(views.explanation(found))
+        return await self._readable_reply(request, views.explanation(found))
 
     async def _changes(self, system: str, key: str, request: Inputs) -> Reply:
         query, unary = request.query, self._source(request).unary
         name, count = (system, request.key(key), query.get("type", "")), _number(query.get("limit", str(CHANGES)))
-        return json_reply(views.changes(await _told_of(unary, name, changes_of(unary, name, count, None))))
+        return await self._readable_reply(
+            request, views.changes(await _told_of(unary, name, changes_of(unary, name, count, None)))
+        )
 
     # --- actors
 
@@ -329,7 +344,7 @@ class MeshApi:
             answer = payload_json(decode(response.value.type_url, response.value.value))
         except PayloadError as error:
             raise CallError(f"the call was made, and its answer can't be read: {error}", outcome="unknown") from None
-        reply, repeat = json_reply({"answer": answer}), response.status.message
+        reply, repeat = await self._readable_reply(request, {"answer": answer}), response.status.message
         if repeat in (RESULT_STORED, RESULT_MISSING):
             return reply._replace(fields=(*reply.fields, (REPEAT_HEADER, repeat)))
         return reply

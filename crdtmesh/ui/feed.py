@@ -24,6 +24,7 @@ from urllib.parse import parse_qsl, urlencode
 from crdtmesh.sdk.client.cluster import members_of, status_of
 from crdtmesh.sdk.client.watch import WatchEvent
 from crdtmesh.sdk.entries.json_values import plain_json
+from crdtmesh.sdk.entries.message_fields import FindTypes, MessageFields, no_types
 from crdtmesh.sdk.errors import CallError, InvalidRequest
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -55,11 +56,13 @@ class Source:
         unary: calls one of its gRPC methods.
         watch: watches its state.
         is_stateless: whether an actor is known to have no state. Only the node of this process can say so.
+        find_types: finds the message types of its contract.
     """
 
     unary: Unary
     watch: Watch
     is_stateless: Callable[[ActorRef], bool] = lambda _: False
+    find_types: FindTypes = no_types
 
 
 Queue = asyncio.Queue[tuple[str, dict[str, Any], str]]
@@ -148,6 +151,7 @@ def _begin(stack: contextlib.AsyncExitStack, work: Awaitable[None]) -> None:
 async def _follow(name: str, source: Source, system: str, token: str, queue: Queue) -> None:
     """Queues the state changes of one system on one node."""
     while True:
+        fields = MessageFields(source.find_types)
         try:
             async with contextlib.aclosing(source.watch(system, token=token)) as events:
                 async for event in events:
@@ -157,6 +161,7 @@ async def _follow(name: str, source: Source, system: str, token: str, queue: Que
                         # The first changes after a resume token carry no full value, and the reader may lack it.
                         entry = await StateClient(source.unary).get(system, event.key, event.type_name)
                         told["value"] = None if entry is None else plain_json(entry.value)
+                    await fields.add(told)
                     await queue.put(("state", {"node": name, "in": system, **told}, token))
         except InvalidRequest:
             if token:  # the node does not accept the token, so start with a snapshot

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final, TypeAlias
 
@@ -14,6 +15,7 @@ from crdtmesh.edge.http_api.request import Reply
 from crdtmesh.edge.http_api.routes import Unusable, only
 from crdtmesh.errors import StartError
 from crdtmesh.sdk.client.client import Client
+from crdtmesh.sdk.client.node_types import types_for
 from crdtmesh.ui.api import MeshApi, tell
 from crdtmesh.ui.feed import Source
 
@@ -25,7 +27,7 @@ _SHUTDOWN_S: Final = 0.1
 
 def source_of(client: Client) -> Source:
     """Returns the source for a node that is queried through its gRPC endpoint."""
-    return Source(client.unary, client.watch)
+    return Source(client.unary, client.watch, find_types=functools.partial(types_for, client))
 
 
 @contextlib.asynccontextmanager

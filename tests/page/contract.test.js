@@ -28,6 +28,48 @@ async function startNode(t, origin) {
   return startUp(t, "--protos", folder, "--system", "hello", "--actors", "tests.e2e.streamed:system", "--origin-allow", origin);
 }
 
+const ALARMS = `
+syntax = "proto3";
+package lab;
+message Alarm { string reason = 1; }
+service Alarms { rpc Open(Alarm) returns (Alarm); }
+`;
+
+const ALARM_ACTORS = `
+from crdtmesh.sdk import System, action
+from alarms_pb2 import Alarm
+
+system = System("lab")
+
+@system.actor("Alarms", unnamed=True, state=Alarm)
+class Alarms:
+    @action
+    def Open(self, ctx, reason: str) -> Alarm:
+        ctx.state = Alarm(reason=f"{reason} at {ctx.actor}")
+        return ctx.state
+`;
+
+test("the web UI calls an instance of a template, and shows the fields of its protobuf result and state", async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), "page-"));
+  t.after(() => rm(folder, { recursive: true }));
+  await writeFile(join(folder, "alarms.proto"), ALARMS);
+  await writeFile(join(folder, "alarm_actors.py"), ALARM_ACTORS);
+  await promisify(execFile)(PYTHON, ["-m", "crdtmesh", "classes", folder, "--python_out", folder], { cwd: ROOT });
+  process.env.PYTHONPATH = folder;
+  t.after(() => delete process.env.PYTHONPATH);
+  const node = await startUp(t, "--protos", folder, "--system", "lab", "--actors", "alarm_actors:system");
+  const page = await open(t, await launch(t), `http://${node.http}/mesh/ui/#actors`);
+
+  await page.getByLabel("Instance").fill("cellar/2");
+  await page.getByLabel("reason").fill("door open");
+  await page.getByRole("button", { name: "Call Open" }).click();
+  await page.getByRole("status").getByText("door open at cellar/2").waitFor();
+  assert.doesNotMatch(await page.getByRole("status").innerText(), /base64/);
+
+  await page.goto(`http://${node.http}/mesh/ui/#state?system=lab`);
+  await page.locator(".whole").getByText("door open at cellar/2").waitFor();
+});
+
 test("a page of another origin calls a contract with a ticket, and can't reach the node's own paths", async (t) => {
   const server = createServer((_, answer) => answer.setHeader("Content-Type", "text/html").end("<title>shop</title>"));
   server.listen(0, "127.0.0.1");

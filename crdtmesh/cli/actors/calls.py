@@ -16,7 +16,9 @@ from crdtmesh.cli.actors.dead_letters import DEAD, Selection, selection_options,
 from crdtmesh.cli.actors.queues import SelectedWork, count_unfinished, echo_others, set_paused
 from crdtmesh.cli.support.client import DefaultGroup, client_command, fail, system_name
 from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.values import message_fields
 from crdtmesh.identity.names import ROLES
+from crdtmesh.sdk.entries.json_values import PackedMessage
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -26,6 +28,7 @@ IDS_PER_REQUEST: Final = 1_000
 """The most ids that a node accepts in one request. `calls` can list ten times as many."""
 
 _DRY_RUN_ROWS: Final = 20
+_ARGUMENT_CHARS_MAX: Final = 40
 
 _HEAD: Final = ("ID", "KIND", "PHASE", "CALL", "PARENT", "AT", "AGAIN", "BY", "REASON")
 
@@ -55,6 +58,7 @@ async def list_calls(client: Client, *, output: str, limit: int, **selected: Any
         calls, total = await _selected_calls(client, selection, limit, output)
     else:
         calls, total, _ = await kept_calls_of(client.unary, limit, None)
+    await message_fields(client).add([call.argument for call in calls])
     if output == "json":
         more = {"has_more": True} if len(calls) < total else {}
         click.echo(json.dumps({"calls": [dataclasses.asdict(call) for call in calls], **more}))
@@ -83,13 +87,19 @@ def _row(call: KeptCall, *, has_parent: bool) -> tuple[str, ...]:
     from crdtmesh.sdk.client.jobs import JobStep
 
     at = dt.datetime.fromtimestamp(call.at_ms // 1000, dt.UTC).astimezone()
-    argument = "" if call.argument is None else f" {json.dumps(call.argument, ensure_ascii=False)[:40]}"
+    argument = "" if call.argument is None else f" {_argument_text(call.argument)}"
     phase = f"{call.phase}: {JobStep(call.fraction, call.text)}" if call.fraction or call.text else call.phase
     return (
         *(call.id, call.kind, phase, f"{call.system}/{call.actor} {call.action}{argument}"),
         *([call.parent or "-"] if has_parent else []),
         *(f"{at:%Y-%m-%d %H:%M:%S}", call.times or "-", call.by or "-", call.reason or "-"),
     )
+
+
+def _argument_text(argument: Any) -> str:
+    """Returns the start of an argument. A message's type does not count, or it would crowd out the fields."""
+    type_chars = len(json.dumps({"@type": argument["@type"]})) if isinstance(argument, PackedMessage) else 0
+    return json.dumps(argument, ensure_ascii=False)[: type_chars + _ARGUMENT_CHARS_MAX]
 
 
 @command.command(name="retry")

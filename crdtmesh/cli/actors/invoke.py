@@ -10,10 +10,10 @@ import click
 from crdtmesh.cli.actors.schedules import schedule
 from crdtmesh.cli.support.client import JsonCommand, client_command, other_system, split_name
 from crdtmesh.cli.support.due_times import at_option, delay_option, parse_due
-from crdtmesh.cli.support.node_types import types_for
 from crdtmesh.cli.support.values import call_argument
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.errors import ConfigError
+from crdtmesh.sdk.client.node_types import types_for
 from crdtmesh.sdk.entries.json_values import payload_json, unknown_type
 
 if TYPE_CHECKING:

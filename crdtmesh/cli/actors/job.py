@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from crdtmesh.cli.support.client import client_command, fail
-from crdtmesh.cli.support.node_types import types_for
 from crdtmesh.common.terminal_text import json_text, visible
+from crdtmesh.sdk.client.node_types import types_for
 from crdtmesh.sdk.entries.json_values import payload_json, unknown_type
 
 if TYPE_CHECKING:

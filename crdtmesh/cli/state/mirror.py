@@ -15,9 +15,9 @@ import click
 
 from crdtmesh.cli.state.outdated import warn_of_outdated
 from crdtmesh.cli.support.client import client_command, fail, split_prefix
-from crdtmesh.cli.support.node_types import request_types
 from crdtmesh.cli.support.tables import echo
 from crdtmesh.common.terminal_text import visible
+from crdtmesh.sdk.client.node_types import request_types
 
 if TYPE_CHECKING:
     from crdtmesh.mirror.mirror import Mirror

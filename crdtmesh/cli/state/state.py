@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import difflib
 import json
 import os
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from crdtmesh.cli.state import explain, reclaim, restore, swaps, watch
+from crdtmesh.cli.state.edits import for_node
 from crdtmesh.cli.state.outdated import warn_of_outdated_entries
 from crdtmesh.cli.support.client import (
     JsonCommand,
@@ -28,11 +30,12 @@ from crdtmesh.cli.support.client import (
     type_option,
 )
 from crdtmesh.cli.support.tables import echo, echo_table
-from crdtmesh.cli.support.values import readable, type_of, typed
+from crdtmesh.cli.support.values import message_fields, readable, readable_with, type_of, typed
 from crdtmesh.common.entry_keys import entry_key, split_entry_key
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk.entries.json_values import plain_json
+from crdtmesh.sdk.transport.refs import ActorRef
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -91,7 +94,11 @@ async def get(
     answer = {**_plain(entry), "token": session.tokens(system)[-1]}
     if entry.expires_at is not None:
         answer["expires_at"] = entry.expires_at
-    click.echo(json.dumps(answer) if output == "json" else readable(entry.type_name, entry.value))
+    fields = message_fields(client)
+    if output == "json":
+        click.echo(json.dumps(await fields.add(answer)))
+    else:
+        click.echo(await readable_with(fields, entry.type_name, entry.value))
     await warn_of_outdated_entries(client, system, [entry])
 
 
@@ -116,16 +123,22 @@ async def list_entries(client: Client, *, output: str, prefix: str, parent: str,
             break
         entries.append(entry)
     await warn_of_outdated_entries(client, system, entries)
+    fields = message_fields(client)
     if output == "json":
         more = {"has_more": True} if has_more else {}
-        click.echo(json.dumps({"entries": [_plain(entry) for entry in entries], **more}))
+        click.echo(json.dumps({"entries": await fields.add([_plain(entry) for entry in entries]), **more}))
         return
     if not entries:
         echo(f"no entries under {visible(system)}/{visible(name)}{await _filled_systems(client, system)}", err=True)
     if has_more:
         echo(f"these are the first {limit}; there are more: see --limit", err=True)
     rows = [
-        (f"{each.system}/{each.name}", each.parent or "-", each.type_name, readable(each.type_name, each.value))
+        (
+            f"{each.system}/{each.name}",
+            each.parent or "-",
+            each.type_name,
+            await readable_with(fields, each.type_name, each.value),
+        )
         for each in entries
     ]
     if any(entry.parent for entry in entries):
@@ -163,7 +176,8 @@ async def update(  # noqa: PLR0913 - one for each option
 
     crdtmesh state update shops/milk --ttl 1h
 
-    VALUE is JSON or plain text: milk, 5, true, '{"cents": 95}'. For the string 5, write '"5"'.
+    VALUE is JSON or plain text: milk, 5, true, '{"cents": 95}'. For the string 5, write '"5"'. To edit a
+    protobuf state, change the fields that `state get` prints, remove "base64", and pass the rest to `set`.
 
     If the level of --write is not reached within --timeout, the outcome is unknown: the update remains applied and is
     replicated later.
@@ -175,6 +189,7 @@ async def update(  # noqa: PLR0913 - one for each option
         raise ConfigError("OPERATION: expected an operation name or --ttl, got neither")
     asked = Operation(operation, tuple(map(typed, arguments)))
     check_level("--write", write)
+    asked = await for_node(client, ActorRef(system, name, parent), type_name, asked)
     session = _session(system, ())
     changed, value = await client.state.update(
         system,
@@ -187,11 +202,12 @@ async def update(  # noqa: PLR0913 - one for each option
         operation_id=operation_id,
         ttl=ttl_s(ttl),
     )
+    fields = message_fields(client)
     if output == "json":
         token = session.tokens(system)[-1]
-        click.echo(json.dumps({"changed": changed, "value": plain_json(value), "token": token}))
+        click.echo(json.dumps({"changed": changed, "value": await fields.add(plain_json(value)), "token": token}))
     else:
-        text = readable(type_name or await type_of(client, (system, name), parent, value), value)
+        text = await readable_with(fields, type_name or await type_of(client, (system, name), parent, value), value)
         click.echo(text if changed else f"{text} (unchanged)")
 
 
@@ -242,7 +258,7 @@ async def batch(
     named = system_name(system) or split_name("any")[0]
     text = batch_text(updates)
     check_level("--write", write)
-    entries = _batch(parse_json(text), parent)
+    entries = [await _for_node(client, named, each) for each in _batch(parse_json(text), parent)]
     session = _session(named, ())
     changed, values = await client.state.update_together(
         named, entries, write=write, session=session, operation_id=operation_id, ttl=ttl_s(ttl)
@@ -253,6 +269,16 @@ async def batch(
         return
     rows = [(each.key, readable(each.type_name, value)) for each, value in zip(entries, values, strict=True)]
     echo_table(("KEY", "VALUE"), rows)
+
+
+async def _for_node(client: Client, system: str, update: EntryUpdate) -> EntryUpdate:
+    from crdtmesh.crdts.core.operations import Operation
+
+    entry = ActorRef(system, update.key, update.parent)
+    given = [update.operations] if isinstance(update.operations, Operation) else update.operations
+    return dataclasses.replace(
+        update, operations=[await for_node(client, entry, update.type_name, each) for each in given]
+    )
 
 
 def batch_text(updates: str) -> str:

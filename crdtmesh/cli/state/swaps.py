@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from crdtmesh.cli.state.edits import register_value
 from crdtmesh.cli.support.client import (
     JsonCommand,
     client_command,
@@ -18,6 +19,7 @@ from crdtmesh.cli.support.client import (
 )
 from crdtmesh.cli.support.values import typed
 from crdtmesh.sdk.entries.json_values import plain_json, shown
+from crdtmesh.sdk.transport.refs import ActorRef
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -55,8 +57,9 @@ async def compare_and_set(
     exit code is 1. The write needs a majority.
     """
     system, name = split_name(key)
+    new = await register_value(client, ActorRef(system, name, parent), typed(value))
     written = await client.state.compare_and_set(
-        *(system, name, typed(expected), typed(value)),
+        *(system, name, typed(expected), new),
         parent=parent,
         ttl=ttl_s(ttl),
         operation_id=operation_id,
@@ -81,9 +84,8 @@ async def swap(
     VALUE is JSON or plain text, and null means no value. The write needs a majority.
     """
     system, name = split_name(key)
-    written = await client.state.swap(
-        system, name, typed(value), parent=parent, ttl=ttl_s(ttl), operation_id=operation_id
-    )
+    new = await register_value(client, ActorRef(system, name, parent), typed(value))
+    written = await client.state.swap(system, name, new, parent=parent, ttl=ttl_s(ttl), operation_id=operation_id)
     _tell(written, output, is_previous=True)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import re
 from collections.abc import Mapping, Sequence
@@ -10,11 +11,13 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from crdtmesh.cli.support.client import load_json, parse_json
+from crdtmesh.common.terminal_text import json_text
 from crdtmesh.common.text_files import MARK
-from crdtmesh.sdk.entries.json_values import shown
+from crdtmesh.sdk.entries.json_values import plain_json, shown
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.entries.message_fields import MessageFields
 
 # An argument that begins with one of these characters must be valid JSON.
 _JSON_BEGINS: Final = ("{", "[", '"')
@@ -88,6 +91,19 @@ def _wrapper_of_json(text: str) -> str:
 def readable(type_name: str, value: Any) -> str:
     """Formats a value for people: sets are sorted, and a `BoundedCounter` is shown without its rights."""
     return shown(_in_order(type_name, value))
+
+
+def message_fields(client: Client) -> MessageFields:
+    """Returns the converter for the messages whose types a client's node knows."""
+    from crdtmesh.sdk.client.node_types import types_for
+    from crdtmesh.sdk.entries.message_fields import MessageFields
+
+    return MessageFields(functools.partial(types_for, client))
+
+
+async def readable_with(fields: MessageFields, type_name: str, value: Any) -> str:
+    """Like `readable`, and shows the fields of protobuf messages."""
+    return json_text(await fields.add(plain_json(_in_order(type_name, value))))
 
 
 async def type_of(client: Client, key: tuple[str, str], parent: str, value: Any) -> str:

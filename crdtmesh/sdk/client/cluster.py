@@ -61,6 +61,7 @@ class ActorInfo:
     schemas: tuple[ActionSchema, ...] = ()
     lost: tuple[str, ...] = ()
     other_names: tuple[str, ...] = ()
+    is_template: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -486,7 +487,10 @@ def _intervals(intervals: Iterable[cluster_pb2.DotInterval]) -> tuple[tuple[int,
 async def actors_of(unary: Unary, system: str, timeout: Duration | None) -> list[ActorInfo]:
     """Lists the actors that have a host."""
     response = await unary("Actors.List", message_of(actors_pb2.ListActorsRequest, system=system), timeout)
-    return [read(ActorInfo, actor, system=actor.id.system, name=actor.id.name) for actor in response.actors]
+    return [
+        read(ActorInfo, actor, system=actor.id.system, name=actor.id.name, is_template=actor.is_template)
+        for actor in response.actors
+    ]
 
 
 async def calls_of(unary: Unary, limit: int, timeout: Duration | None) -> list[OpenCall]:

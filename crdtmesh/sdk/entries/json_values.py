@@ -16,6 +16,12 @@ if TYPE_CHECKING:
     from google.protobuf.descriptor_pool import DescriptorPool
 
 
+class PackedMessage(dict[str, Any]):
+    """The JSON of a message that is shown by its `@type` and `base64`. Users' own objects may have the same keys."""
+
+    __slots__ = ()
+
+
 def shown(value: Any) -> str:
     """The value of a state as one line of JSON."""
     return json_text(plain_json(value))
@@ -37,10 +43,26 @@ def plain_json(value: Any) -> Any:
         return payload_json(value)
     match value:
         case [str(type_url), bytes(data), Mapping() as tags] if "/" in type_url:
-            return _opaque_json(type_url, data) | ({"@tags": dict(tags)} if tags else {})
+            state = _opaque_json(type_url, data)
+            state |= {"@tags": dict(tags)} if tags else {}
+            return state
         case Mapping():
             return {key: plain_json(item) for key, item in value.items()}
     return json_form(value)
+
+
+def packed_json(value: Any) -> PackedMessage | None:
+    """Returns a state's type, bytes and tags if it is a protobuf message, even of a type that this process knows."""
+    from crdtmesh.wire import payloads
+
+    if hasattr(value, "SerializeToString"):
+        return _packed(*payloads.encode(value))
+    state = plain_json(value)
+    return state if isinstance(state, PackedMessage) and not payloads.is_json(state["@type"]) else None
+
+
+def _packed(type_url: str, data: bytes) -> PackedMessage:
+    return PackedMessage({"@type": type_url, "base64": base64.b64encode(data).decode()})
 
 
 def unknown_type(value: Any) -> str:
@@ -91,5 +113,5 @@ def _any_json(packed: AnyMessage, types: DescriptorPool | None = None) -> dict[s
     try:
         fields: dict[str, Any] = MessageToDict(packed, descriptor_pool=types)
     except (TypeError, SerializeToJsonError, DecodeError, RecursionError):
-        return {"@type": packed.type_url, "base64": base64.b64encode(packed.value).decode()}
+        return _packed(packed.type_url, packed.value)
     return fields

@@ -6,7 +6,7 @@ import { hueOf, nodeNames, speaker } from "./graph.js";
 import { route, select, useDefault } from "./route.js";
 import { Rows } from "./rows.js";
 import { ask } from "./store.js";
-import { Value } from "./value.js";
+import { payload, Value } from "./value.js";
 
 const enc = encodeURIComponent;
 
@@ -19,22 +19,25 @@ function Call({ actor }) {
   const call = async (event) => {
     event.preventDefault();
     const argument = argumentOf(schema, event.target) ?? null;
+    const instance = new FormData(event.target).get("instance");
     tell({ isAwaited: true }); // what an earlier call gave is no answer to this one
     try {
-      const path = [actor.system, actor.name, action].map(enc).join("/");
-      tell(await ask(`actors/${path}?node=${enc(speaker() ?? nodeNames()[0])}`, argument));
+      const path = [actor.system, instance ?? actor.name, action].map(enc).join("/");
+      const parent = actor.is_template ? `&parent=${enc(actor.name)}` : "";
+      tell(await ask(`actors/${path}?node=${enc(speaker() ?? nodeNames()[0])}${parent}`, argument));
     } catch (error) {
       tell({ error: error.message });
     }
   };
   return html`<h3>Call it</h3>
     <form class="operation" onSubmit=${call}>
+      ${actor.is_template && html`<label>Instance<input name="instance" required autocomplete="off" /></label>`}
       ${actor.actions.length > 1 && html`<label>Action<select value=${action} onChange=${(event) => (pick(event.target.value), tell(null))}>${actor.actions.map((each) => html`<option value=${each}>${each}</option>`)}</select></label>`}
       <${Fields} key=${action} schema=${schema} />
       <button class="main">Call ${action}</button>
     </form>
     ${known?.summary && html`<p class="quiet small">${known.summary}</p>`}
-    ${told && html`<div role="status" class=${told.error ? "answer bad" : "answer"}>${told.error ?? (told.isAwaited ? html`<span class="quiet">calling…</span>` : html`<${Value} value=${told.answer} />`)}</div>`}`;
+    ${told && html`<div role="status" class=${told.error ? "answer bad" : "answer"}>${told.error ?? (told.isAwaited ? html`<span class="quiet">calling…</span>` : html`<${Value} value=${payload(told.answer)} />`)}</div>`}`;
 }
 
 const LOOK_MS = 2000;

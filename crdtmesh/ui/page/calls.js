@@ -6,7 +6,7 @@ import { nodeNames, speaker } from "./graph.js";
 import { route, select, useDefault } from "./route.js";
 import { Rows } from "./rows.js";
 import { ask, store } from "./store.js";
-import { Box, counted, short, Value } from "./value.js";
+import { Box, counted, payload, short, Value } from "./value.js";
 import { Counts } from "./work.js";
 
 const enc = encodeURIComponent;
@@ -49,7 +49,7 @@ function useCalls(path) {
 }
 
 const nameOf = (call) => `${call.system}/${call.parent && `${call.parent}/`}${call.actor} ${call.action}`;
-const titleOf = (call) => (call.argument === null ? nameOf(call) : `${nameOf(call)} ${short(call.argument)}`.slice(0, 100));
+const titleOf = (call) => (call.argument === null ? nameOf(call) : `${nameOf(call)} ${short(payload(call.argument))}`.slice(0, 100));
 const when = (ms) => new Date(ms).toLocaleString();
 const isDead = (call) => call.phase === DEAD;
 const phaseOf = (call) => (isDead(call) ? "dead letter" : call.phase);
@@ -146,7 +146,7 @@ function Call({ call, isGone, mayChange, node, poll }) {
   const job = useAnswer(details, call.id, [call.phase, call.at_ms]);
   const facts = [
     [isDead(call) ? "Failed" : "Due", when(call.at_ms)], ["Repeats", call.times], ["Reason", call.reason],
-    ["Node", job?.node], ["Attempts", job?.attempt || null], ["Requested by", call.by], ["Argument", call.argument],
+    ["Node", job?.node], ["Attempts", job?.attempt || null], ["Requested by", call.by], ["Argument", payload(call.argument)],
   ].filter(([, value]) => value !== "" && value !== null && value !== undefined);
   return html`<section class="card entry" aria-label=${nameOf(call)}>
     <header><h2>${call.action}</h2><span class="pill made">${call.kind}</span>

@@ -3,7 +3,7 @@
 import { html, useState } from "./vendor/preact.js";
 import { useAnswer } from "./answer.js";
 import { ask, splitKey } from "./store.js";
-import { counted, short, Value } from "./value.js";
+import { counted, payload, short, Value } from "./value.js";
 
 const enc = encodeURIComponent;
 const PAGE = 20;
@@ -11,11 +11,11 @@ const PAGE = 20;
 const LINE_CHARS = 120;
 
 function Event({ event }) {
-  const line = event.value === null ? "" : short(event.value);
+  const line = event.value === null ? "" : short(payload(event.value));
   const by = [event.name && event.action, event.caller !== "local" && event.caller].filter(Boolean).join(", called by ");
   return html`<tr><td class="quiet">${counted(event.place)}</td>
     <th scope="row">${event.name || event.action}<p class="quiet small">${new Date(event.at_ms).toLocaleString()}${by && ` · ${by}`}</p></th>
-    <td class="text">${line.length > LINE_CHARS ? html`<details><summary>${line.slice(0, LINE_CHARS)}…</summary><${Value} value=${event.value} /></details>` : line}</td></tr>`;
+    <td class="text">${line.length > LINE_CHARS ? html`<details><summary>${line.slice(0, LINE_CHARS)}…</summary><${Value} value=${payload(event.value)} /></details>` : line}</td></tr>`;
 }
 
 /** Shows nothing for an entry that has no history. */

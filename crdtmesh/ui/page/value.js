@@ -50,12 +50,15 @@ export function Box({ as = "div", ...rest }) {
 /** An opaque state without its envelope: the JSON itself, or the fields of a message. Other values are returned as they are. */
 function unwrapped(value) {
   if (isPlain(value) || typeof value["@type"] !== "string") return value;
-  const { "@type": url, "@tags": tags = {}, ...fields } = value;
-  if ("base64" in fields) return `${url.split("/").pop()}, about ${counted(Math.round(String(fields.base64).length * 0.75))} bytes`;
+  const { "@type": url, "@tags": tags = {}, base64, ...fields } = value;
+  if (base64 !== undefined && !Object.keys(fields).length) return `${url.split("/").pop()}, about ${counted(Math.round(String(base64).length * 0.75))} bytes`;
   const state = url.endsWith("JSONType") ? fields.value : fields;
   const own = Object.entries(tags ?? {}).filter(([name]) => !name.startsWith("crdtmesh."));
   return own.length ? { ...(isPlain(state) || Array.isArray(state) ? { state } : state), "(tags)": Object.fromEntries(own) } : state;
 }
+
+/** An argument, result or event as it is shown: a protobuf message by its fields, without its bytes. */
+export const payload = (value) => (typeof value?.base64 === "string" ? unwrapped(value) : value);
 
 /** The value of an entry as it is shown. Of a Yjs document, which only editors can read, that is its size. */
 export function readable(type, value) {

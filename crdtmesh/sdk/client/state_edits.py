@@ -1,0 +1,55 @@
+"""Prepares a value that a person has edited for a write to a single-writer actor whose state is a protobuf message."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.sdk.client.cluster import actors_of
+from crdtmesh.sdk.entries.json_values import PackedMessage, packed_json
+from crdtmesh.sdk.entries.message_fields import MessageFields
+from crdtmesh.sdk.state import StateClient
+from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.sdk.transport.unary import Unary
+
+_REGISTER: Final = "LWWRegister"
+_WRITES: Final = frozenset({"set", "swap", "compare_and_set"})
+
+
+async def operation_for_node(
+    unary: Unary, fields: MessageFields, entry: ActorRef, type_name: str, operation: Operation
+) -> Operation:
+    """Applies `value_for_node` to the value that an operation writes to a register. Others are returned unchanged."""
+    if type_name not in ("", _REGISTER) or operation.name not in _WRITES or not operation.arguments:
+        return operation
+    *others, value = operation.arguments
+    return Operation(operation.name, (*others, await value_for_node(unary, fields, entry, value)))
+
+
+async def value_for_node(unary: Unary, fields: MessageFields, entry: ActorRef, value: Any) -> Any:
+    """Converts the fields of a message to bytes if the entry is an actor's protobuf state.
+
+    Any other entry gets its value unchanged, even if that looks like a message.
+
+    Raises:
+        ValueError: see `MessageFields.as_bytes`. Nothing was written.
+    """
+    if not isinstance(value, dict):
+        return value
+    found = await StateClient(unary).get(entry.system, entry.name, _REGISTER, parent=entry.parent)
+    stored: PackedMessage | None = None if found is None else packed_json(found.value)
+    if stored is None and not (found is None and await _is_first_state(unary, entry, value)):
+        return value
+    return await fields.as_bytes(value, stored)
+
+
+async def _is_first_state(unary: Unary, entry: ActorRef, value: dict[str, Any]) -> bool:
+    """Whether a value names the message type that the entry's actor declares as its state."""
+    type_name = str(value.get("@type", "")).rpartition("/")[2]
+    if not type_name:
+        return False
+    declared = entry.parent or entry.name
+    actors = await actors_of(unary, entry.system, None)
+    return any(
+        declared in (each.name, *each.other_names) and each.state_type.lstrip(".") == type_name for each in actors
+    )
