@@ -30,6 +30,36 @@ from crdtmesh.runtime.turns.replies import Replies
 CONFLICT_CHARS_MAX: Final = 1_000
 
 
+class _Stop:
+    """Ends the turn of a stop once its `count` parts, on several nodes or hosts, have finished."""
+
+    def __init__(self, replies: Replies, turn: Turn, count: int) -> None:
+        self._replies = replies
+        self._turn = turn
+        self._awaited = count
+        self._failures: list[str] = []
+        self._has_stopped = False
+
+    def responded(self, node: str, response: Response) -> None:
+        self.finished(node, response.failure or response.type_url)
+
+    def finished(self, part: str, answer: CallFailure | str) -> None:
+        self._awaited -= 1
+        if isinstance(answer, CallFailure):
+            self._failures.append(f"{part}: {answer.message}")
+        elif answer == STATE_CHANGED:
+            self._has_stopped = True
+        if self._awaited:
+            return
+        if self._turn.caller is None:
+            self._replies.reply(self._turn, "", b"")
+        elif self._failures:
+            self._replies.fail(self._turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, "; ".join(self._failures))
+        else:
+            # The reply waits for the commit, so that the stop of the actor's timers is on disk.
+            self._replies.hold(self._turn, STATE_CHANGED if self._has_stopped else STATE_UNCHANGED, b"")
+
+
 class Commands:
     """Sends and executes the internal commands between nodes, such as stopping an actor or restoring its state."""
 
@@ -72,45 +102,32 @@ class Commands:
         turn.phase = TurnPhase.HELD
         self._scheduler.stop(address)
         nodes = self._instances.remote_offers.nodes(address)
-        failures: list[str] = []
-        awaited = len(nodes) + 1
-        has_stopped = False
-
-        def finished(node: str, answer: CallFailure | str) -> None:
-            nonlocal awaited, has_stopped
-            awaited -= 1
-            if isinstance(answer, CallFailure):
-                failures.append(f"{node}: {answer.message}")
-            else:
-                has_stopped = has_stopped or answer == STATE_CHANGED
-            if not awaited:
-                self._stopped(turn, failures, has_stopped=has_stopped)
-
-        def responded(node: str, response: Response) -> None:
-            finished(node, response.failure or response.type_url)
-
+        stop = _Stop(self._replies, turn, len(nodes) + 1)
         for name in nodes:
-            self._requests.ask(name, Request(RequestKind.STOP, actor=address), partial(responded, name))
-        here = partial(finished, "this node")
+            self._requests.ask(name, Request(RequestKind.STOP, actor=address), partial(stop.responded, name))
+        here = partial(stop.finished, "this node")
         self._workflows.call(address, STOP, "", b"", CallExtra({}, None), now_ns=now_ns, done=here)
 
-    def _stopped(self, turn: Turn, failures: list[str], *, has_stopped: bool) -> None:
-        if turn.caller is None:
-            self._replies.reply(turn, "", b"")
-        elif failures:
-            self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, "; ".join(failures))
-        else:
-            # The reply waits for the commit, so that the stop of the actor's timers is on disk.
-            self._replies.hold(turn, STATE_CHANGED if has_stopped else STATE_UNCHANGED, b"")
-
     def stop_here(self, turn: Turn, address: ActorAddress, now_ns: int) -> None:
-        """Stops an actor on this node, after the calls that are already in its mailbox."""
-        if address not in self._lifecycle.activations:
+        """Stops an actor on this node, after the calls that are already in its mailboxes.
+
+        A turn waits in only one mailbox. So if several hosts have an activation, each gets a further `STOP`, whose
+        argument names the host.
+        """
+        activations = {str(each.host.id).encode(): each for each in self._lifecycle.activations_of(address)}
+        hosts = [host for host in activations if turn.argument in (b"", host)]
+        if not hosts:
             self._replies.reply(turn, STATE_UNCHANGED, b"")
-            return
-        turn.kind = TurnKind.STOP
-        self._router.enqueue(self._lifecycle.activations[address], turn, now_ns=now_ns)
-        self._lifecycle.settle_drained(now_ns=now_ns)
+        elif len(hosts) == 1:
+            turn.kind = TurnKind.STOP
+            self._router.enqueue(activations[hosts[0]], turn, now_ns=now_ns)
+            self._lifecycle.settle_drained(now_ns=now_ns)
+        else:
+            turn.phase = TurnPhase.HELD
+            stop = _Stop(self._replies, turn, len(hosts))
+            for host in hosts:
+                done = partial(stop.finished, f"host {host.decode()}")
+                self._workflows.call(address, STOP, "", host, CallExtra({}, None), now_ns=now_ns, done=done)
 
     def restore(self, caller: Caller, call_id: int, actor: ActorAddress, revision: int, *, now_ns: int) -> None:
         """Resets an actor's state to a saved revision. The request is routed and queued like a call of the actor."""

@@ -287,11 +287,14 @@ class Lifecycle:
             if address.parent and (parent := latest.get(declared_as(address))) is not None:
                 self._redefine(activation, replace(parent, address=address), now_ns)
         for address, definition in latest.items():
-            hosts = [self._hosts.get(host) for host, _ in self._hosts.declared(address)]
-            found = [each.activations.get(address) for each in hosts if each is not None]
-            for same in dict.fromkeys([self.activations.get(address), *found]):
-                if same is not None:
-                    self._redefine(same, definition, now_ns)
+            for activation in self.activations_of(address):
+                self._redefine(activation, definition, now_ns)
+
+    def activations_of(self, address: ActorAddress) -> list[Activation]:
+        """Returns an actor's ordinary activation, and those in which further hosts take a share of its calls."""
+        hosts = [self._hosts.get(host) for host, _ in self._hosts.declared(declared_as(address))]
+        found = [self.activations.get(address), *(host.activations.get(address) for host in hosts if host is not None)]
+        return [activation for activation in dict.fromkeys(found) if activation is not None]
 
     def _redefine(self, activation: Activation, definition: ActorDefinition, now_ns: int) -> None:
         if activation.definition != definition:

@@ -9,7 +9,7 @@ from crdtmesh.runtime.announcements import Announcements, announcement
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.events import CallsQueued
-from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, STATE_CHANGED, CallExtra, CallFailure
 from tests.unit.crdtmesh.runtime.mesh import (
     ACTIONS,
     CALLER,
@@ -112,6 +112,28 @@ def test_stop_waits_for_the_running_calls_and_the_actor_then_starts_again():
 
     assert ["add"] == [turn.action for turn in host.take()]
     assert [ECHO] == host.released
+
+
+@pytest.mark.parametrize("is_at_peer", [False, True])
+def test_stop_ends_the_activation_of_each_host(is_at_peer):
+    node, peer = Node("a"), Node("b")
+    hosts = [node.connect(concurrent(1)) for _ in range(2)]
+    link(node, peer)
+    for _ in hosts:
+        node.call(ECHO, "echo")
+    operator = peer if is_at_peer else node
+    operator.runtime.stop(CALLER, 99, ECHO)
+
+    for host in hosts:
+        deliver(node, peer)
+        assert operator.outcome(99) is None
+        end(host, *host.take())
+    deliver(node, peer)
+
+    assert STATE_CHANGED == operator.reply(99).type_url
+    for host in hosts:
+        host.take()
+        assert [ECHO] == host.released
 
 
 def test_timer_runs_on_one_of_the_nodes_at_which_the_actor_is_active():
