@@ -34,6 +34,7 @@ from crdtmesh.runtime.routing.peer_codec import (
 )
 from crdtmesh.runtime.routing.work_tagging import for_peer
 from crdtmesh.runtime.turns.deadlines import Deadlines
+from crdtmesh.runtime.turns.overlapping_calls import with_waiting_actors
 from crdtmesh.runtime.turns.replies import Replies
 
 MS_NS: Final = 1_000_000
@@ -122,7 +123,7 @@ class PeerCalls:
             message = f"{self._calls_max} calls wait for {peer.name} (peer_calls_max); call later"
             self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
             return
-        if not fits((*turn.as_call()[:6], for_peer(self._kernel, turn.extra))):
+        if not fits((*turn.as_call()[:6], self._extra_of(turn))):
             message = (
                 f"a call to another node is limited to {METADATA_MAX} metadata keys, {TEXT_CHARS_MAX} characters per "
                 f"text and {MESSAGE_BYTES_MAX} bytes in all; send less at a time, or ask the actor's own node"
@@ -223,13 +224,16 @@ class PeerCalls:
                 messages.append(ToPeer(peer.name, payload, ()))
         return messages
 
+    def _extra_of(self, turn: Turn) -> CallExtra | None:
+        return with_waiting_actors(self._kernel, for_peer(self._kernel, turn.extra))
+
     def _hand_over(self, turn: Turn, now_ns: int) -> CallTuple:
         """Returns a call as it is sent to a peer: with this node's turn number as its id, and the remaining timeout.
 
         A durable call gets its whole timeout, which the peer starts with the turn. This node cannot know when that is,
         so it extends its own deadline by `timeout_max_ms`. That deadline ends the attempt if the reply is lost.
         """
-        timeout_ms, extra = turn.timeout_ms, for_peer(self._kernel, turn.extra)
+        timeout_ms, extra = turn.timeout_ms, self._extra_of(turn)
         if turn.is_one_way:
             timeout_ms = ONE_WAY_TIMEOUT_MS
         elif extra is not None and extra.is_kept:

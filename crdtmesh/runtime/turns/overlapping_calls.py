@@ -8,14 +8,16 @@ Three kinds of turn need no slot:
 
 - A message for an ordered subscriber. It runs in the actor's own activation, one at a time.
 - A step of a stream, because an idle stream would hold its slot for hours.
-- A nested call from a handler that holds a slot. If all slots were held by such handlers, none of them could end.
+- A nested call from a handler that holds a slot, on any node. If such handlers held all slots, none could end.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from hashlib import blake2b
 from typing import Final
 
 from crdtmesh.common.call_metadata import STREAM_METADATA, WAITING_METADATA
 from crdtmesh.runtime.address import declared_as
+from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TurnKind
@@ -34,18 +36,43 @@ def overlaps(activation: Activation, turn: Turn) -> bool:
 def is_reentrant(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
     """Whether a handler of the same declared actor waits for the turn, directly or through other actors.
 
-    That handler may run at any host of this node, because two full hosts could otherwise wait for each other.
+    That handler may run at any host of any node, because two full hosts could otherwise wait for each other.
     """
-    declared = declared_as(activation.definition.address)
+    waiting = turn.metadata.get(WAITING_METADATA, "").split()
+    return bool(waiting) and _tag_of(activation) in (*waiting, *_local_tags(kernel, waiting))
+
+
+def with_waiting_actors(kernel: Kernel, extra: CallExtra | None) -> CallExtra | None:
+    """Returns the optional fields of a call for a peer, with a tag for each concurrent actor that waits for it here.
+
+    The peer cannot look up this node's turns. Hosts and older nodes pass the tags on with the chain of waiting turns.
+    """
+    if extra is None or WAITING_METADATA not in extra.metadata:
+        return extra
+    waiting = extra.metadata[WAITING_METADATA].split()
+    tags = sorted(set(_local_tags(kernel, waiting)) - set(waiting))
+    if not tags:
+        return extra
+    # The chain must still end with the turn that makes the call.
+    return extra._replace(metadata={**extra.metadata, WAITING_METADATA: " ".join([*tags, *waiting])})
+
+
+def _local_tags(kernel: Kernel, waiting: Sequence[str]) -> Iterator[str]:
+    """Yields the actor's tag for each overlapping call of this node in a chain of waiting turns."""
     run = kernel.replica.replica_id.hex()
-    for waiting in turn.metadata.get(WAITING_METADATA, "").split():
-        node, _, number = waiting.partition("/")
+    for each in waiting:
+        node, _, number = each.partition("/")
         is_local = node == run and number.isdecimal() and len(number) < 20
         caller = kernel.live.get(int(number)) if is_local else None
         own = None if caller is None else caller.activation
-        if own is not None and own.parent is not None and declared_as(own.definition.address) == declared:
-            return True
-    return False
+        if own is not None and own.parent is not None:
+            yield _tag_of(own)
+
+
+def _tag_of(activation: Activation) -> str:
+    """Returns the word that stands for a declared actor in a chain. It is a hash, because names may have spaces."""
+    name = str(declared_as(activation.definition.address)).encode("utf-8", "surrogatepass")
+    return "@" + blake2b(name, digest_size=8).hexdigest()
 
 
 def needs_slot(kernel: Kernel, activation: Activation, turn: Turn) -> bool:

@@ -14,6 +14,7 @@ from tests.unit.crdtmesh.runtime.mesh import (
     ACTIONS,
     CALLER,
     ECHO,
+    LIST,
     STOCK,
     SYSTEM,
     Node,
@@ -201,6 +202,31 @@ def test_nested_calls_of_two_full_hosts_do_not_wait_for_each_other():
         )
 
     assert ["add", "add"] == [turn.action for host in hosts for turn in host.take()]
+
+
+def nested_in(node, turn):
+    """Returns the optional fields that a host gives a nested call of a turn."""
+    earlier = "" if turn.extra is None else turn.extra.metadata.get(WAITING_METADATA, "")
+    return CallExtra(
+        {WAITING_METADATA: f"{earlier} {node.replica.replica_id.hex()}/{turn.number}".lstrip()}, turn.actor
+    )
+
+
+@pytest.mark.parametrize(("outer", "started"), [(ECHO, ["add"]), (LIST, [])], ids=["same actor", "another actor"])
+def test_call_back_through_another_node_takes_no_slot_there(outer, started):
+    a, b = Node("a"), Node("b")
+    first = a.connect(concurrent(1), definition(LIST, is_concurrent=True))
+    second, ledger = b.connect(concurrent(1)), b.connect(definition(STOCK))
+    link(a, b)
+    b.call(ECHO, "echo")
+    assert 1 == len(second.take())
+
+    a.call(outer, "echo")
+    a.call(STOCK, "echo", extra=nested_in(a, *first.take()))
+    deliver(a, b)
+    b.call(ECHO, "add", extra=nested_in(b, *ledger.take()))
+
+    assert started == [turn.action for turn in second.take()]
 
 
 def test_waiting_stream_holds_no_slot():
