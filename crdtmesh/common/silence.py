@@ -9,7 +9,9 @@ class Silence(NamedTuple):
     Attributes:
         since_ns: a monotonic time after which no byte of the peer has been read.
         is_refused: its port has refused a connection since, because its process has ended or a firewall rejects it.
+        is_unreachable: its machine has not responded to new connections, so its process is not merely slow.
     """
 
     since_ns: int
     is_refused: bool = False
+    is_unreachable: bool = False

@@ -324,7 +324,7 @@ _WORDS: Final[Mapping[str, bool]] = {
 }
 _BOOLEANS: Final = (
     *("insecure", "reload", "votes", "document_gc", "store_claim", "certificate_renewal"),
-    *("disk_never_copied", "keep_stock", "voter_preferred", "strict_contracts"),
+    *("disk_never_copied", "keep_stock", "voter_preferred", "fast_failover", "strict_contracts"),
 )
 
 _CONVERTERS: Final[Mapping[str, Any]] = {

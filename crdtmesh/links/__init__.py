@@ -11,5 +11,5 @@ messages are sent before invocations, replication and repair, and no channel sta
     goodbye            -->      (either side)
 
 Read `session` first: it is the core, without I/O, and `manager` connects it to sockets. `frames` defines the wire
-format, and `peering` decides which node dials.
+format, and `peering` decides which node dials. `machine_probe` detects a dead machine sooner than pings can.
 """

@@ -21,6 +21,7 @@ class LinkedPeer:
     link_since_ns: int = 0
     heard_ns: int = 0  # when the previous link last received data
     silence: Silence | None = None  # None while the peer responds, and before its first link
+    probe_task: asyncio.Task[None] | None = None  # watches the peer's machine while the link is up
     dial: Connection | None = None
     dial_task: asyncio.Task[None] | None = None
     retry: asyncio.TimerHandle | None = None

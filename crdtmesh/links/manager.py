@@ -12,9 +12,10 @@ import asyncio
 import logging
 import random
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import replace
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 from crdtmesh.common.networks import address_failure
 from crdtmesh.common.silence import Silence
@@ -25,6 +26,7 @@ from crdtmesh.links.frames import Channel
 from crdtmesh.links.greeting import Greeter, PlainGreeter
 from crdtmesh.links.link_log import LinkLog
 from crdtmesh.links.linked_peer import LinkedPeer
+from crdtmesh.links.machine_probe import MachineProbe
 from crdtmesh.links.options import LinkIdentity, LinkOptions, PeerAddress
 from crdtmesh.links.peering import Backoff, Verdict, dials_first, judge_inbound
 from crdtmesh.links.security import LinkSecurity, PlainLinks
@@ -59,6 +61,7 @@ class LinkManager:
         on_down: Callable[[str, CloseReason], None],
         on_message: Callable[[str, Channel, bytes], None],
         on_silence: Callable[[str, Silence | None], None] | None = None,
+        is_probing: Callable[[], bool] | None = None,
         security: LinkSecurity | None = None,
         clock_ns: Callable[[], int] = time.monotonic_ns,
     ) -> None:
@@ -71,6 +74,7 @@ class LinkManager:
             on_message: called for each received message.
             on_silence: called when a peer that had a link stops responding, and with None when it responds again or is
                 forgotten.
+            is_probing: says whether to probe the machines of silent peers now (`machine_probe`); never when None.
             security: encryption and proof of identity; plain TCP when None.
         """
         self.counters = LinkCounters()
@@ -81,6 +85,7 @@ class LinkManager:
         self._on_down = on_down
         self._on_message = on_message
         self._on_silence = on_silence
+        self._is_probing = is_probing
         self._security: LinkSecurity = PlainLinks() if security is None else security
         self.greeter: Greeter = PlainGreeter()
         self._clock_ns = clock_ns
@@ -275,6 +280,7 @@ class LinkManager:
         record.link_since_ns = self._clock_ns()
         self._log.write(logging.INFO, "link.up", peer=peer.node, is_dialled_by_us=connection.session.dials)
         self._set_silence(record, None)
+        self._start_probe(record, connection)
         self._call(connection, self._on_up, peer.node, peer.start_id)
 
     def messages_received(self, connection: Connection, channel: Channel, payloads: list[bytes]) -> None:
@@ -351,11 +357,31 @@ class LinkManager:
         link = record.link
         assert link is not None
         record.link, record.heard_ns = None, link.session.heard_ns
+        if record.probe_task is not None:
+            record.probe_task.cancel()
         if self._clock_ns() - record.link_since_ns >= _STABLE_NS:
             record.backoff.reset()
         self._log.write(logging.INFO, "link.down", peer=record.name, reason=str(reason))
         self._set_silence(record, record.silence or Silence(self._clock_ns()))
         self._call(link, self._on_down, record.name, reason)
+
+    def _start_probe(self, record: LinkedPeer, link: Connection) -> None:
+        if self._is_probing is not None:
+            probe = MachineProbe(
+                link,
+                record.address.host,
+                record.address.port,
+                is_active=self._is_probing,
+                on_unreachable=partial(self._machine_unreachable, record, link),
+                clock_ns=self._clock_ns,
+            )
+            record.probe_task = self._start_task(probe.run())
+
+    def _machine_unreachable(self, record: LinkedPeer, link: Connection) -> None:
+        link.session.mark_silent()
+        link.pump()
+        if record.silence is not None:
+            self._set_silence(record, record.silence._replace(is_unreachable=True))
 
     def _set_silence(self, record: LinkedPeer, silence: Silence | None) -> None:
         if silence != record.silence:
@@ -437,9 +463,13 @@ class LinkManager:
         )
         channel = self._security.channel(dials=True)
         record.dial = Connection(session, self, clock_ns=self._clock_ns, peer_name=record.name, channel=channel)
-        record.dial_task = task = asyncio.get_running_loop().create_task(self._connect(record, record.dial))
+        record.dial_task = self._start_task(self._connect(record, record.dial))
+
+    def _start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task
 
     async def _connect(self, record: LinkedPeer, connection: Connection) -> None:
         host, port = record.address.host, record.address.port

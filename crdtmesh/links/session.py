@@ -174,9 +174,7 @@ class LinkSession:
             elif now_ns >= self._ping_due_ns():
                 # Only an unanswered ping counts. Mere silence may mean that the whole machine was suspended.
                 self._set_silent(is_silent=self._ping_sent_ns is not None and self._ping_sent_ns > self.heard_ns)
-                self._ping_token = (self._ping_token + 1) & 0xFFFFFFFF
-                self._ping_sent_ns = now_ns
-                self._protocol_frames.append(self._encoder.ping(self._ping_token))
+                self.ping(now_ns=now_ns)
 
     def next_deadline_ns(self) -> int | None:
         """Returns when `tick` is due next, or None if closed. After the handshake, data can only postpone it."""
@@ -263,6 +261,17 @@ class LinkSession:
             return True
         self.counters.queue_refusals[channel] += 1
         return False
+
+    def ping(self, *, now_ns: int) -> None:
+        """Asks the peer for a pong, unless the session is not established."""
+        if self.state in (State.UP, State.DRAINING):
+            self._ping_token = (self._ping_token + 1) & 0xFFFFFFFF
+            self._ping_sent_ns = now_ns
+            self._protocol_frames.append(self._encoder.ping(self._ping_token))
+
+    def mark_silent(self) -> None:
+        """Reports the peer as silent, without waiting for a second ping. Its next byte ends the silence."""
+        self._set_silent(is_silent=True)
 
     def queued_bytes(self, channel: Channel) -> int:
         """Flow-control bytes of the messages that wait on a channel: their lengths, and 64 bytes for each."""

@@ -592,6 +592,7 @@ class Node:
             on_down=self._link_down,
             on_message=self._peer_message,
             on_silence=lambda peer, silence: self._engine.woken().peer_silent(peer, silence),
+            is_probing=(lambda: config.name in self._engine.replica.lease.voters) if config.fast_failover else None,
             security=self._security.links,
             clock_ns=self._platform.network_clock_ns,
         )

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
+from crdtmesh.links.machine_probe import MachineProbe
 from crdtmesh.replication.agreement.registers import is_still_base
 from crdtmesh.runtime.abilities import FeatureGate
 from crdtmesh.runtime.durable.handoffs import Handoffs
@@ -106,12 +107,22 @@ def trust_an_old_poll(patch: Patch) -> None:
     patch.setattr(Handoffs, "_repeat_old_polls", lambda self, wait: False)
 
 
+def mistake_a_stall_for_a_dead_machine(patch: Patch) -> None:
+    """Violates: with `fast_failover`, a silent peer is missed early only if its kernel is silent too."""
+
+    async def is_unreachable(self: MachineProbe, heard_ns: int) -> bool:
+        return True
+
+    patch.setattr(MachineProbe, "_is_unreachable", is_unreachable)
+
+
 PLANTED: Sequence[Planted] = (
     Planted(expire_a_lease_by_the_longest_silence, history=failovers.firewall_hides_a_queue_owner),
     Planted(hand_off_only_for_a_first_ballot, history=failovers.actor_returns_after_a_stall, first=2),
     Planted(keep_waiting_for_a_lost_node, history=failovers.actor_moves_in_a_silent_partition),
     Planted(mistake_a_refusal_for_a_crash, history=failovers.firewall_briefly_hides_a_job_owner),
     Planted(mistake_a_stall_for_a_crash, history=failovers.job_owner_stalls),
+    Planted(mistake_a_stall_for_a_dead_machine, history=failovers.owner_pauses_with_fast_failover),
     Planted(move_actors_beside_older_members, history=failovers.owner_crashes_beside_an_older_member),
     Planted(move_actors_on_one_report, history=failovers.firewall_rejects_one_peer),
     Planted(outbid_after_a_partition, history=failovers.actor_returns_after_a_short_partition, first=3),

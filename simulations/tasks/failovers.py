@@ -42,6 +42,24 @@ def actor_moves_in_a_silent_partition(seed: int) -> list[str]:
         return _check_pause(story, story.others[0], 2.5)
 
 
+def actor_moves_fast_in_a_silent_partition(seed: int) -> list[str]:
+    """The same with `fast_failover`. The retry succeeds within a second."""
+    with open_story(seed, VAULT, fast_failover=3) as story, story.isolating(story.owner):
+        return _check_pause(story, story.others[0], 1.0)
+
+
+def one_voter_lacks_fast_failover(seed: int) -> list[str]:
+    """Only a minority finds the owner's machine unreachable. The actor moves as late as without the setting."""
+    with open_story(seed, VAULT, fast_failover=1) as story, story.isolating(story.owner):
+        return _check_stays(story, 0.9) + _check_pause(story, story.others[0], 1.6)
+
+
+def task_awaits_the_lease_with_fast_failover(seed: int) -> list[str]:
+    """The actor of a partitioned node moves at once, but its durable call starts only after that node's lease."""
+    with open_story(seed, VAULT, fast_failover=3) as story, story.isolating(story.owner):
+        return _check_start_after_lease(story)
+
+
 def last_linked_peer_follows_the_majority(seed: int) -> list[str]:
     """Three of five nodes lose an actor's node. The caller's node misses nobody, and must learn of that from them."""
     with open_story(seed, VAULT, nodes=5) as story:
@@ -50,15 +68,20 @@ def last_linked_peer_follows_the_majority(seed: int) -> list[str]:
         return _check_pause(story, story.others[0], 2.5)
 
 
-def owner_pauses_for_a_second(seed: int) -> list[str]:
+def owner_pauses_for_a_second(seed: int, *, fast_failover: int = 0) -> list[str]:
     """An actor's node pauses at different times between two renewals of its lease. The actor stays."""
-    with open_story(seed, VAULT) as story:
+    with open_story(seed, VAULT, fast_failover=fast_failover) as story:
         moves: list[str] = []
         for _ in range(5):
             story.cluster.pause(story.owner, SECOND_NS)
             moves += _check_stays(story, 1.9)
             story.advance(0.05)
         return moves
+
+
+def owner_pauses_with_fast_failover(seed: int) -> list[str]:
+    """Like `owner_pauses_for_a_second`. The owner's machine accepts the probes, so the actor stays."""
+    return owner_pauses_for_a_second(seed, fast_failover=3)
 
 
 def firewall_rejects_one_peer(seed: int) -> list[str]:
@@ -199,13 +222,17 @@ def _check_lease_is_awaited(seed: int, target: str) -> list[str]:
         story.cluster.network.reject(between([story.owner], [first]))
         story.advance(3)
         story.cluster.network.reject(between([story.owner], [second]))
-        task = story.submit(first)
-        story.wait_for(lambda: task.runs, 4, step=_STEP_S)
-        if not task.runs:
-            return [f"call {task.number} had not started 4 s after its owner refused all connections"]
-        if story.cluster.nodes[story.owner].replica.lease.state is LeaseState.CURRENT:
-            return [f"call {task.number} started on {task.runs[0].node} while {story.owner} had a lease"]
-        return story.cluster.breakages
+        return _check_start_after_lease(story)
+
+
+def _check_start_after_lease(story: Story) -> list[str]:
+    task = story.submit(story.others[0])
+    story.wait_for(lambda: task.runs, 4, step=_STEP_S)
+    if not task.runs:
+        return [f"call {task.number} had not started 4 s after its owner became unreachable"]
+    if story.cluster.nodes[story.owner].replica.lease.state is LeaseState.CURRENT:
+        return [f"call {task.number} started on {task.runs[0].node} while {story.owner} had a lease"]
+    return story.cluster.breakages
 
 
 def _check_stall(seed: int, *, work_ms: tuple[int, int], stall_s: tuple[float, float], is_idle: bool) -> list[str]:

@@ -6,9 +6,12 @@ from simulations.tasks import failovers
 
 STORIES = (
     failovers.actor_moves_after_a_crash,
+    failovers.actor_moves_fast_in_a_silent_partition,
     failovers.job_restarts_after_a_crash,
     failovers.last_linked_peer_follows_the_majority,
+    failovers.one_voter_lacks_fast_failover,
     failovers.owner_pauses_for_a_second,
+    failovers.task_awaits_the_lease_with_fast_failover,
 )
 
 

@@ -1,8 +1,9 @@
 """Quorum failure detector: finds the nodes that a majority has lost, seconds before gossip declares them dead.
 
-A node *misses* a peer whose port refuses connections, or that has been silent for `SILENT_NS`. It then polls the voters
-for the nodes that they miss. The reports yield the verdicts *lost*, *expired* and *crashed*, which the package's
-docstring describes. A refusal alone does not prove a crash, because a firewall refuses connections too.
+A node *misses* a peer whose port refuses connections, whose machine is unreachable (`links.machine_probe`), or that has
+been silent for `SILENT_NS`. It then polls the voters for the nodes that they miss. The reports yield the verdicts
+*lost*, *expired* and *crashed*, which the package's docstring describes. A refusal alone does not prove a crash,
+because a firewall refuses connections too.
 
 Only the reports of voters count. A voter also polls the non-voters, because that makes them poll it in turn.
 
@@ -145,7 +146,7 @@ class FailureDetector:
         return {
             peer: silence.since_ns
             for peer, silence in self._silences.items()
-            if silence.is_refused or silence.since_ns + SILENT_NS <= self._kernel.now_ns
+            if silence.is_refused or silence.is_unreachable or silence.since_ns + SILENT_NS <= self._kernel.now_ns
         }
 
     def _prune_departures(self) -> None:
