@@ -17,6 +17,7 @@ from simulations.planted.actors import PLANTED as PLANTED_ACTORS
 from simulations.planted.agreement import PLANTED as PLANTED_AGREEMENT
 from simulations.planted.blackbox import PLANTED as PLANTED_BLACKBOX
 from simulations.planted.bootstrap import PLANTED as PLANTED_BOOTSTRAP
+from simulations.planted.early_sends import PLANTED as PLANTED_EARLY_SENDS
 from simulations.planted.failovers import PLANTED as PLANTED_FAILOVERS
 from simulations.planted.flows import PLANTED as PLANTED_FLOWS
 from simulations.planted.handovers import PLANTED as PLANTED_HANDOVERS
@@ -73,6 +74,7 @@ BUGS: Final = (
     *PLANTED_OVERLAP,
     *PLANTED_BLACKBOX,
     *PLANTED_AGREEMENT,
+    *PLANTED_EARLY_SENDS,
     *PLANTED_BOOTSTRAP,
     *PLANTED_HANDOVERS,
     *PLANTED_RESTARTS,

@@ -103,6 +103,7 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
         faults=replace(
             _faults(rng, plan.faulty_ns),
             takeovers=streams.stream("plan", "takeovers").choice((0, 0, 0, 2)),
+            lost_sends=streams.stream("plan", "lost_sends").choice((0, 0, 2, 6)),
             vanishings=streams.stream("plan", "vanishings").choice((0, 0, 0, 0, 1, 3)),
             firewalls=streams.stream("plan", "firewalls").choice((0, 0, 0, 1, 3)),
             orderly_stops=streams.stream("plan", "orderly_stops").choice((0, 0, 0, 1, 3)),
@@ -114,6 +115,7 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
         jobs=plan.jobs,
         blackbox=plan.blackbox,
         links=_links(rng),
+        fast_failover=streams.stream("plan", "fast_failover").choice((0, 0, 0, 2, plan.nodes)),
         mailbox_max=rng.choice((1, 2, 1024)),
         window_max=rng.choice((1, 4, 64)),
         hostile=_hostile(rng) if rng.random() < HOSTILE_RUNS else None,

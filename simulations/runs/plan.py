@@ -45,6 +45,7 @@ class FaultPlan:
         has_evenings: whether machines are stopped and switched off in turn (`voters.choice`).
         all_at_once: share of the crashes that hit all nodes.
         kills: number of crashes between two closely spaced commits, such as the commits of one turn.
+        lost_sends: how often a node crashes, or its disk fails, between an early send and its sync.
         vanishings: number of machines that power off without closing their connections.
         hanging_disks: how often a disk, or every disk, holds back all commits while its node keeps running.
         firewalls: how often a firewall rejects the connections of a live node.
@@ -66,6 +67,7 @@ class FaultPlan:
     all_at_once: float = 0.05
     down_ns_max: int = 15 * SECOND_NS
     kills: int = 0
+    lost_sends: int = 0
     vanishings: int = 0
     firewalls: int = 0
     orderly_stops: int = 0
@@ -386,6 +388,7 @@ class RunPlan:
         non_voters: number of nodes, the last in the list, that do not vote.
         voters_max: the setting of all nodes; 0 for none.
         preferred: number of nodes, the last that may vote, with the setting `voter_preferred`.
+        fast_failover: number of nodes, the first in the list, with the setting of that name.
         episodes: further episodes under `voters_max`: `night` and `join` (`voters.choice`).
         sleep: `suspend`, `guest` or `stop`, for a node that sleeps and wakes without a network (`outages.sleep`).
         fold_lag: the starts after which nodes fold a run; 0 if they do not claim their earlier runs.
@@ -419,6 +422,7 @@ class RunPlan:
     non_voters: int = 0
     voters_max: int = 0
     preferred: int = 0
+    fast_failover: int = 0
     episodes: tuple[str, ...] = ()
     sleep: str = ""
     fold_lag: int = 0

@@ -101,6 +101,7 @@ class Cluster:
         self.preferred = frozenset(
             [name for name in reversed(self.names) if name not in self.non_voters][: plan.preferred]
         )
+        self.fast_failover = frozenset(self.names[: plan.fast_failover])
         self.older: set[str] = set()
         self.fold_lag = plan.fold_lag
         self.reports: Counter[str] = Counter()
@@ -171,6 +172,10 @@ class Cluster:
     def wrote(self, name: str) -> None:
         """Called when a node submits a commit group to its disk."""
         self.faults.written(name)
+
+    def sent_early(self, name: str) -> None:
+        """Called when a node submits a commit group after it has asked a voter to accept a write."""
+        self.faults.sent_early(name)
 
     def disk_failed(self, name: str) -> None:
         """Schedules the restart of a node that became read-only after a disk failure."""
@@ -351,6 +356,13 @@ class Cluster:
         if is_suspend:
             self._machines[name].clock.suspend(duration_ns)
         return True
+
+    def hold_commits(self, name: str) -> bool:
+        """Lets no further commit of a node's process finish."""
+        node = self.nodes.get(name)
+        if node is not None:
+            node.store.hold(error="")
+        return node is not None
 
     def slow_down(self, name: str, lag_ns: int, duration_ns: int) -> bool:
         """Temporarily delays every iteration of a node's event loop."""

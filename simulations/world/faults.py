@@ -32,6 +32,10 @@ STALL_NS_MAX: Final = 3 * SECOND_NS
 SLOW_LAG_NS_MAX: Final = 20 * MILLISECOND_NS
 # The most commits that a turn with several effects needs.
 COMMITS_OF_A_TURN: Final = 4
+# The longest time between an early send and the crash: enough for the voters to store the write on most networks.
+CRASH_AFTER_SEND_NS_MAX: Final = 300 * MILLISECOND_NS
+# Share of the lost early sends that a failed sync causes, instead of a crash.
+FAILED_SYNCS: Final = 0.25
 FLAPS_MAX: Final = 10
 LEAVES: Final = 0.7
 ADDED: Final = 0.5
@@ -87,6 +91,10 @@ class FaultTarget(Protocol):
 
     def pause(self, name: str, duration_ns: int) -> bool:
         """Stops a process for a while, as SIGSTOP does."""
+        ...
+
+    def hold_commits(self, name: str) -> bool:
+        """Lets no further commit of a node's process finish."""
         ...
 
     def slow_down(self, name: str, lag_ns: int, duration_ns: int) -> bool:
@@ -160,6 +168,8 @@ class FaultInjector:
         self._disks_lost = 0
         # For each node that is to be killed, the number of commit groups that it submits first.
         self._last_commits: dict[str, int] = {}
+        # The number of further early sends whose sync is to be lost, at whichever node.
+        self._sends_to_lose = 0
         self._cuts: list[list[Path]] = []
 
     def schedule(self, *, until_ns: int) -> None:
@@ -184,6 +194,7 @@ class FaultInjector:
             (plan.vanishings, self._vanish),
             (plan.firewalls, self._firewall),
             (plan.orderly_stops, self._stop_in_a_partial_partition),
+            (plan.lost_sends, self._lose_a_send),
             (plan.slow_catch_ups, self._return_with_a_backlog),
         ):
             for _ in range(count):
@@ -207,6 +218,17 @@ class FaultInjector:
         if wipe is not None:
             delay_ns = self._rng.randint(0, self._rng.choice(CRASH_AFTER_WRITE_NS_MAX))
             self._scheduler.after(delay_ns, partial(self._crash_now, name, wipe=wipe))
+
+    def sent_early(self, name: str) -> None:
+        """Called when a node submits a commit group after it has asked a voter to accept a write."""
+        if self._is_healed or not self._sends_to_lose:
+            return
+        self._sends_to_lose -= 1
+        if self._rng.random() < FAILED_SYNCS:
+            self._if_done("disk_fails_after_send", name, self._target.fill_disk(name, SECOND_NS))
+        elif self._target.hold_commits(name):
+            self._happened("crash_before_sync", name)
+            self._scheduler.after(self._rng.randint(0, CRASH_AFTER_SEND_NS_MAX), partial(self._end_and_restart, name))
 
     def heal(self, names: Sequence[str]) -> None:
         """Heals all partitions and starts the named nodes if they are down. Pauses end by themselves."""
@@ -350,7 +372,7 @@ class FaultInjector:
             self._cut_for(between(others[:1], others[1:2]), duration_ns + self._rng.randint(0, DRAIN_NS_MAX))
 
     def _end_and_restart(self, name: str) -> None:
-        """Ends a node that has drained. Unlike a crash, this also happens after the faults were healed."""
+        """Ends a node that has drained or cannot commit. Unlike a crash, this also happens after the heal."""
         self._target.crash(name, wipe=False)
         delay_ns = 0 if self._is_healed else self._rng.randint(100 * MILLISECOND_NS, DRAIN_NS_MAX)
         self._scheduler.after(delay_ns, partial(self._restart, name))
@@ -372,6 +394,9 @@ class FaultInjector:
             self._happened("crash_disk_lost", name)
             delay_ns = self._rng.randint(100 * MILLISECOND_NS, SECOND_NS)
             self._scheduler.after(delay_ns, partial(self._restart, name))
+
+    def _lose_a_send(self) -> None:
+        self._sends_to_lose += 1
 
     def _kill(self) -> None:
         """Kills a node between two commits, with one on disk and the next in flight."""

@@ -33,8 +33,10 @@ from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters
 from crdtmesh.persistence.base import Record
 from crdtmesh.persistence.errors import StorageError
+from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.push.fragments import WHOLE
 from crdtmesh.replication.update import UpdateResult
 from crdtmesh.runtime.abilities import Ability
 from crdtmesh.runtime.definition import MESH_SYSTEM
@@ -61,6 +63,8 @@ CLUSTER: Final = "simulated"
 LINK_PORT: Final = 7947
 GRPC_PORT: Final = 9980
 
+_ACCEPT: Final = WHOLE + bytes([Kind.ACCEPT])
+
 # Far below the production value, so that short runs replace unreachable voters too.
 REPLACE_AFTER_S: Final = 6.0
 
@@ -80,6 +84,7 @@ class World(Neighbourhood, Protocol):
     non_voters: frozenset[str]
     voters_max: int
     preferred: frozenset[str]
+    fast_failover: frozenset[str]
     older: set[str]
     fold_lag: int
     replica_ids: dict[str, list[bytes]]
@@ -90,6 +95,10 @@ class World(Neighbourhood, Protocol):
 
     def wrote(self, name: str) -> None:
         """Called when a node submits a commit group to its disk."""
+        ...
+
+    def sent_early(self, name: str) -> None:
+        """Called when a node submits a commit group after it has asked a voter to accept a write."""
         ...
 
     def disk_failed(self, name: str) -> None:
@@ -163,6 +172,7 @@ class SimulatedNode:
         self._rng = rng
         self._ready: list[Callable[[], None]] = []
         self._is_ready = False
+        self._accept_pass = -1  # the engine's pass in which the latest ACCEPT was sent
         self.fitness = Fitness()
         self.loop = VirtualLoop(  # type: ignore[abstract]  # it has what production uses
             name, scheduler=world.scheduler, clock=clock, rng=rng, failed=world.failed, wires=world.links
@@ -358,6 +368,7 @@ class SimulatedNode:
             on_down=self._link_down,
             on_message=self._message,
             on_silence=lambda peer, silence: self.engine.woken().peer_silent(peer, silence),
+            is_probing=(lambda: self.name in self.replica.lease.voters) if self.name in world.fast_failover else None,
             clock_ns=clock.monotonic_ns,
         )
         self.links.greeter = self._admitted = AdmittedLinks(
@@ -427,6 +438,8 @@ class SimulatedNode:
         self._world.trace.note("persist", self.name, seq, *_as_fields(records))
         self.store.write(seq, records)
         self._world.wrote(self.name)
+        if self._accept_pass == self.engine.counters.turns:
+            self._world.sent_early(self.name)
 
     def _stored(self, seq: int, error: str | None) -> None:
         self._world.trace.note("stored", self.name, seq, error or "")
@@ -436,6 +449,8 @@ class SimulatedNode:
         is_sent = self.links.send(peer, channel, payload)
         if is_sent:
             self._world.trace.remark("payload_sent", self.name, peer, int(channel), payload)
+            if channel is Channel.REPAIR and payload.startswith(_ACCEPT):
+                self._accept_pass = self.engine.counters.turns
         return is_sent
 
     def _link_up(self, peer: str, start_id: bytes) -> None:
