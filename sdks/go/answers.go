@@ -30,6 +30,7 @@ type finished struct {
 	workflow  *wire.Workflow
 	keeps     bool // the broadcast is durable
 	answers   string
+	deletes   bool // the turn deletes its instance
 }
 
 // answers queues the results of finished turns until they are sent to the node.
@@ -56,9 +57,10 @@ func (a *answers) add(done finished) error {
 	batch.TypeUrl = append(batch.TypeUrl, a.names.ofType(done.typeURL))
 	batch.Payload = append(batch.Payload, done.payload)
 	batch.Mutations = append(batch.Mutations, done.mutations)
-	if done.state != nil || done.workflow != nil {
+	if done.state != nil || done.workflow != nil || done.deletes {
 		batch.Effects = append(batch.Effects, &wire.TurnEffects{
 			Turn: done.turn, State: done.state, Workflow: done.workflow, KeepsBroadcast: done.keeps, Answers: done.answers,
+			DeletesInstance: done.deletes,
 		})
 	}
 	batch.Bindings = append(batch.Bindings, a.names.take()...)

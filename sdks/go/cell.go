@@ -180,6 +180,7 @@ func (c *cell) do(next *task, handle *handler) error {
 		}
 	}
 	next.context.repeatsCalls = handle.repeatsCalls
+	next.context.definition = c.definition
 	result, err := handle.run(next, c.state)
 	if err != nil {
 		return err
@@ -193,10 +194,11 @@ func (c *cell) do(next *task, handle *handler) error {
 	}
 	done := finished{turn: next.turn, mutations: c.state.done(), workflow: next.context.workflow}
 	done.keeps, done.answers = next.context.keeps, next.context.answers
+	done.deletes = next.context.deletes
 	if done.typeURL, done.payload, err = encodePayload(result); err != nil {
 		return err
 	}
-	if isOpaque {
+	if isOpaque && !done.deletes { // after a deletion, the node sends the full state
 		if done.state, err = opaque.left(); err != nil {
 			return err
 		}

@@ -59,10 +59,14 @@ func (a *TestActor[S]) Call(ctx context.Context, action string, argument any, op
 	running := &turnContext{Turn: turn, life: ctx}
 	running.deadline, _ = ctx.Deadline()
 	actor.run(&task{action: action, typeURL: typeURL, payload: payload, context: running})
+	failure := at(actor.turns.answers.take(nil).GetFailures(), 0)
+	if opaque, isOpaque := State(a.State).(opaqueState); isOpaque && running.deletes && failure == nil {
+		opaque.loadOpaque(nil)
+	}
 	if err := a.showState(); err != nil {
 		return TestTurn{}, err
 	}
-	if failure := at(actor.turns.answers.take(nil).GetFailures(), 0); failure != nil {
+	if failure != nil {
 		return TestTurn{}, callersError(failure, returned.Err)
 	}
 	return testTurnOf(&running.Turn, returned.Value), nil

@@ -18,6 +18,8 @@ type TestTurn struct {
 	Messages []TestMessage
 	// Pipe and Forward have the target of [Turn.Pipe] or [Turn.Forward]; otherwise they are nil.
 	Pipe, Forward *TestCall
+	// IsDeleted reports whether the handler called [Turn.Delete]. The actor then has its initial state again.
+	IsDeleted bool
 }
 
 // TestCall is a call that the handler of a [TestActor] has made or requested.
@@ -43,7 +45,7 @@ type TestMessage struct {
 }
 
 func testTurnOf(turn *Turn, result any) TestTurn {
-	made := TestTurn{Result: result}
+	made := TestTurn{Result: result, IsDeleted: turn.deletes}
 	for _, effect := range turn.workflow.GetEffects() {
 		request := effect.GetRequest()
 		next := testCallOf(nameOf(request.GetActor().GetId()), request.GetActionName(), request.GetValue(), request.GetMetadata())

@@ -24,6 +24,8 @@ type Turn struct {
 	// For the broadcast: whether it is durable, its reply action, and its message ID.
 	keeps              bool
 	answers, messageID string
+	deletes            bool // see Delete
+	definition         *definition
 	progress           *progress // nil unless the turn is a job
 	shutdown           <-chan struct{}
 

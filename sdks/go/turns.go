@@ -28,6 +28,7 @@ type turns struct {
 
 	isNodeOlder     bool   // the node lacks the features of version 0.3.0
 	knowsConcurrent bool   // the node enforces the limits of concurrent actors
+	lacksDeletion   bool   // the node would ignore Turn.Delete
 	nodeRun         string // identifies the node's process
 	aliases         aliases
 	failures        failureLog
@@ -61,6 +62,7 @@ func newTurns(ctx context.Context, host *Host, stream stream[wire.HostBatch, wir
 // run serves until the stream ends. It keeps reading after `left`, because the node may still cancel turns, or die.
 func (t *turns) run(batch *wire.TurnBatch) error {
 	t.isNodeOlder = !batch.GetKnowsRenames()
+	t.lacksDeletion = !batch.GetKnowsDeletion()
 	t.nodeRun, t.aliases = batch.GetNode(), batch.GetAliases()
 	if t.knowsConcurrent = batch.GetKnowsConcurrent(); !t.knowsConcurrent {
 		t.host.warnOfSerialActors()

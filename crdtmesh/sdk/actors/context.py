@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.actors.effects import RequestedEffects
     from crdtmesh.sdk.actors.progress import Progress
     from crdtmesh.sdk.actors.responses import Response
+    from crdtmesh.sdk.actors.specs import ActorSpec
     from crdtmesh.sdk.actors.typed_actions import Callee
     from crdtmesh.sdk.errors import CallError
 
@@ -71,6 +72,7 @@ class Context(Generic[StateT]):
         calls: used by the host: makes calls to other actors; None if the action cannot await them.
         steps: used by the host: receives the reports of `progress`; None unless the call is a job.
         journal: used by the host: the events that the turn emits; None for an actor without a history.
+        spec: used by the host: the actor's declaration; None outside of a host.
         surroundings: used by the host: provides `now`, `node_name` and the clients; None outside of a host.
     """
 
@@ -87,6 +89,7 @@ class Context(Generic[StateT]):
         "ref",
         "response",
         "shutdown",
+        "spec",
         "state",
         "steps",
         "surroundings",
@@ -122,6 +125,7 @@ class Context(Generic[StateT]):
         self.calls: Others | None = None
         self.journal: Journal | None = None
         self.steps: Progress | None = None
+        self.spec: ActorSpec | None = None
         self.shutdown: Event | None = None
         self.surroundings: _Surroundings | None = None
 
@@ -261,6 +265,26 @@ class Context(Generic[StateT]):
         if self.journal is None:
             raise TypeError('ctx.emit needs an actor with history="90d" or so; in a test, call it by ActorTestKit')
         self.state = self.journal.emit(self.state, event)
+
+    def delete(self) -> None:
+        """Deletes this instance if the turn is committed: its state, its record, its timers and its subscriptions.
+
+        The turn's result and effects stay, and its changes of the state are discarded. Calls that the host has already
+        got fail as `undone`. The next call runs `init`, and creates a new instance.
+
+        A retry of this call gets its first result, and never deletes a successor. The operation ids of earlier calls
+        end with the state, as after an expiry, so their retries may run again.
+
+        The turn fails as `not_applied` until all nodes have version 0.7.0.
+
+        Raises:
+            TypeError: the actor is not an instance with a single-writer state, it has a history, or this is `init`.
+        """
+        if self.spec is not None:
+            from crdtmesh.sdk.actors.deletion import check_deletion
+
+            check_deletion(self.spec, self.ref, self.action)
+        self._asked().deletes_instance = True
 
     @typed_effect
     def effect(  # noqa: PLR0913 - options by name

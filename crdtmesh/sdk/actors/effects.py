@@ -36,14 +36,16 @@ class RequestedEffects:
         workflow: all of these, as Spawn's `Workflow` message.
         keeps_broadcast: whether the broadcast is durable.
         answers: the action that receives subscribers' results, followed by the broadcast's message id if it has one.
+        deletes_instance: whether the turn deletes its instance.
     """
 
-    __slots__ = ("answers", "keeps_broadcast", "workflow")
+    __slots__ = ("answers", "deletes_instance", "keeps_broadcast", "workflow")
 
     def __init__(self) -> None:
         self.workflow = protocol_pb2.Workflow()
         self.keeps_broadcast = False
         self.answers = ""
+        self.deletes_instance = False
 
     @property
     def is_delegated(self) -> bool:

@@ -82,12 +82,14 @@ class HostCalls:
         aliases: the stored names of renamed actors and actions, received at registration.
         threads: runs the synchronous handlers of concurrent actors.
         is_node_older: the node has version 0.2.0, which ignores the options that came later.
+        knows_deletion: the node applies `ctx.delete()`. Version 0.6.0 would ignore it.
     """
 
     def __init__(self, endpoint: str, now: Callable[[], datetime] = utc_now) -> None:
         self.run = ""
         self.threads = CallThreads()
         self.is_node_older = False
+        self.knows_deletion = True
         self.aliases: dict[str, str] = {}
         self._endpoint = endpoint
         self._warned: set[tuple[str, str, str]] = set()

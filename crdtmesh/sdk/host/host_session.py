@@ -193,6 +193,7 @@ class HostSession:
         if status.status != protocol_pb2.OK:
             raise RegistrationRefused(f"the node refused the actors of {self._system.name!r}: {status.message:.500}")
         self._calls.is_node_older = not first.knows_renames
+        self._calls.knows_deletion = first.knows_deletion
         self._turns.may_overlap = first.knows_concurrent
         if not first.knows_concurrent:
             warn_of_serial_actors(self._system)

@@ -55,6 +55,8 @@ class TurnResults:
             effects = _effects(record, turn, context)
             if effects is not None and self._calls.is_node_older:
                 _refuse_newer_options(effects)
+            if effects is not None and not self._calls.knows_deletion:
+                _refuse_deletion(effects)
             type_url, payload, mutations = _encode(record.state, result, effects)
             self._answers.add(turn, type_url, payload, mutations, effects)
         except Exception as error:
@@ -127,6 +129,11 @@ def _refuse_newer_options(effects: pb.TurnEffects) -> None:
             raise needs_newer_node("existing=")
 
 
+def _refuse_deletion(effects: pb.TurnEffects) -> None:
+    if effects.deletes_instance:
+        raise RuntimeError("ctx.delete needs version 0.7.0 on all nodes")
+
+
 def _check_unassigned(record: ActorRecord, context: Context[Any]) -> None:
     """Refuses a turn that replaced a replicated state by assignment, since the new object would be lost.
 
@@ -145,20 +152,25 @@ def _effects(record: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEf
 
     Also prepares the opaque state for `commit`, and raises TypeError if it was changed outside of `@applies`.
     """
-    workflow = None if context.asks is None else context.asks.workflow
-    journal, opaque = context.journal, record.opaque
-    if workflow is None and opaque is None:
+    asks, journal, opaque = context.asks, context.journal, record.opaque
+    if asks is None and opaque is None:
         return None
-    effects = pb.TurnEffects(turn=turn, workflow=workflow)
+    effects = pb.TurnEffects(turn=turn)
+    if asks is not None:
+        if asks.workflow.ListFields():
+            effects.workflow.CopyFrom(asks.workflow)
+        if asks.keeps_broadcast:
+            effects.keeps_broadcast, effects.answers = True, asks.answers
+        if asks.deletes_instance:  # the node sends the full state before the next turn
+            effects.deletes_instance = True
+            return effects
     state = None if opaque is None else opaque.change(context.state, context.tags, effects.state)
     if journal is not None and opaque is not None and record.spec.appliers:
         opaque.check(journal)
-    if state is None and workflow is None and (journal is None or journal.is_silent):
+    if state is None and asks is None and (journal is None or journal.is_silent):
         return None
     if opaque is not None and opaque.is_rewrite:
         effects.is_rewrite = True
-    if context.asks is not None and context.asks.keeps_broadcast:
-        effects.keeps_broadcast, effects.answers = True, context.asks.answers
     for event in () if journal is None else journal.emitted:
         message = effects.events.add(name=event.name).value
         message.type_url, message.value = event.type_url, event.payload

@@ -355,6 +355,7 @@ class Turns:
             if state is not None and state.pending:
                 _undo_stray_operations(record.spec.name, state)
             context = Context(state, ref=record.ref, action=route.action.name)
+            context.spec = record.spec
             context.shutdown = self.shutdown
             context.surroundings = self._surroundings
             if record.opaque is not None:
