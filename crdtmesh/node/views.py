@@ -39,7 +39,7 @@ EXPLAIN_TIMEOUT_NS: Final = 5_000_000_000
 DESCRIPTORS_SHARE_MAX: Final = 0.9
 
 # One outage fails the init actions of many actors, and a few of them show its cause.
-_FAILED_INITS_SHOWN_MAX: Final = 5
+_EXAMPLES_SHOWN_MAX: Final = 5
 
 # The most warnings about unreadable work. `crdtmesh calls` shows the rest.
 UNREADABLE_SHOWN_MAX: Final = 5
@@ -189,6 +189,8 @@ def warnings_of(
             yield Condition.LISTENER_AWAY.says(actor=str(actor), messages=messages, hours=hours)
     for report in engine.woken().unreadable_work()[:UNREADABLE_SHOWN_MAX]:
         yield Condition.WORK_UNREADABLE.says(target=f"{report.actor} {report.action}", reason=report.message)
+    for name, count in engine.runtime.undeclared_targets().most_common(_EXAMPLES_SHOWN_MAX):
+        yield Condition.TARGET_UNDECLARED.says(target=name, count=count)
     for case in engine.runtime.diverged_calls():
         target = f"{case.actor} {case.action}"
         yield Condition.WRITE_DIVERGED.says(caller=str(case.caller), target=target, cases=case.cases)
@@ -216,7 +218,7 @@ def warnings_of(
 
 
 def _init_warnings(engine: Engine, bootstrapper: Bootstrapper) -> Iterator[str]:
-    for failure in engine.runtime.failed_inits()[:_FAILED_INITS_SHOWN_MAX]:
+    for failure in engine.runtime.failed_inits()[:_EXAMPLES_SHOWN_MAX]:
         if failure.is_final:
             yield Condition.INIT_NOT_RETRIED.says(actor=str(failure.actor), reason=failure.message)
         else:

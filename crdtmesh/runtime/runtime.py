@@ -5,6 +5,7 @@ this order: inputs, `tick`, `seal`, the replica's outputs and events, `take_outg
 because it has one method for each input and query of the engine.
 """
 
+from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 
@@ -226,6 +227,10 @@ class Runtime:
     def diverged_calls(self) -> list[Diverged]:
         """Returns the recent nested writes that a retry has made again with another argument."""
         return self._kernel.diverged.recent(self._kernel.now_ns)
+
+    def undeclared_targets(self) -> Counter[str]:
+        """Returns how many of this node's pipes and forwards wait for each target that no host has declared."""
+        return self._outbox.pending_routes.waiting.undeclared_targets()
 
     def unreadable_work(self) -> list[Unreadable]:
         """Returns an example for each action whose queued work waits because a local host cannot read it."""

@@ -163,6 +163,11 @@ class Condition(Enum):
         "queued work for {target:.200} waits, because this node's host cannot read it: {reason:.300}; deploy a release "
         "that can within a day, or drop the work with crdtmesh calls drop ID",
     )
+    TARGET_UNDECLARED = _Row(
+        "no host has declared {target!r:.200}, and the pipes or forwards of queued work wait for it ({count}), for up "
+        "to a day; an ordered subscriber gets no later message meanwhile. Start its host, or if the name is misspelt, "
+        "find the work with crdtmesh calls and drop it with crdtmesh calls drop ID",
+    )
     PATTERN_HAS_SYSTEM = _Row(
         "the pattern {pattern!r} of the setting {setting} does not apply to {shown!r:.200}, because patterns match the "
         "key without its system. Put a pattern for the key alone under [{setting}.{system}], or write "

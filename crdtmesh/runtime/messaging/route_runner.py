@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from crdtmesh.common.call_metadata import JOB_METADATA, ROUTED_METADATA, SCOPE_METADATA, inherited
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
 from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, Answer
+from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallExtra, CallFailure
 from crdtmesh.runtime.origins import Origin
@@ -166,7 +167,15 @@ class RouteRunner:
         if failure.outcome is Outcome.UNKNOWN:  # the target has run, and its own route waits
             call = call._replace(doubt_ms=call.doubt_ms or route.sent_ms)
         is_stored = route.is_stored and len(call.payload) <= PIPED_BYTES_MAX
-        self._pending.waiting.add(route.turn, None if is_stored else call)
+        self._pending.waiting.add(route.turn, None if is_stored else call, undeclared=self._undeclared(call, failure))
+
+    def _undeclared(self, call: RouteCall, failure: CallFailure) -> str:
+        """Returns the name of a route's target if no host has declared the actor or its action; otherwise empty."""
+        if failure.outcome is Outcome.UNKNOWN or failure.is_unreadable:  # the target has got the call
+            return ""
+        if failure.code is ErrorCode.UNKNOWN_ACTION:
+            return f"{declared_as(call.actor)} {call.action}"
+        return str(declared_as(call.actor)) if self._pending.undeclared.is_unknown(call.actor) else ""
 
     def awaits(self, turn: Turn) -> bool:
         """Whether a turn waits for the reply to its route, or to the route of an earlier attempt."""

@@ -26,6 +26,10 @@ class UndeclaredActors:
         """Whether no node knows an actor, although hosts and peers have had time to connect."""
         if self._kernel.now_ns < self._started_ns + UNKNOWN_ACTOR_NS or not self._kernel.lease.may_take_over:
             return False
+        return self.is_unknown(actor)
+
+    def is_unknown(self, actor: ActorAddress) -> bool:
+        """Whether no node knows an actor so far."""
         instances, absent = self._instances, self._instances.remote_offers.ever_offered
         names = {declared_as(actor), actor._replace(name=instances.template_of(actor))}
         return not any(instances.kind(name) is not None or absent(name) for name in names)

@@ -58,6 +58,7 @@ class _Waiting(NamedTuple):
     call: RouteCall | None
     since_ns: int
     has_state: bool
+    undeclared: str
 
     @property
     def size_bytes(self) -> int:
@@ -78,16 +79,26 @@ class WaitingRoutes:
         self._counts: Counter[ActorAddress] = Counter()
         self._sizes: Counter[ActorAddress] = Counter()
 
-    def add(self, turn: Turn, call: RouteCall | None) -> None:
-        """Records that a turn's route waits. `call` is None if the first actor has stored it."""
+    def add(self, turn: Turn, call: RouteCall | None, *, undeclared: str) -> None:
+        """Records that a turn's route waits.
+
+        Args:
+            turn: the first actor's turn.
+            call: None if the first actor has stored the route.
+            undeclared: the name of the target, if no host has declared it; otherwise empty.
+        """
         self.take(turn)
         # The instances of a stateless template share a limit, because their routes take memory.
         group = turn.actor if call is None else declared_as(turn.actor)
         has_state = turn.activation is not None and turn.activation.key is not None
-        route = self._routes[_key_of(turn)] = _Waiting(group, call, self._kernel.now_ns, has_state)
+        route = self._routes[_key_of(turn)] = _Waiting(group, call, self._kernel.now_ns, has_state, undeclared)
         self._counts[group] += has_state
         self._sizes[group] += route.size_bytes
         self._kernel.timers.arm_by(TimedTask.WAITING_ROUTES, self._kernel.now_ns + SWEEP_NS)
+
+    def undeclared_targets(self) -> Counter[str]:
+        """Returns how many routes wait for each target that no host has declared. Complexity: O(routes)."""
+        return Counter(route.undeclared for route in self._routes.values() if route.undeclared)
 
     def has(self, turn: Turn) -> bool:
         """Whether an earlier attempt of a turn has left a route that waits."""

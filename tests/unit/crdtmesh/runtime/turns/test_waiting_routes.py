@@ -114,6 +114,28 @@ def test_route_to_an_undeclared_actor_becomes_a_dead_letter_after_a_day(origin, 
     assert {FIRST: 1} == mesh.ran
 
 
+@pytest.mark.parametrize(("origin", "first"), WORK_KINDS)
+def test_undeclared_target_is_reported_until_a_host_declares_it(origin, first):
+    mesh = RetryMesh(first, "forward")
+    mesh.has_books_host = False
+    mesh.crash("a")
+    mesh.begin(origin)
+    assert {"office/books": 1} == mesh.runtime("a").undeclared_targets()
+
+    mesh.connect_books()
+    mesh.wait(500)
+
+    assert {} == mesh.runtime("a").undeclared_targets()
+
+
+def test_target_that_only_lacks_a_host_is_not_reported_as_undeclared():
+    mesh = RetryMesh(STATELESS, "forward")
+    mesh.lose_books()
+    mesh.begin("call")
+
+    assert {} == mesh.runtime("a").undeclared_targets()
+
+
 @pytest.mark.parametrize(("origin", "first"), [*WORK_KINDS, ("remote", STATELESS)])
 def test_route_waits_for_a_host_that_can_read_it(origin, first):
     mesh = RetryMesh(first, "forward")
