@@ -187,13 +187,7 @@ def warnings_of(
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS
         if hours or messages > COUNT_MAX // 2:  # longer than a restart takes, or approaching the limit
             yield Condition.LISTENER_AWAY.says(actor=str(actor), messages=messages, hours=hours)
-    for report in engine.woken().unreadable_work()[:UNREADABLE_SHOWN_MAX]:
-        yield Condition.WORK_UNREADABLE.says(target=f"{report.actor} {report.action}", reason=report.message)
-    for name, count in engine.runtime.undeclared_targets().most_common(_EXAMPLES_SHOWN_MAX):
-        yield Condition.TARGET_UNDECLARED.says(target=name, count=count)
-    for case in engine.runtime.diverged_calls():
-        target = f"{case.actor} {case.action}"
-        yield Condition.WRITE_DIVERGED.says(caller=str(case.caller), target=target, cases=case.cases)
+    yield from _actor_warnings(engine)
     yield from _init_warnings(engine, bootstrapper)
     yield from security.warnings()
     yield from membership.warnings(voters.everyone(), linked={link.peer for link in manager.links()})
@@ -215,6 +209,18 @@ def warnings_of(
         yield Condition.STATE_AWAITED.says()
     if bootstrapper.values_yielded:
         yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_yielded)
+
+
+def _actor_warnings(engine: Engine) -> Iterator[str]:
+    for report in engine.woken().unreadable_work()[:UNREADABLE_SHOWN_MAX]:
+        yield Condition.WORK_UNREADABLE.says(target=f"{report.actor} {report.action}", reason=report.message)
+    for name, count in engine.runtime.undeclared_targets().most_common(_EXAMPLES_SHOWN_MAX):
+        yield Condition.TARGET_UNDECLARED.says(target=name, count=count)
+    for hung, count in engine.runtime.hung_handlers().most_common(_EXAMPLES_SHOWN_MAX):
+        yield Condition.HANDLERS_HUNG.says(host=hung.host, actor=str(hung.actor), count=count)
+    for case in engine.runtime.diverged_calls():
+        target = f"{case.actor} {case.action}"
+        yield Condition.WRITE_DIVERGED.says(caller=str(case.caller), target=target, cases=case.cases)
 
 
 def _init_warnings(engine: Engine, bootstrapper: Bootstrapper) -> Iterator[str]:

@@ -73,6 +73,7 @@ class Gauges(NamedTuple):
         is_application_down: the actors of `--actors` were refused, or are not running.
         remotes: the systems of other meshes.
         stranded_rights: the rights that former members hold in all bounded counters.
+        hung_handlers: number of abandoned handlers of concurrent actors that still run at this node's hosts.
     """
 
     members: Mapping[str, int]
@@ -92,6 +93,7 @@ class Gauges(NamedTuple):
     is_application_down: bool = False
     remotes: Sequence[RemoteRow] = ()
     stranded_rights: int = 0
+    hung_handlers: int = 0
 
 
 class Counts(NamedTuple):
@@ -306,6 +308,11 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
         "crdtmesh_stranded_rights",
         "Stock in bounded counters that is held by members that were removed, replaced or restored.",
         gauges.stranded_rights,
+    )
+    yield GaugeMetricFamily(
+        "crdtmesh_hung_handlers",
+        "Handlers of concurrent actors that still run at this node's hosts, although their turns were abandoned.",
+        gauges.hung_handlers,
     )
     yield from work_families(gauges.work)
     yield from remote_families(gauges.remotes)

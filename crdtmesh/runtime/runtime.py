@@ -49,6 +49,7 @@ from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.aliases import ALIASES
 from crdtmesh.runtime.registry.diverged_calls import Diverged
 from crdtmesh.runtime.registry.hosts import check_types
+from crdtmesh.runtime.registry.hung_handlers import HungActor
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.pauses import PAUSES
 from crdtmesh.runtime.registry.phases import TurnPhase
@@ -227,6 +228,10 @@ class Runtime:
     def diverged_calls(self) -> list[Diverged]:
         """Returns the recent nested writes that a retry has made again with another argument."""
         return self._kernel.diverged.recent(self._kernel.now_ns)
+
+    def hung_handlers(self) -> Counter[HungActor]:
+        """Returns how many abandoned handlers of each concurrent actor still run at each local host."""
+        return self._hosts.hung.counts
 
     def undeclared_targets(self) -> Counter[str]:
         """Returns how many of this node's pipes and forwards wait for each target that no host has declared."""

@@ -103,7 +103,7 @@ class Parts:
         pending_routes = PendingRoutes(kernel, self.instances, work)
         self.outbox = OutboxCalls(kernel, self.instances, self.messages, index, pending_routes)
         self.turns = Turns(kernel, self.replies, self.outbox, self.instances, encode_state)
-        self.responses = Responses(kernel, self.replies, self.turns)
+        self.responses = Responses(kernel, self.replies, self.turns, self.hosts.hung)
         self.in_doubt_writes = InDoubtWrites(
             kernel, self.replies, self.turns.results, self.turns.state_access.activations
         )

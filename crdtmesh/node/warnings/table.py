@@ -168,6 +168,10 @@ class Condition(Enum):
         "to a day; an ordered subscriber gets no later message meanwhile. Start its host, or if the name is misspelt, "
         "find the work with crdtmesh calls and drop it with crdtmesh calls drop ID",
     )
+    HANDLERS_HUNG = _Row(
+        "host {host} has hung handlers of {actor:.200} ({count}): they have not ended long after their deadlines, and "
+        "the actor's other hosts are preferred until they do. Restart that host, and give blocking requests a timeout",
+    )
     PATTERN_HAS_SYSTEM = _Row(
         "the pattern {pattern!r} of the setting {setting} does not apply to {shown!r:.200}, because patterns match the "
         "key without its system. Put a pattern for the key alone under [{setting}.{system}], or write "

@@ -87,9 +87,7 @@ def with_consumers(offer: ActorOffer, hosts: Hosts) -> ActorOffer:
         return offer
     return replace(
         offer,
-        consumers=tuple(
-            (each, int(host.id)) for host in hosts.with_latest_definition(offer.address) for each in actions
-        ),
+        consumers=tuple((each, int(host.id)) for host in hosts.preferred(offer.address) for each in actions),
     )
 
 
@@ -103,7 +101,7 @@ def consumers_of(
     remote = [
         Consumer(name, host) for name, host in remote_offers.consumers(group.actor, group.action) if name in linked
     ]
-    return [*(Consumer(node, host.id) for host in hosts.with_latest_definition(group.actor)), *remote]
+    return [*(Consumer(node, host.id) for host in hosts.preferred(group.actor)), *remote]
 
 
 class Balancer:

@@ -14,6 +14,7 @@ from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import ActorDefinition, Channel
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.messages import ActorOffer, HostId
+from crdtmesh.runtime.registry.hung_handlers import HungHandlers
 from crdtmesh.runtime.registry.records import Host
 
 
@@ -27,6 +28,7 @@ class Hosts:
         self._definitions_max = definitions_max
         # The templates among the definitions.
         self.templates: set[ActorAddress] = set()
+        self.hung = HungHandlers()
         self._are_finishing = False
         # The hosts of each actor, in the order of their latest registration.
         self._hosts_of: dict[ActorAddress, list[Host]] = {}
@@ -77,6 +79,7 @@ class Hosts:
         """Removes and returns a host. Its actors revert to the latest definitions of the remaining hosts."""
         host = self.retire(host_id)
         self._by_id.pop(host_id, None)
+        self.hung.host_lost(host_id)
         return host
 
     def retire(self, host_id: HostId) -> Host | None:
@@ -140,15 +143,22 @@ class Hosts:
         return declared_as(address) in self._hosts_of
 
     def choose(self, address: ActorAddress) -> Host | None:
-        """Chooses the host for a new activation: the least loaded of the hosts that have the latest definition.
+        """Chooses the host for a new activation: the least loaded of the `preferred` hosts.
 
         Load is the number of activations. Ties go to the earlier registration. Complexity: O(hosts of this actor).
         """
-        return min(self.with_latest_definition(address), key=lambda host: len(host.activations), default=None)
+        return min(self.preferred(address), key=lambda host: len(host.activations), default=None)
 
     def least_busy(self, address: ActorAddress) -> Host | None:
-        """Chooses the host for a call of a named concurrent actor: the host with the fewest calls for its limit."""
-        return min(self.with_latest_definition(address), key=lambda host: _utilisation(host, address), default=None)
+        """Chooses the host for a call of a concurrent actor: the host with the fewest calls for its limit."""
+        return min(self.preferred(address), key=lambda host: _utilisation(host, address), default=None)
+
+    def preferred(self, address: ActorAddress) -> list[Host]:
+        """Returns the hosts that may run an actor, without those at which it has hung handlers if there are others."""
+        hosts = self.with_latest_definition(address)
+        if not self.hung.counts:
+            return hosts
+        return [host for host in hosts if not self.hung.includes(host.id, address)] or hosts
 
     def with_latest_definition(self, address: ActorAddress) -> list[Host]:
         """Returns the hosts that may run an actor: those that declare it exactly as its latest registration does.
@@ -206,7 +216,7 @@ class Hosts:
 def _utilisation(host: Host, address: ActorAddress) -> float:
     activation = host.activations.get(address)
     count = 0 if activation is None else len(activation.mailbox) + len(activation.overlapping)
-    return (count + 1) / host.definitions[address].calls_max
+    return (count + 1) / host.definitions[declared_as(address)].calls_max
 
 
 def longest_ttl_ms(declared: Sequence[int]) -> int:

@@ -17,7 +17,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as
 from crdtmesh.runtime.definition import FOLD_ACTION, ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.events import TurnAbandoned
+from crdtmesh.runtime.events import OffersChanged, TurnAbandoned
 from crdtmesh.runtime.messages import HostId
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
@@ -408,6 +408,9 @@ class Lifecycle:
             if (due_ns := first.deadline_ns + self._overdue_ns) > now_ns:
                 overdue.add(due_ns, turn.number)
                 continue
+            if activation.parent is not None:  # a call of a concurrent actor
+                self._hosts.hung.add(host.id, first.actor, first.number)
+                self._kernel.emit(OffersChanged())
             waiting = self._take_from_host(
                 activation, "did not end this call or an earlier one, so the turn was abandoned"
             )

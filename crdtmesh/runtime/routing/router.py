@@ -406,8 +406,15 @@ class Router:
                 self._lifecycle.settle_drained(now_ns=now_ns)
 
     def _balanced(self, activation: Activation, turn: Turn, now_ns: int) -> Activation:
-        """Spreads the calls of a named concurrent actor over the local hosts. The steps of a stream stay together."""
-        if turn.actor.parent or not overlapping_calls.overlaps(activation, turn) or STREAM_METADATA in turn.metadata:
+        """Spreads the calls of a concurrent actor over the local hosts.
+
+        The steps of a stream stay together. So do the calls of an instance, unless its host has hung handlers.
+        """
+        if not overlapping_calls.overlaps(activation, turn) or STREAM_METADATA in turn.metadata:
+            return activation
+        if turn.actor.parent and (
+            activation.is_provisional or not self._hosts.hung.includes(activation.host.id, turn.actor)
+        ):
             return activation
         host = self._hosts.least_busy(turn.actor)
         if host is None or host is activation.host or activation.phase is not Phase.ACTIVE:

@@ -9,6 +9,7 @@ from typing import Final
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.events import OffersChanged
 from crdtmesh.runtime.messages import (
     CallFailure,
     Operations,
@@ -16,6 +17,7 @@ from crdtmesh.runtime.messages import (
 )
 from crdtmesh.runtime.origins import ATTEMPTS, Origin
 from crdtmesh.runtime.refusals import within_limits
+from crdtmesh.runtime.registry.hung_handlers import HungHandlers
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
@@ -41,7 +43,8 @@ _HOST_PROBLEMS: Final = frozenset(
 class Responses:
     """Ends the turns that hosts have answered. It ignores results for turns that the host does not have."""
 
-    def __init__(self, kernel: Kernel, replies: Replies, turns: Turns) -> None:
+    def __init__(self, kernel: Kernel, replies: Replies, turns: Turns, hung: HungHandlers) -> None:
+        self._hung = hung
         self._kernel = kernel
         self._live = kernel.live
         self._one_way_ns = kernel.options.timeout_one_way_ms * MS_NS
@@ -60,6 +63,7 @@ class Responses:
             turn = live.get(number)
             activation = turn.activation if turn is not None and turn.phase is TurnPhase.DISPATCHED else None
             if turn is None or activation is None or activation.host is not host:
+                self._ignore(host, number)
                 continue
             operations = _without_rollback(turn, changes) if isinstance(changes, TurnEffects) else changes
             if activation.deferred_init is not None:
@@ -101,6 +105,11 @@ class Responses:
                     activation, turn, mark + type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms
                 )
             self._advance(activation, now_ns)
+
+    def _ignore(self, host: Host, number: int) -> None:
+        """Handles a response for a turn that the host does not have. If it was abandoned, its handler has now ended."""
+        if self._hung.ended(host.id, number):
+            self._kernel.emit(OffersChanged())
 
     def _accept(self, activation: Activation, turn: Turn, workflow: Workflow | None) -> bool:
         """Checks the order of a chained event, and takes a turn's requested effects. Returns False if it has failed."""
@@ -178,6 +187,7 @@ class Responses:
                 or turn.phase is not TurnPhase.DISPATCHED
                 or activation.host is not host
             ):
+                self._ignore(host, reported.id)
                 continue
             if activation in self._rights.held:
                 self._rights.held[activation].failures.append(reported)

@@ -10,6 +10,7 @@ from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.events import CallsQueued
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, STATE_CHANGED, CallExtra, CallFailure
+from crdtmesh.runtime.registry.hung_handlers import HungActor
 from tests.unit.crdtmesh.runtime.mesh import (
     ACTIONS,
     CALLER,
@@ -98,6 +99,51 @@ def test_hung_one_way_call_is_abandoned_without_failing_the_other_calls():
     assert ["remove"] == [turn.action for turn in host.take()]
     end(host, running)
     assert node.reply(other)
+
+
+def hang(node, host, actor=ECHO):
+    """Makes the node abandon a call, and returns its turn."""
+    node.call(actor, "echo", timeout_ms=100)
+    (turn,) = host.take()
+    node.advance(100)
+    node.advance(1_000)
+    return turn
+
+
+@pytest.mark.parametrize("actor", [ECHO, instance("ann")])
+@pytest.mark.parametrize("has_raised", [False, True])
+def test_host_with_a_hung_handler_gets_no_calls_until_it_has_ended(actor, has_raised):
+    node = Node(overdue_max_ms=1_000)
+    first = node.connect(concurrent(2, kind=Kind.UNNAMED if actor.parent else Kind.NAMED))
+    node.call(actor, "echo")
+    end(first, *first.take())
+    hung = hang(node, first, actor)
+    second = node.connect(concurrent(2, kind=Kind.UNNAMED if actor.parent else Kind.NAMED))
+    for _ in range(2):
+        node.call(actor, "add")
+    assert [0, 2] == [len(host.take()) for host in (first, second)]
+    assert {HungActor(first.id, ECHO): 1} == node.runtime.hung_handlers()
+
+    if has_raised:
+        first.answer([], [(hung.number, "cancelled", ErrorCode.HANDLER_ERROR)])
+    else:
+        end(first, hung)
+    node.call(actor, "add")
+
+    assert 1 == len(first.take())
+    assert {} == node.runtime.hung_handlers()
+
+
+def test_only_host_gets_calls_despite_a_hung_handler_and_is_forgotten_when_it_leaves():
+    node = Node(overdue_max_ms=1_000)
+    host = node.connect(concurrent(2))
+    hang(node, host)
+    node.call(ECHO, "add")
+    assert 1 == len(host.take())
+
+    node.lose(host)
+
+    assert {} == node.runtime.hung_handlers()
 
 
 def test_stop_waits_for_the_running_calls_and_the_actor_then_starts_again():
