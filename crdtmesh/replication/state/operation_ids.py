@@ -7,7 +7,7 @@ newer ids from the same `IdSource`. Pruning scans all ids, so most updates skip 
 `expiry` removes the set.
 
 A job may resume after any time, so the ids of jobs' nested calls also outlast every job that is older (`is_held`).
-Other stored work adds a *hold* to its id: a further element (owner, id, expiry time), which version 0.5.0 ignores. The
+All stored work adds a *hold* to its id: a further element (owner, id, expiry time), which version 0.5.0 ignores. The
 id then stays while that work can run again, and counts for its calls alone (`held_since_ms`). A node cannot see the
 work of another mesh, and version 0.5.0 wrote no holds. So a task's id without a hold stays for a week if its pipe or
 forward has not succeeded (`_is_overdue`).
@@ -82,8 +82,12 @@ class IdSource(enum.Enum):
 
 def is_held(until: int, jobs_time: int) -> bool:
     """Whether an id outlasts its expiry time, because a job that was first due at `jobs_time` may have recorded it."""
+    return until > jobs_time and _is_of_job(until)
+
+
+def _is_of_job(until: int) -> bool:
     remainder: int = IdSource.JOB.value
-    return until > jobs_time and until % SOURCE_MODULUS == remainder
+    return until % SOURCE_MODULUS == remainder
 
 
 CanRun = Callable[[bytes], bool]
@@ -180,7 +184,10 @@ _HEAD_BYTES_MAX: Final = 6
 _PENDING_MAX: Final = 4_096
 
 HOLDS_MAX: Final = 4_096
-"""The most holds of one key; beyond this, the oldest end. It equals the limit of a state's task pins."""
+"""The most holds of one key; beyond this, the oldest end, those of jobs first. It equals the limit of task pins."""
+
+JOB_HOLDS_MAX: Final = OPERATION_IDS_PER_KEY_MAX
+"""The most holds of one job's nested calls at one key. A long job resumes from a checkpoint, so it needs the latest."""
 
 OVERDUE_MS_MAX: Final = 7 * 24 * 3_600_000
 """How long the id of a task with a pending route outlasts its expiry time. A dead letter is kept for as long."""
@@ -309,11 +316,10 @@ def adding(  # noqa: PLR0913 - options by name
     holds = sorted(_holds(encoded))
     # Long ids with long replies could otherwise fill the entry, whose updates would then be refused.
     holds_max = HOLDS_MAX if sum(map(len, encoded)) < 2 * IDS_BYTES_SOFT else OPERATION_IDS_PER_KEY_MAX
-    needed = [hold for hold in holds if can_run(hold.owner)]
-    held = {(hold.until_ms, hold.operation_id) for hold in needed[-holds_max:]}
-    ids = sorted(
-        [(expiry_ms, found, each) for expiry_ms, found, each in _ids(encoded) if (expiry_ms, found) not in held]
-    )
+    needed = _within_limits([hold for hold in holds if can_run(hold.owner)], holds_max)
+    held = {(hold.until_ms, hold.operation_id) for hold in needed}
+    stored = sorted(_ids(encoded))
+    ids = [(expiry_ms, found, each) for expiry_ms, found, each in stored if (expiry_ms, found) not in held]
     # If this limit is reached, a multiple of the period remains, so that the next update continues the pruning.
     removed_max = _REMOVED_AT_ONCE_MAX - (-len(encoded) - len(added)) % period
     live = {each: expiry_ms for expiry_ms, _, each in ids if expiry_ms > wall_ms or is_held(expiry_ms, jobs_ms)}
@@ -327,13 +333,30 @@ def adding(  # noqa: PLR0913 - options by name
         if chooser is IdSource.TASK:
             pending = set([each for each in window if _PENDING_TEXT in each][-_PENDING_MAX:])
             window = [each for each in window if each not in pending]
+        elif chooser is IdSource.JOB:  # held ids count too, or a long job would fill the room for results twice
+            window = [
+                each
+                for expiry_ms, found, each in stored
+                if _is_of_job(expiry_ms) and (each in live or (expiry_ms, found) in held)
+            ]
         if len(window) >= full_count:
-            surplus = len(window) + (chooser is source) - OPERATION_IDS_PER_KEY_MAX
-            surplus = min(surplus, removed_max - len(removed))
-            removed += window[:surplus]
+            oldest = window[: len(window) + (chooser is source) - OPERATION_IDS_PER_KEY_MAX]
+            surplus = [each for each in oldest if each in live][: removed_max - len(removed)]
+            removed += surplus
             if evicted is not None:
-                evicted[chooser] += surplus
+                evicted[chooser] += len(surplus)
     return [*[Operation("remove", (decode(each),)) for each in removed], *added]
+
+
+def _within_limits(holds: list[_Hold], holds_max: int) -> list[_Hold]:
+    """Returns the latest of these sorted holds that a key has room for. Jobs get the room that other work leaves."""
+    kept = [hold for hold in holds if not _is_of_job(hold.until_ms)][-holds_max:]
+    counts: Counter[bytes] = Counter()
+    for hold in reversed(holds):
+        if _is_of_job(hold.until_ms) and len(kept) < holds_max and counts[hold.owner] < JOB_HOLDS_MAX:
+            counts[hold.owner] += 1
+            kept.append(hold)
+    return kept
 
 
 def adding_large(

@@ -22,7 +22,9 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import NAME_SIZE_BYTES_MAX
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
-from crdtmesh.runtime.durable.task import FORCED_NOTE
+from crdtmesh.runtime.durable.task import FORCED_NOTE, RAISED_NOTE
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.state.durable_calls import CallKind
 
 RETENTION_MS: Final = 7 * 24 * 3_600_000
 
@@ -55,6 +57,11 @@ class DeadLetter(NamedTuple):
     call: ScheduledCall
     at_ms: int
     reason: str
+
+    @property
+    def has_raised(self) -> bool:
+        """Whether a handler has raised in the last attempt. The reason begins with the error's code."""
+        return self.reason.startswith(f"{ErrorCode.HANDLER_ERROR.name.lower()}: ")
 
     @property
     def lacks_argument(self) -> bool:
@@ -139,8 +146,11 @@ class DeadLetters:
         Raises:
             ReplicationError: nothing was changed.
         """
-        about = found.call.about._replace(notes={**found.call.about.notes, FORCED_NOTE: is_forced})
-        kept = [Operation("set", (found.call._replace(about=about).value,))]
+        call = found.call.with_notes({FORCED_NOTE: is_forced})
+        if found.has_raised and call.about.kind is not CallKind.JOB:  # a job has its generation instead
+            # Counting on could repeat a value, because a restart forgets the count.
+            call = call.with_notes({RAISED_NOTE: str(found.at_ms)})
+        kept = [Operation("set", (call.value,))]
         self._replica.apply(Update(found.call.key, kept, companions=[(found.key, _CLEAR)]), wall_ms=wall_ms)
 
     def drop(self, key: EntryKey, *, wall_ms: int) -> None:

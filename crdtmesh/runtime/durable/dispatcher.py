@@ -38,7 +38,7 @@ from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
 from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of, waits_for_remote
 from crdtmesh.runtime.durable.site_calls import SiteCalls
-from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList
+from crdtmesh.runtime.durable.task import RAISED_NOTE, ScheduledCall, Source, TaskList
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TaskGuard
@@ -466,8 +466,8 @@ class Dispatcher:
         )
         if failures is not None and (failures.attempts or failures.postponed_ms):
             metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
-            if failures.raised:
-                metadata[RAISED_METADATA] = str(failures.raised)
+        if raised := task.raised(0 if failures is None else failures.raised):
+            metadata = {**metadata, RAISED_METADATA: raised}
         if kernel.gate.is_open and JOB_METADATA not in metadata and is_stateless:
             metadata = {**metadata, SCOPE_METADATA: ""}
         if run.queue.needs_majority and OPERATION_METADATA in metadata:
@@ -495,8 +495,10 @@ class Dispatcher:
             timeout_ms=self._terms[task.about.kind].timeout_ms,
         )
         run.turn = self._workflows.turn_of(run.number)
-        if run.turn is not None and self._suspect == task.key:
-            kernel.crashes.suspect_started(run.turn)
+        if run.turn is not None:
+            run.turn.has_generated_id = task.has_generated_id
+            if self._suspect == task.key:
+                kernel.crashes.suspect_started(run.turn)
         if task.about.notes.get(ANSWERS):
             self._workflows.read_reply(run.number, run.read)
 
@@ -617,6 +619,8 @@ class Dispatcher:
         retry = self._decide(run, failure, failures.attempts, is_charged=is_charged) if is_open else None
         if retry is None:
             self._forget(task)
+            if failures.raised:  # a retry continues with the ids of the last attempt, unless that one has raised
+                task = task.with_notes({RAISED_NOTE: task.raised(failures.raised)})
             with suppress(ReplicationError):  # the node is read-only, and the next owner runs the task again
                 if is_open:
                     self._completions.fail(task, failure, attempt=failures.attempts + 1)

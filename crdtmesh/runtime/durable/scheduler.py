@@ -38,7 +38,7 @@ from crdtmesh.runtime.durable.retry import CALL_DEFAULTS, MESSAGE_DEFAULTS, MS_N
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls, is_client_call
 from crdtmesh.runtime.durable.shared_calls import SharedCalls
 from crdtmesh.runtime.durable.site_calls import SiteCalls
-from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList, due_time_of
+from crdtmesh.runtime.durable.task import GENERATED_NOTE, ScheduledCall, Source, TaskList, due_time_of
 from crdtmesh.runtime.durable.timer_registry import TimerRegistry
 from crdtmesh.runtime.durable.timers import Timers
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -342,7 +342,10 @@ class Scheduler:
         assert extra is not None
         metadata = dict(extra.metadata)
         metadata.pop(STORE_METADATA, None)
-        metadata.setdefault(OPERATION_METADATA, self._outbox.turn_name(turn))
+        about = CallDetails(by=extra.by)
+        if OPERATION_METADATA not in metadata:
+            metadata[OPERATION_METADATA] = self._outbox.turn_name(turn)
+            about = about._replace(notes={GENERATED_NOTE: True})
         replaced = self.index.named(actor.system, metadata[CALL_ID_METADATA]) if CALL_ID_METADATA in metadata else []
         backlog_max = self._kernel.options.remote_backlog_max
         is_limited = backlog_max > 0 and not replaced and actor.system in self._kernel.remote_systems.names
@@ -350,7 +353,6 @@ class Scheduler:
             self._replies.fail(turn, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, full)
             return
         try:
-            about = CallDetails(by=extra.by)
             call = stored_call(actor, turn.action, turn.argument_type, turn.argument, metadata, extra.caller, about)
             wall_ms, now_ms = self._kernel.wall_ms, self._kernel.agreed_ms
             key, turn.run = self.schedules.add(extra.scheduled_ms, call, wall_ms=wall_ms, now_ms=now_ms)

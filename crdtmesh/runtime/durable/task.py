@@ -5,6 +5,7 @@ from typing import Final, NamedTuple, Protocol
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.common.entry_keys import SCHEDULE_PREFIX
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.work_tags import WorkTag
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
@@ -29,6 +30,12 @@ TIME_MS_MAX: Final = (1 << 63) - 1
 
 FORCED_NOTE: Final = "forced"
 """The key in `CallDetails.notes` that marks a retried dead letter. Its value says whether the retry was forced."""
+
+RAISED_NOTE: Final = "raised"
+"""The key in `CallDetails.notes` for the `RAISED_METADATA` with which the retry of a dead letter begins."""
+
+GENERATED_NOTE: Final = "generated"
+"""The key in `CallDetails.notes` that marks a client's call whose operation id the node has generated."""
 
 
 class ScheduledCall(NamedTuple):
@@ -75,6 +82,23 @@ class ScheduledCall(NamedTuple):
     def value(self) -> PlainValue:
         """The value of the task's entry."""
         return stored_call(self.actor, self.action, self.type_url, self.payload, self.metadata, self.caller, self.about)
+
+    @property
+    def has_generated_id(self) -> bool:
+        """Whether a node is known to have generated the operation id. The key of an outbox call contains such an id."""
+        if self.about.kind in (CallKind.MESSAGE, CallKind.SCHEDULE) or GENERATED_NOTE in self.about.notes:
+            return True
+        name = self.key.key.removesuffix(NO_DELAY_MARK).rpartition("\x1f")[2]
+        return name == self.metadata.get(OPERATION_METADATA)
+
+    def raised(self, count: int = 0) -> str:
+        """Returns the `RAISED_METADATA` after `count` exceptions since the task was stored or retried; "" for none."""
+        parts = [str(self.about.notes.get(RAISED_NOTE, "")), str(count or "")]
+        return ".".join([part for part in parts if part])
+
+    def with_notes(self, notes: Mapping[str, PlainValue]) -> "ScheduledCall":
+        """Returns a copy with further notes."""
+        return self._replace(about=self.about._replace(notes={**self.about.notes, **notes}))
 
     def work_tag(self, *, may_have_run: bool, is_inherited: bool = False) -> WorkTag:
         """Returns the tag of an attempt.

@@ -11,7 +11,14 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from crdtmesh.common.call_metadata import QUERY_METADATA, RECEIPT_METADATA, STORE_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import (
+    QUERY_METADATA,
+    RAISED_METADATA,
+    RECEIPT_METADATA,
+    ROUTED_METADATA,
+    STORE_METADATA,
+    WAITING_METADATA,
+)
 from crdtmesh.common.levels import OPERATION_METADATA, level_in
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.common.work_tags import NO_WORK, WorkTag
@@ -117,6 +124,7 @@ class Turn:
             before the reply is sent.
         answer: the result that is stored with the operation id, for retries.
         retry_records: the changes of hidden entries that are written with that id (`turns.retry_records`).
+        has_generated_id: it runs a task of this node, whose operation id no program has chosen.
         is_repeat: a client waits for it, and an earlier attempt was applied.
         is_site_work: it runs another mesh's durable call, whose end must be recorded (`turns.site_work`).
         large_update: its update of a CRDT state, if the update is large enough for a worker thread; None otherwise.
@@ -160,6 +168,7 @@ class Turn:
     to_relay: "tuple[DurableCall, ...]" = ()
     answer = NO_ANSWER
     retry_records: "tuple[Part, ...]" = ()
+    has_generated_id = False
     is_repeat = False
     is_site_work = False
     large_update: "Update | None" = None
@@ -192,6 +201,18 @@ class Turn:
     def work(self) -> WorkTag:
         """The stored work that the call is part of."""
         return NO_WORK if self.extra is None else self.extra.work
+
+    @property
+    def repeats_calls(self) -> bool:
+        """Whether an earlier attempt has raised, and the action then gives its nested calls and its route new ids."""
+        is_declared = self.activation is not None and self.action in self.activation.definition.repeating_actions
+        return is_declared and RAISED_METADATA in self.metadata
+
+    @property
+    def routed_ms(self) -> int:
+        """When a route that a task repeats was first attempted, in Unix milliseconds; 0 for other calls."""
+        text = self.metadata.get(ROUTED_METADATA, "") if self.origin is Origin.ROUTE else ""
+        return int(text) if text.isdecimal() and len(text) < 19 else 0
 
     @property
     def others(self) -> Sequence[Part]:

@@ -1,10 +1,11 @@
 """Gives a call that arrives from a peer or a client its `WorkTag`, and puts the tag into a call for a peer."""
 
 from crdtmesh.common.call_metadata import FORCED_METADATA, RECEIPT_METADATA, WAITING_METADATA, WORK_METADATA
+from crdtmesh.common.nested_calls import JOB_TURN_PREFIX
 from crdtmesh.common.work_tags import NO_WORK, WorkTag, parse_tag
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.records import Caller
+from crdtmesh.runtime.registry.records import Caller, Turn
 from crdtmesh.runtime.turns import site_work
 
 
@@ -19,8 +20,12 @@ def tagged(kernel: Kernel, caller: Caller, extra: CallExtra) -> CallExtra:
         return extra
     if FORCED_METADATA in metadata and RECEIPT_METADATA in metadata:
         return extra._replace(work=WorkTag(is_forced=True))
-    owner = _waiting_owner(kernel, metadata[WAITING_METADATA]) if WAITING_METADATA in metadata else b""
-    return extra._replace(work=WorkTag(owner)) if owner else extra
+    waiting = _waiting_turn(kernel, metadata[WAITING_METADATA]) if WAITING_METADATA in metadata else None
+    if waiting is None or not waiting.work.owner:
+        return extra
+    if waiting.is_site_work:
+        site_work.keep_open(kernel, waiting)
+    return extra._replace(work=_nested_tag(waiting))
 
 
 def for_peer(kernel: Kernel, extra: CallExtra | None) -> CallExtra | None:
@@ -30,12 +35,19 @@ def for_peer(kernel: Kernel, extra: CallExtra | None) -> CallExtra | None:
     return extra._replace(metadata={**extra.metadata, WORK_METADATA: extra.work.encoded()})
 
 
-def _waiting_owner(kernel: Kernel, waiting: str) -> bytes:
-    """Returns the owner of the turn that makes a nested call; empty if it has none, or runs at another node."""
-    run, _, number = waiting.rpartition(" ")[2].partition("/")
+def _waiting_turn(kernel: Kernel, waiting: str) -> Turn | None:
+    """Returns the turn that makes a nested call; None if it has ended, or runs at another node."""
+    run, _, number = waiting.rpartition(" ")[2].removeprefix(JOB_TURN_PREFIX).partition("/")
     if run != kernel.replica.replica_id.hex() or not (number.isascii() and number.isdecimal() and len(number) < 19):
-        return b""
-    turn = kernel.live.get(int(number))
-    if turn is not None and turn.is_site_work:
-        site_work.keep_open(kernel, turn)
-    return b"" if turn is None else turn.work.owner
+        return None
+    return kernel.live.get(int(number))
+
+
+def _nested_tag(turn: Turn) -> WorkTag:
+    """Returns the tag of a turn's nested call. Only a dead letter's calls are in doubt, because it can be forced."""
+    work = turn.work
+    # An action that repeats its calls has new ids after an exception, and has asked for them to be applied again.
+    if not work.is_retried or turn.repeats_calls:
+        return WorkTag(work.owner, is_forced=work.is_forced)
+    # A route whose handler has failed is not in doubt, but the handler's calls are, since the route's first attempt.
+    return WorkTag(work.owner, work.doubt_ms or turn.routed_ms, is_retried=True, is_forced=work.is_forced)

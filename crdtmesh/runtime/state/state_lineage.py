@@ -208,9 +208,11 @@ class Lineage(NamedTuple):
         held, _ = split_held(self.operations)
         return held is not None and held.is_complete_since(since_ms)
 
-    def has_displaced_since(self, since_ms: int) -> bool:
-        """Whether unfinished stored work has lost a hold that it made since this time."""
+    def has_displaced_since(self, since_ms: int, source: IdSource = IdSource.TASK) -> bool:
+        """Whether unfinished stored work has lost a hold that it made since this time, for an id of such a source."""
         held, _ = split_held(self.operations)
+        if held is not None and source is IdSource.JOB:
+            return held.has_lost_job_hold_since(since_ms)
         return held is not None and held.has_displaced and not held.is_complete_since(since_ms)
 
     def remembers_routes_since(self, since_ms: int, source: IdSource = IdSource.TASK) -> bool:
@@ -224,7 +226,14 @@ class Lineage(NamedTuple):
         return int.from_bytes(ids[oldest : oldest + _SECOND_BYTES], "big") * 1_000 < since_ms
 
     def with_hold(
-        self, operation_id: str, owner: bytes, *, now_ms: int, can_run: CanRun, evicted: Counter[IdSource]
+        self,
+        operation_id: str,
+        owner: bytes,
+        *,
+        now_ms: int,
+        can_run: CanRun,
+        evicted: Counter[IdSource],
+        source: IdSource = IdSource.TASK,
     ) -> "Lineage":
         """Returns a copy that holds an id for its owner, if it has one, and lacks some holds whose work has ended."""
         held, rest = split_held(self.operations)
@@ -235,12 +244,14 @@ class Lineage(NamedTuple):
         if held is None or not (owner or held.holds):
             return self
         held = held.swept(can_run, self.number)
-        if owner:
-            if held.is_full:  # the oldest hold is lost only if its work can still run
-                held = held.swept(can_run, 0)
-            if held.is_full:
+        if owner and held.would_displace:  # a hold is lost only if the work of the oldest can still run
+            held = held.swept(can_run, 0)
+        if owner and source is IdSource.JOB:
+            held = held.added_for_job(owner, _hash(operation_id), now_ms, can_run)
+        elif owner:
+            if held.would_displace:
                 evicted[IdSource.TASK] += 1
-            held = held.added(owner, _hash(operation_id), now_ms)
+            held = held.added(owner, _hash(operation_id), now_ms, can_run)
         return self._replace(operations=held.encoded() + rest)
 
     def restarted(self) -> "Lineage":

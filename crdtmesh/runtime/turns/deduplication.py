@@ -14,11 +14,11 @@
 | Offset (`history.offsets`) | A projection's event | permanently | nothing: the route is an outbox call |
 
 An id is *held* for the durable call, message or job that made the call, directly or by routes and nested calls
-(`common.work_tags`). The ids of a job's nested calls instead outlast every older job, because hosts do not name the
-job's turn.
+(`common.work_tags`). The ids of a job's nested calls also outlast every older job, because their holds get only the
+room that other work leaves, and hosts of version 0.6.0 do not name the job's turn.
 
-Every record has a limit. If an opaque state may have applied a route or a dead letter, and has displaced its record,
-the outcome is `unknown`, and only an operator's forced retry runs it.
+Every record has a limit. If an opaque state may have applied a route, a dead letter or a dead letter's nested call, and
+has displaced its record, the outcome is `unknown`, and only an operator's forced retry runs it.
 """
 
 import enum
@@ -41,6 +41,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallFailure, TaskGuard, not_applied
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnKind
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, offset_in
@@ -162,6 +163,7 @@ class Deduplication:
                 now_ms=self._kernel.agreed_ms,
                 can_run=self._work.can_run,
                 evicted=self._replica.evicted_ids,
+                source=turn.id_source,
             )
         if extra.guard is None:
             return self._with_route_marker(turn, lineage) if has_route else lineage
@@ -201,6 +203,8 @@ class Deduplication:
             return Finding(Verdict.REFUSE, failure=refusal)
         if guard is not None and turn.work.is_retried:
             return self._find_displaced_pin(turn, lineage)
+        if turn.origin is Origin.NESTED and _may_have_lost_hold(turn, lineage):
+            return _unknown(turn)
         return self._find_displaced_route(turn, key, lineage) if turn.origin is Origin.ROUTE else RUN
 
     def _find_id(self, turn: Turn, key: EntryKey, lineage: Lineage) -> Finding:
@@ -234,7 +238,8 @@ class Deduplication:
         if not doubt_ms:
             return RUN
         since_ms = doubt_ms - _CLOCK_MARGIN_MS
-        if turn.work.owner and lineage.holds_all_since(since_ms):
+        # A long job loses holds without a trace, so only the window can show that an id of its calls is new.
+        if turn.work.owner and turn.id_source is not IdSource.JOB and lineage.holds_all_since(since_ms):
             return RUN
         expiry_ms = since_ms + OPERATION_ID_MS
         if lineage.has_done(turn.operation_id, wall_ms=expiry_ms):
@@ -306,9 +311,17 @@ def _other_action_message(turn: Turn, recorded: str) -> str:
     )
 
 
+def _may_have_lost_hold(turn: Turn, lineage: Lineage) -> bool:
+    """Whether a nested call belongs to the unforced retry of a dead letter, whose holds a state may have displaced."""
+    work = turn.work
+    if not (work.is_retried and work.doubt_ms) or work.is_forced or turn.kind is not TurnKind.HANDLER:
+        return False
+    return lineage.has_displaced_since(work.doubt_ms - _CLOCK_MARGIN_MS, turn.id_source)
+
+
 def _unknown(turn: Turn) -> Finding:
     message = f"actor {turn.actor} may have applied this call, and no longer has its id; check its state"
-    if is_of_task(turn):
+    if is_of_task(turn) or turn.work.is_retried:
         message += FORCE_ADVICE
     failure = CallFailure(turn.id, ErrorCode.INVALID_REQUEST, Outcome.UNKNOWN, message, is_final=True)
     return Finding(Verdict.REFUSE, failure=failure)

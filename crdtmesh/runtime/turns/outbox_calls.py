@@ -159,7 +159,7 @@ class OutboxCalls:
                 wall_ms=now_ms,
                 until_ms=until_ms,
                 jobs_ms=replica.jobs_ms(),
-                source=IdSource.TASK,
+                source=IdSource.JOB if turn.id_source is IdSource.JOB else IdSource.TASK,
                 owner=owner,
                 can_run=replica.can_run,
             )

@@ -27,7 +27,7 @@ from contextlib import suppress
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import RAISED_METADATA, RECEIPT_METADATA, ROUTED_METADATA, SCOPE_METADATA
+from crdtmesh.common.call_metadata import RAISED_METADATA, RECEIPT_METADATA, SCOPE_METADATA
 from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
 from crdtmesh.crdts.core.values import decode, encode
 from crdtmesh.crdts.errors import CrdtError
@@ -121,7 +121,8 @@ class PendingRoutes:
             return call._replace(operation_id=route_id(turn))
         # A stateless actor runs again in a retry, and the next actor must recognise that.
         if turn.origin is Origin.ROUTE and turn.operation_id:
-            return call._replace(operation_id=route_id(turn), doubt_ms=turn.work.doubt_ms)
+            raised = f"\0{turn.metadata[RAISED_METADATA]}" if turn.repeats_calls else ""
+            return call._replace(operation_id=route_id(turn, raised), doubt_ms=turn.work.doubt_ms)
         if turn.work.owner and turn.origin in ATTEMPTS:
             return call._replace(operation_id=self._id_after_stateless(turn, call), doubt_ms=turn.work.doubt_ms)
         if RECEIPT_METADATA in turn.metadata and self._kernel.gate_0_6.is_open:
@@ -134,12 +135,11 @@ class PendingRoutes:
         """Derives a route's id as for a nested call, because a job may resume with another target or argument."""
         metadata, aliases = turn.metadata, self._instances.aliases
         target = aliases.actor(call.actor)
-        repeats_calls = turn.activation is not None and turn.action in turn.activation.definition.repeating_actions
         parts = (
             turn.operation_id,
             metadata.get(SCOPE_METADATA, ""),
             metadata.get(RECEIPT_METADATA, "")[:CALL_CHARS],
-            metadata.get(RAISED_METADATA, "") if repeats_calls else "",
+            metadata[RAISED_METADATA] if turn.repeats_calls else "",
             *target,
             aliases.action(target, call.action),
             blake2b(call.payload).hexdigest(),
@@ -304,23 +304,20 @@ class PendingRoutes:
         return nodes[0] if len(nodes) == 1 else ""
 
 
-def route_id(turn: Turn) -> str:
-    """Returns the operation id of a turn's route, which is the same in every attempt."""
+def route_id(turn: Turn, suffix: str = "") -> str:
+    """Returns the operation id of a turn's route, which is the same in every attempt with the same `suffix`."""
     if is_of_task(turn):
         source = IdSource.TASK
     elif turn.id_source is IdSource.JOB:
         source = IdSource.JOB
     else:
         source = IdSource.NESTED
-    return ROUTE_ID_PREFIXES[source] + turn_name(turn.actor, turn.operation_id)
+    return ROUTE_ID_PREFIXES[source] + turn_name(turn.actor, turn.operation_id + suffix)
 
 
 def deduplication_ms(turn: Turn, now_ms: int) -> int:
     """Returns the time as of which an opaque state looks up a turn's id: now, or a repeated route's first attempt."""
-    if turn.origin is Origin.ROUTE and ROUTED_METADATA in turn.metadata:
-        with suppress(ValueError):
-            return min(now_ms, int(turn.metadata[ROUTED_METADATA]))
-    return now_ms
+    return min(now_ms, turn.routed_ms or now_ms)
 
 
 def marker_of(operation_id: str) -> str:

@@ -39,11 +39,6 @@ def must_record(turn: Turn) -> bool:
     return is_command or turn.workflow is not None or bool(turn.outbox_calls)
 
 
-def has_generated_id(turn: Turn) -> bool:
-    """Whether a turn's operation id begins like those that nodes and hosts generate."""
-    return _GENERATED_ID.match(turn.metadata.get(OPERATION_METADATA, "")) is not None
-
-
 def may_store(replica: Replica, turn: Turn, type_url: str, payload: bytes) -> bool:
     """Whether a result is small enough to be stored with the turn's operation id."""
     size_bytes = len(type_url) + len(payload)

@@ -11,6 +11,7 @@ nodes of every version remove them once their key gets no more ids.
 
 from typing import Final
 
+from crdtmesh.common.call_metadata import CONSUMER_METADATA
 from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state import operation_ids
@@ -21,7 +22,6 @@ from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.state.state_lineage import NO_STAMP, Lineage, stamp
-from crdtmesh.runtime.turns.replays import has_generated_id
 
 # The longest type URL of a stored result. A host chooses it, and it is usually below 100 characters.
 _TYPE_URL_CHARS_MAX: Final = 1_024
@@ -93,10 +93,10 @@ def actions_of(kernel: Kernel, state: EntryKey, operation_id: str, lineage: Line
 
 
 def _has_clients_id(turn: Turn) -> bool:
-    """Whether a program has chosen a turn's operation id, so that a client may bring it to another action."""
-    if turn.origin is Origin.PLAIN and not turn.is_one_way:
-        return True
-    return turn.origin in (Origin.PLAIN, Origin.TASK) and not has_generated_id(turn)
+    """Whether a program may have chosen a turn's operation id, so that a client may bring it to another action."""
+    if turn.origin is not Origin.TASK:
+        return turn.origin is Origin.PLAIN
+    return not (turn.has_generated_id or CONSUMER_METADATA in turn.metadata)
 
 
 def _action_part(kernel: Kernel, turn: Turn, state: EntryKey, written: bytes) -> Part:

@@ -13,7 +13,7 @@ from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
 from crdtmesh.runtime.durable.jobs.records import FAILOVER, Ending, Job, Kind, Run
 from crdtmesh.runtime.durable.jobs.scopes import scope_of
-from crdtmesh.runtime.durable.jobs.store import JobStore, Record
+from crdtmesh.runtime.durable.jobs.store import JobStore, Record, raised_of
 from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, decide, reason_of
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure, HostId
@@ -153,10 +153,8 @@ class Attempts:
         metadata = dict(call.metadata)
         if job.attempt != 1:
             metadata[ATTEMPT_METADATA] = str(job.attempt)
-        if job.postponed_ms:
-            metadata[RAISED_METADATA] = f"{job.generation}.{job.failures}.{job.postponed_ms}"
-        elif job.failures or job.generation:
-            metadata[RAISED_METADATA] = f"{job.generation}.{job.failures}"
+        if raised := raised_of(job, call):
+            metadata[RAISED_METADATA] = raised
         work = NO_WORK
         if records.SCOPED_NOTE in call.about.notes:
             metadata[SCOPE_METADATA] = scope_of(job.id, job.asked_ms, records.number_in(call.about.notes, "ttl_ms"))

@@ -15,11 +15,13 @@ from crdtmesh.runtime.durable.jobs.index import JobIndex
 from crdtmesh.runtime.durable.jobs.records import BALLOT, FAILOVER, FINAL, GENERATION_NOTE, LEGACY, SUBMITTED, Job, Run
 from crdtmesh.runtime.durable.jobs.reply_actions import REPLY_TO, ReplyTo, unanswered
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
+from crdtmesh.runtime.durable.task import RAISED_NOTE
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import ASKED_NOTE
 
-__all__ = ["JobStore", "Record"]
+__all__ = ["JobStore", "Record", "raised_of"]
 
 TTL_MS_DEFAULT: Final = 24 * 3_600_000
 """How long a job's result is stored by default: a day, so that a caller can still fetch it the next morning."""
@@ -295,9 +297,11 @@ class JobStore:
             update = Update(key, sized(operations), ttl_ms=ttl_ms or TTL_MS_DEFAULT, companions=companions)
             self._apply(job.id, update, job if self.find(job.id) is record and not record.replies else None)
             return
-        about = call.about._replace(notes={**call.about.notes, GENERATION_NOTE: job.generation + 1})
+        # A retry keeps the ids of a last attempt that was interrupted. Otherwise its generation gives it new ones.
+        raised = raised_of(job, call) if failure.code in (ErrorCode.HOST_LOST, ErrorCode.PEER_LOST) else None
+        call = call.with_notes({GENERATION_NOTE: job.generation + 1, RAISED_NOTE: raised})
         try:
-            self._add_dead_letter(call._replace(about=about), failure, [(key, operations)], answers, job.attempt)
+            self._add_dead_letter(call, failure, [(key, operations)], answers, job.attempt)
         except ReplicationError:
             return
         self.refresh(job.id)
@@ -377,3 +381,12 @@ def _with_attempts_of(failover: Job, job: Job) -> Job:
         reason=failover.reason,
         postponed_ms=max(job.postponed_ms, failover.postponed_ms),
     )
+
+
+def raised_of(job: Job, call: ScheduledCall) -> str:
+    """Returns the `RAISED_METADATA` of a job's attempt; empty if it has none."""
+    if job.postponed_ms:
+        return f"{job.generation}.{job.failures}.{job.postponed_ms}"
+    if not job.failures and isinstance(kept := call.about.notes.get(RAISED_NOTE), str):
+        return kept
+    return f"{job.generation}.{job.failures}" if job.failures or job.generation else ""

@@ -114,6 +114,18 @@ def test_id_of_a_clients_durable_call_belongs_to_its_action(node, host, actor):
     assert ErrorCode.INVALID_REQUEST is node.failure(call(node, actor, "remove")).code
 
 
+@pytest.mark.parametrize("name", ["a" * 24, "a" * 32, "a" * 40, "a" * 24 + "-" + "b" * 16])
+@pytest.mark.parametrize("is_durable", [False, True])
+def test_id_that_is_spelled_like_a_generated_one_belongs_to_its_action(node, host, name, is_durable):
+    if is_durable:
+        node.call(DESK, "add", extra=later(node, 0)._replace(metadata={OPERATION_METADATA: name}))
+        node.advance(1)
+    else:
+        call(node, DESK, "add", name, timeout_ms=ONE_WAY_TIMEOUT_MS)
+    finish(host)
+    assert ErrorCode.INVALID_REQUEST is node.failure(call(node, DESK, "remove", name)).code
+
+
 def test_task_with_a_generated_id_writes_no_records(node, host):
     node.call(STOCK, "echo", extra=later(node, 0))
     node.advance(1)
