@@ -6,7 +6,7 @@ host is asked to leave only after the new host has loaded its actors and reached
 
 The *owner* is the longest-attached process that gave the actors. A new host gets its environment, so that a cron script
 cannot change that of a server. Code in another folder than the host's or the owner's waits until its process is the
-owner.
+owner. If a program's changed code started the host, the host gets that program's environment when it becomes the owner.
 """
 
 from __future__ import annotations
@@ -55,6 +55,8 @@ class ProgramHost(HostProcess):
         # The latest description of each attached process, and the one whose environment the current host has.
         self._attached: dict[str, _Attached] = {}
         self._started_for = _Attached(since_ns, program)
+        # The environment of the program whose changed code started the current host. A server's workers share it.
+        self._release_environment: Mapping[str, str] | None = None
         # Held while a host starts or is replaced, so that workers that start together cause one replacement.
         self._starting = asyncio.Lock()
         self._updates: set[asyncio.Task[Any]] = set()
@@ -68,7 +70,7 @@ class ProgramHost(HostProcess):
             return await self._update(program)
 
     async def detach(self, process: str) -> str | None:
-        """Forgets a process, and lets a new owner's waiting code take over. Returns that owner if its code failed."""
+        """Forgets a process, and lets a new owner's code or environment take over. Returns that owner on a failure."""
         async with self._updating():
             previous = self._owner()
             self._attached.pop(process, None)
@@ -76,7 +78,7 @@ class ProgramHost(HostProcess):
             if owner is None or owner == previous:
                 return None
             program = self._attached[owner].program
-            if self._is_in_folder_of(program, self._program):
+            if self._is_in_folder_of(program, self._program) and not self._awaits_environment_of(program):
                 self._program = program  # for the next restart
                 return None
             return owner if await self._update(program) == CODE_FAILED else None
@@ -111,6 +113,11 @@ class ProgramHost(HostProcess):
         root, others = self._root_of(program), self._root_of(other)
         return root is not None and others is not None and root.resolve() == others.resolve()
 
+    def _awaits_environment_of(self, program: Program) -> bool:
+        """Whether the host runs the code that a program has brought, but with an earlier owner's environment."""
+        is_release = program.environment == self._release_environment
+        return is_release and program.environment != self._started_for.program.environment
+
     async def _update(self, asking: Program) -> bytes:
         old, process = self._current, self._owner()
         if old is None:
@@ -129,7 +136,7 @@ class ProgramHost(HostProcess):
         is_usurped = (
             owner.since_ns < self._started_for.since_ns and program.environment != self._started_for.program.environment
         )
-        if not (changed or is_usurped):
+        if not (changed or is_usurped or self._awaits_environment_of(program)):
             # For the next restart: the earlier folder may be deleted, and a failing host may need the new environment.
             self._program = program
             return CODE_CURRENT
@@ -142,6 +149,7 @@ class ProgramHost(HostProcess):
             return CODE_FAILED
         self._program, self._root = program, self._root_of(program)
         self._started_for = _Attached(owner.since_ns, program)
+        self._release_environment = asking.environment if changed else None
         self._current, self._child = new, new.process
         old.leave()
         await self._await_exit(old.process, self._stop_timeout_s + _EXIT_TIMEOUT_S)

@@ -497,6 +497,27 @@ async def test_longest_attached_program_with_actors_decides_the_host(data: Path,
         assert b"embedded.code_waits" in await end_server(successor)
 
 
+async def test_release_gets_its_environment_when_the_old_server_has_left(data: Path, start_server) -> None:
+    async with crdtmesh.embedded("home", data_dir=data) as script:
+
+        async def runs(release: int, account: str) -> bool:
+            return [release, account] == list(await script.invoke("shop", "bank", "account"))
+
+        old = await start_server("shop", 1, "old")
+        new = await start_server("shop", 2, "new")
+        assert await runs(2, "old")
+        await end_server(old)
+        assert await eventually(lambda: runs(2, "new"))
+
+        # In a plain restart, the cron script becomes the longest-attached program, but it has brought no code.
+        cron = await start_server("shop", 2, "cron")
+        await end_server(new)
+        await start_server("shop", 2, "new")
+        assert await runs(2, "new")
+        await end_server(cron)
+        assert await runs(2, "new")
+
+
 async def test_actors_in_a_program_and_actors_of_a_module_do_not_share_a_node(data: Path, start_server) -> None:
     # Both hosts would get calls, so a script's environment would serve some of a server's.
     system = System("shop")
