@@ -13,6 +13,7 @@ import click
 
 from crdtmesh.cli.main import OUTPUT
 from crdtmesh.common.file_owners import is_root, set_node_folders
+from crdtmesh.config.misplaced_settings import misplaced_settings
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.config.sources import load, settings_file
 from crdtmesh.errors import ConfigError
@@ -222,7 +223,10 @@ def load_config(options: Mapping[str, Any]) -> NodeConfig:
         ConfigError: a setting can't be used.
     """
     flags = dict(options)
-    config = load(file=flags.pop("file", None) or settings_file(), environment=os.environ, flags=flags)
+    file = flags.pop("file", None) or settings_file()
+    for warning in misplaced_settings(file):
+        click.echo(f"warning: {warning}", err=True)
+    config = load(file=file, environment=os.environ, flags=flags)
     if is_root():
         folders = []
         # Without a home directory, a folder has no default.
