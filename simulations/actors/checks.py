@@ -110,9 +110,9 @@ def later_turns_see_writes(actor_history: ActorHistory, history: History, finals
     for run in actor_history.runs:
         if run.name in LOCAL:
             continue
-        staleness_ns = (
-            READ_STALENESS_NS if actor_history.calls[run.call_number].outcome is Outcome.OK else REVALIDATE_NS
-        )
+        own = actor_history.calls[run.call_number]
+        has_result = own.outcome is Outcome.OK and not own.delay_ms  # the reply to a delayed call precedes its turn
+        staleness_ns = READ_STALENESS_NS if has_result else REVALIDATE_NS
         for call in by_actor.get(run.name, ()):
             before = last.get(call.number)
             is_due = call.outcome is Outcome.OK and not call.delay_ms and call.completed_ns < run.began_ns
