@@ -492,6 +492,7 @@ class Node:
             relink=self._relink,
             reopen=self._reopen_link,
             invitation=Invitation(config.identity.inviter(config.name)),
+            store=storage.store,
             search_s=search_s(config, mesh_exists=storage.pool_has_voter),
             is_empty=not replica.systems(),
             needs_peers=config.expected_nodes > 1 or not config.votes,

@@ -34,9 +34,12 @@ AWAITS_STATE: Final = "awaits_state"
 ANNOUNCED: Final = "announced_records"
 """Exists only as a row: records of the ledger of folds that peers have shown before their entries arrived."""
 
+MEMBERS_MET: Final = "members_met.json"
+"""Exists only as a row: the names of the members that a new node has met (`node.voting.known_members`)."""
+
 
 def encode_node_names(names: Iterable[str]) -> bytes:
-    """Returns the contents of `POOL` or `POOL_RESTORED`."""
+    """Returns the contents of `POOL`, `POOL_RESTORED` or `MEMBERS_MET`."""
     return json.dumps(sorted(set(names))).encode()
 
 

@@ -345,6 +345,7 @@ class SimulatedNode:
             relink=self._relink,
             reopen=lambda peer: self.links.reopen(peer),  # noqa: PLW0108 - the manager is created below
             invitation=invitation,
+            store=self.store,
             needs_peers=not self.votes,
         )
         self._removals = Removals(self.engine, self.voters, wall_ms=clock.wall_ms)

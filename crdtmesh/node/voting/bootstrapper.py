@@ -7,7 +7,8 @@ miss peers. Safety comes from the rule for yielding (`crdtmesh.replication.quoru
 The hellos of a new link show both sides which of them must yield. That node rejects the link before any state is
 exchanged, yields, closes its other links, and dials again.
 
-A new node that has had a link to a member knows that a mesh exists, so it does not bootstrap if that member stalls.
+A new node that has had a link to a member knows that a mesh exists, so it does not bootstrap if that member stalls,
+or after its own restart.
 
 A new node may reach two meshes that do not reach each other. If one of them must yield, the node links only to the mesh
 that it met first, so that it carries no state between them. While it joins a single-node mesh, it has no links to other
@@ -30,7 +31,9 @@ from typing import Final
 
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.engine.engine import Engine
+from crdtmesh.node.members.admitted_links import FileStore
 from crdtmesh.node.voting.invitation import Invitation
+from crdtmesh.node.voting.known_members import KnownMembers
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import NON_VOTERS_KEY
@@ -77,6 +80,7 @@ class Bootstrapper:
         relink: closes all links and dials again.
         reopen: closes the link to one peer and dials again.
         invitation: the invitation with which this node joined, if any.
+        store: remembers the members that this node has met.
         search_s: how long to search for peers; 0 if there is no way to find any.
         is_empty: whether this node started without state.
         needs_peers: whether this node's settings say that it is not meant to be a mesh by itself.
@@ -85,7 +89,7 @@ class Bootstrapper:
         values_yielded: how many values lost their ballot when this node dissolved its own mesh to join another.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - options by name
         self,
         engine: Engine,
         node: str,
@@ -93,6 +97,7 @@ class Bootstrapper:
         relink: Callable[[], None],
         reopen: Callable[[str], None] = lambda _: None,
         invitation: Invitation | None = None,
+        store: FileStore | None = None,
         search_s: float = DISCOVERY_WAIT_S,
         is_empty: bool = True,
         needs_peers: bool = False,
@@ -110,7 +115,7 @@ class Bootstrapper:
         self._linked: dict[str, BootstrapStatus] = {}
         self._lacks_state = needs_peers and self.status.is_new
         # The peers that belonged to a mesh at their latest handshake. Recorded only while this node lacks the state.
-        self._members: set[str] = set()
+        self._members = KnownMembers(store, has_voter_list=bool(self._voters))
         # The peers whose links were rejected because they belong to another mesh.
         self._outsiders: dict[str, BootstrapStatus] = {}
         # The timers of the registrations that `register` has postponed, by system.
@@ -172,7 +177,7 @@ class Bootstrapper:
     def _search_again(self) -> None:
         """Renews the hellos if no other voter list has arrived. Otherwise new nodes would wait for a former member."""
         if not self._voters:
-            self._members.update(self._linked)  # until their next hellos show that they are new
+            self._members.add(self._linked)  # until their next hellos show that they are new
             self._relink()
         self._begin()
 
@@ -193,7 +198,7 @@ class Bootstrapper:
         return (
             [self._invitation.by]
             if self._invitation.by
-            else sorted(self._unlinked | self._members.difference(self._linked))
+            else sorted(self._unlinked | self._members.names.difference(self._linked))
         )
 
     @property
@@ -221,7 +226,7 @@ class Bootstrapper:
         because the first node of a mesh must finish starting before its peers exist.
         """
         if self._lacks_state:
-            self._lacks_state = not self._bootstrap.has_state_of(self._members)
+            self._lacks_state = not self._bootstrap.has_state_of(self._members.names)
         return self._lacks_state
 
     @property
@@ -234,7 +239,7 @@ class Bootstrapper:
         """Whether this node knows that it belongs to an existing mesh, and has not caught up with a member of it."""
         if self._bootstrap.is_sole_voter and not self._invitation.by:
             return False
-        members = self._members | {peer for peer, theirs in self._linked.items() if not theirs.is_new}
+        members = self._members.names | {peer for peer, theirs in self._linked.items() if not theirs.is_new}
         return bool(self._invitation.by or members or self._voters) and not self._bootstrap.has_state_of(members)
 
     async def wait_for_state(self, *, is_stopping: Callable[[], bool]) -> None:
@@ -287,7 +292,7 @@ class Bootstrapper:
         if theirs.is_new:
             self._members.discard(peer)
         elif own.is_new or self.lacks_state:
-            self._members.add(peer)
+            self._members.add([peer])
         return ""
 
     def parted(self, peer: str) -> None:
@@ -385,7 +390,7 @@ class Bootstrapper:
     def _is_first(self) -> bool:
         """Returns whether this node should bootstrap: the search found no mesh, and no node that should go first."""
         searched_s = self._searched_s
-        if self._invitation.by or self._members or searched_s < self._search_s:
+        if self._invitation.by or self._members.names or searched_s < self._search_s:
             return False
         if searched_s < UNLINKED_S and self._unlinked:
             return False
