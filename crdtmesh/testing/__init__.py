@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 _MODULES: Final = {
     "ActorTestKit": "actors",
     "Call": "partitions.story",
-    "Counterexample": "partitions.check",
+    "Counterexample": "counterexample",
     "Event": "histories",
     "History": "histories",
     "NotSettled": "system.kit",

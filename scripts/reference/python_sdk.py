@@ -90,6 +90,10 @@ def python_sdk() -> str:
             *described("crdtmesh.testing.", [_function(testing.check_actor)]),
             *_classes(testing.Call, testing.Counterexample, module="crdtmesh.testing."),
         ),
+        "Testing on a simulated cluster": (
+            *described("@crdtmesh.testing.", [_function(testing.simulated)]),
+            *_classes(testing.SimulatedCluster, module="crdtmesh.testing."),
+        ),
         "Results and options": _classes(*(each for each in classes if each not in placed)),
         "Errors": (_errors(errors), _VALUE_ERRORS.lstrip(), *_classes(sdk.CallError, sdk.Refused, sdk.RetryAfter)),
     }

@@ -4,7 +4,8 @@ The windows in which an application is vulnerable last milliseconds, so faults a
 Most faults therefore begin just after a *moment*: a handler, a client's call or an outside call, on that machine.
 """
 
-import random
+import math
+from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Final
@@ -12,22 +13,27 @@ from typing import Final
 from crdtmesh.testing.cluster import rpc
 from crdtmesh.testing.cluster.deployment import Deployment, host_of
 from crdtmesh.testing.cluster.process import Process
-from crdtmesh.testing.cluster.simulation import CALM_NS, TEST, Simulation
+from crdtmesh.testing.cluster.simulation import CALM_NS, TEST, Moment, Simulation
 from crdtmesh.testing.cluster.world.network import Path
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 
-KINDS: Final = ("crash", "crash_host", "stop", "partition", "pause", "disconnect", "skew")
+_WEIGHTS: Final = {"crash": 3, "crash_host": 3, "stop": 1, "partition": 2, "pause": 3, "disconnect": 3, "skew": 1}
+"""How often a seed chooses each kind. An orderly stop and a wrong clock seldom expose a mistake."""
+KINDS: Final = tuple(_WEIGHTS)
 
 # A seed uses few kinds, so that one does not hide another (swarm testing), and few faults, so that its story is short.
 KINDS_MAX: Final = 3
 FAULTS_MAX: Final = 5
 
-_RATES: Final = (0.05, 0.15, 0.4)
+_RATES: Final = (0.15, 0.3, 0.6)
 """The probabilities that the first moment has a fault. Each seed uses one."""
-_FAULTS_PER_E_FOLD: Final = 3.0
-"""The probability falls with the number of moments, so that a long test does not get all its faults at its start."""
-_DELAYS_MS_MAX: Final = (0, 0, 5, 30)
-_ELSEWHERE: Final = 0.2
+_DECAY: Final = 0.25
+"""How fast that probability falls with the moments, so that a long test does not get all its faults at its start."""
+_ATTRACTION: Final = {"call": 0.5, "handler": 1.0, "outside": 2.0}
+"""The weight of each kind of moment. No transaction covers an outside call, so most mistakes are next to one."""
+_DELAYS_MS_MAX: Final = {"call": (5, 30), "handler": (0, 0, 0, 5, 30), "outside": (0, 0, 0, 5, 30)}
+"""The longest delay of a fault after its moment. A client's call must first reach its node."""
+_ELSEWHERE: Final = 0.15
 """The share of faults that hit any node, because the actor's owner or a voter may be on another machine."""
 _DURATIONS_S: Final = (0.5, 3, 12, 25)
 """Shorter than any timeout, a few seconds, longer than a call's timeout, and longer than all failure detectors."""
@@ -128,14 +134,16 @@ class SeededFaults:
         self._rng = simulation.streams.stream("moments")
         self._rate = self._rng.choice(_RATES)
         self._kinds: Sequence[str] = ()
-        self._moments = self._planned = 0
+        self._seen: Counter[tuple[str, str]] = Counter()
+        self._weight = 0.0
+        self._planned = 0
 
     def begin(self, kinds: Sequence[str]) -> None:
         """Starts to inject some of these kinds."""
         if self._kinds:
             raise RuntimeError("cluster.faults() is already active; use one block around all the work")
         rng = self._simulation.streams.stream("kinds")
-        self._kinds = rng.sample(kinds, rng.randint(1, min(KINDS_MAX, len(kinds))))
+        self._kinds = rng.choices(kinds, [_WEIGHTS[kind] for kind in kinds], k=rng.randint(1, KINDS_MAX))
         self._simulation.on_moment = self._moment
 
     def end(self) -> None:
@@ -143,24 +151,29 @@ class SeededFaults:
         self._kinds = ()
         self._simulation.on_moment = None
 
-    def _moment(self, process: Process, node: str) -> None:
-        probability = self._rate / (1 + self._moments * self._rate / _FAULTS_PER_E_FOLD)
-        self._moments += 1
+    def _moment(self, moment: Moment) -> None:
+        # A frequent action must not take the faults away from a rare one, such as a compensation.
+        self._seen[moment.kind, moment.name] += 1
+        weight = _ATTRACTION[moment.kind] / math.sqrt(self._seen[moment.kind, moment.name])
+        probability = weight * self._rate / (1 + self._weight * self._rate * _DECAY)
+        self._weight += weight
         if self._rng.random() < probability and self._planned < FAULTS_MAX:
             self._planned = number = self._planned + 1
             if self._allowed is None or number in self._allowed:
                 rng = self._simulation.streams.stream("fault", number)
-                delay_ns = rng.randint(0, rng.choice(_DELAYS_MS_MAX) * MILLISECOND_NS)
-                self._later(delay_ns, partial(self._inject, number, rng, process.label, node))
+                delay_ms = rng.random() * rng.choice(_DELAYS_MS_MAX[moment.kind])
+                self._later(round(delay_ms * MILLISECOND_NS), partial(self._inject, number, moment))
 
-    def _inject(self, number: int, rng: random.Random, process: str, node: str) -> None:
+    def _inject(self, number: int, moment: Moment) -> None:
         simulation, lines = self._simulation, len(self._simulation.story.lines)
+        rng = simulation.streams.stream("kind of fault", number)
         kind = rng.choice(self._kinds)
-        duration_s = rng.choice(_DURATIONS_S)
+        duration_s = rng.choice(_DURATIONS_S[1:] if kind == "pause" else _DURATIONS_S)
+        process, node = moment.process, moment.node
         if rng.random() < _ELSEWHERE or node == TEST:
             node = rng.choice(simulation.names)
         hits_node = rng.random() < 0.5
-        if kind == "pause" and process != TEST and rng.random() < 0.75:
+        if kind == "pause" and process != TEST and rng.random() < 0.8:
             self._disruptions.pause(process, duration_s)
         elif kind == "disconnect":
             self._disruptions.disconnect(process)

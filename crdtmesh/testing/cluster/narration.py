@@ -74,7 +74,7 @@ class _Turn:
 
     def __init__(self, name: str, action: ActionSpec) -> None:
         self._name = name
-        self._is_timed = action.is_timed
+        self._action = action
         self._process = process = cast("Process", running.process)
         self._simulation = simulation = process.simulation
         simulation.has_run_code = True
@@ -82,7 +82,7 @@ class _Turn:
         self._line = simulation.story.lines[-1:]
         process.handlers.append(name)
         if action.is_async or own.thread is not None:  # nothing can interrupt another handler
-            simulation.moment(process)
+            simulation.moment(process, "handler", action.name)
 
     async def awaited(self, coroutine: Awaitable[Any]) -> Any:
         try:
@@ -99,11 +99,11 @@ class _Turn:
         if not self._process.is_gone and lines[-1:] == self._line:
             lines.pop()
         self._tell(text)
-        self._simulation.moment(self._process)
+        self._simulation.moment(self._process, "handler", self._action.name)
 
     def _tell(self, text: str) -> None:
         tell(self._process, f"{self._name} {text}")
-        if not self._is_timed:
+        if not self._action.is_timed:
             self._simulation.last_work_ns = self._simulation.scheduler.now_ns
 
 
@@ -114,7 +114,7 @@ def narrate_calls(process: Process, stream: Any) -> None:
         if IS_POLLING.get():
             return await call()
         machine = process.simulation.machine_at(stream.address or "")
-        process.simulation.moment(process, "" if machine is None else machine.name)
+        process.simulation.moment(process, "call", name.rpartition(".")[2], "" if machine is None else machine.name)
         try:
             return await call()
         except CallError as error:

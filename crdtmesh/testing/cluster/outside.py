@@ -44,33 +44,35 @@ def wrapped(function: Callable[..., Any], name: str) -> Callable[..., Any]:
         if running.process is None:  # after the run
             return function(*arguments, **named)
         caller = _living_caller()
-        caller.simulation.moment(caller)
+        caller.simulation.moment(caller, "outside", name)
         _travel(caller)
         text = f"  {name}({shown(*arguments, **named)})"
         try:
             result = function(*arguments, **named)
         except Exception as error:
-            _respond(caller, f"{text} {raised(error)}")
+            _respond(caller, name, f"{text} {raised(error)}")
             _travel(caller)
             raise
-        _respond(caller, f"{text} -> {shown(result)}")
+        _respond(caller, name, f"{text} -> {shown(result)}")
         _travel(caller)
         return result
 
     async def call_async(*arguments: Any, **named: Any) -> Any:
         caller = _living_caller()
-        caller.simulation.moment(caller)
+        caller.simulation.moment(caller, "outside", name)
         await asyncio.sleep(_TRAVEL_S_MIN)  # a process may freeze just before it sends the request
         text = f"  {name}({shown(*arguments, **named)})"
         response = caller.create_future()
         request = functools.partial(function, *arguments, **named)
-        caller.simulation.processes[TEST].spawn(_serve(caller, request, text, response))
+        caller.simulation.processes[TEST].spawn(_serve(caller, name, request, text, response))
         return await response
 
     return functools.wraps(function, updated=())(call_async if inspect.iscoroutinefunction(function) else call)
 
 
-async def _serve(caller: Process, request: Callable[[], Any], text: str, response: asyncio.Future[Any]) -> None:
+async def _serve(
+    caller: Process, name: str, request: Callable[[], Any], text: str, response: asyncio.Future[Any]
+) -> None:
     """Runs in the test's process, because a real request arrives even if its caller has given up or crashed."""
     await asyncio.sleep(_travel_s(caller))
     result = failure = None
@@ -81,7 +83,7 @@ async def _serve(caller: Process, request: Callable[[], Any], text: str, respons
     ending = f"-> {shown(result)}" if failure is None else raised(failure)
     unheard = ", but the caller is gone" if caller.is_gone or response.done() else ""
     caller.simulation.tell(caller.label, f"{text} {ending}{unheard}")
-    caller.simulation.moment(caller)
+    caller.simulation.moment(caller, "outside", name)
     await asyncio.sleep(_travel_s(caller))
     resolve(response, result, error=failure)
 
@@ -93,9 +95,9 @@ def _living_caller() -> Process:
     return caller
 
 
-def _respond(caller: Process, text: str) -> None:
+def _respond(caller: Process, name: str, text: str) -> None:
     tell(caller, text)
-    caller.simulation.moment(caller)
+    caller.simulation.moment(caller, "outside", name)
 
 
 def _travel(caller: Process) -> None:

@@ -8,7 +8,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, Literal, NamedTuple
 
 from crdtmesh.node.node import Node
 from crdtmesh.testing.cluster.process import Process
@@ -32,6 +32,24 @@ CALM_NS: Final = 30 * SECOND_NS
 """After a fault or a repair, this much time is simulated in full, so that the failure detectors come to rest."""
 QUIET_NS: Final = SECOND_NS
 """The time that is simulated in full after any other line of the story."""
+
+MomentKind = Literal["handler", "call", "outside"]
+
+
+class Moment(NamedTuple):
+    """An instant at which a fault is likely to do harm.
+
+    Attributes:
+        process: the name of the process whose code is running.
+        node: the node at which a fault would hit that work, or `TEST` if there is none.
+        kind: whether a handler begins or ends, a client makes a call, or an outside service is called or responds.
+        name: the action or method.
+    """
+
+    process: str
+    node: str
+    kind: MomentKind
+    name: str
 
 
 class Machine:
@@ -57,7 +75,7 @@ class Simulation:
         names: the names of the nodes.
         processes: the live processes, by label.
         errors: what has failed the run. The first error ends it.
-        on_moment: called with a process and a node's name whenever a fault there is likely to do harm.
+        on_moment: called at each moment, while the seed injects faults.
         running_thread: the application's thread for which the event loops are waiting, if any.
         began_ns: when the cluster was up and the test began.
         busy_until_ns: until when time must not be skipped.
@@ -81,7 +99,7 @@ class Simulation:
         self.story = Story()
         self.log: list[str] = []
         self.errors: list[BaseException] = []
-        self.on_moment: Callable[[Process, str], None] | None = None
+        self.on_moment: Callable[[Moment], None] | None = None
         self.watchdog = Watchdog(self)
         self.running_thread: threading.Thread | None = None
         self.began_ns = self.busy_until_ns = self.calm_at_ns = self.skipped_ns = self.last_work_ns = 0
@@ -139,10 +157,10 @@ class Simulation:
         self.keep_busy(CALM_NS)
         self.calm_at_ns = self.scheduler.now_ns + CALM_NS
 
-    def moment(self, process: Process, node: str = "") -> None:
+    def moment(self, process: Process, kind: MomentKind, name: str, node: str = "") -> None:
         """Reports that a fault is likely to do harm now, at `node` or else on the process's own machine."""
         if self.on_moment is not None and not process.is_gone:
-            self.on_moment(process, node or process.machine.name)
+            self.on_moment(Moment(process.label, node or process.machine.name, kind, name))
 
     def keep_busy(self, duration_ns: int) -> None:
         """Prevents skipping for a while."""

@@ -19,24 +19,13 @@ from hypothesis.strategies import SearchStrategy
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.testing.checks import search_settings
+from crdtmesh.testing.counterexample import Counterexample
 from crdtmesh.testing.partitions.replicas import COUNT_DEFAULT, Replicas, find_spec, replica_names
 from crdtmesh.testing.partitions.steps import Plan, Values, actions_of, plans
 from crdtmesh.testing.partitions.story import Call, Crash, Invariant, Setup, Story, play
 
 HISTORIES: Final = 200
 """Default number of histories: about two seconds for a small actor."""
-
-
-class Counterexample(AssertionError):
-    """`check_actor` has found a history after which the invariant does not hold.
-
-    Attributes:
-        story: the history as Python statements, which a test can run.
-    """
-
-    def __init__(self, story: str) -> None:
-        super().__init__(f"the invariant does not hold after this history:\n\n{textwrap.indent(story, '    ')}")
-        self.story = story
 
 
 def check_actor(  # noqa: PLR0913 - options by name
