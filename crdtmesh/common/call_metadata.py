@@ -147,6 +147,9 @@ EXISTING_METADATA: Final = "crdtmesh.existing"
 QUERY_METADATA: Final = "crdtmesh.query"
 """Marks a contract's `GET`. If its turn changes nothing, it creates no instance and records no operation id."""
 
+REQUEST_METADATA: Final = "crdtmesh.request"
+"""Sent with a contract's `Idempotency-Key`: hashes of the client's name and of its request, separated by a space."""
+
 UNKNOWN_INSTANCE: Final = "unknown_instance"
 """The reason with which a node refuses a call that has `EXISTING_METADATA`."""
 
@@ -232,6 +235,7 @@ HEIRS: Final[Mapping[str, Heirs]] = {
     NODE_METADATA: Heirs.NONE,
     OPERATION_METADATA: Heirs.NONE,
     RECEIPT_METADATA: Heirs.NONE,
+    REQUEST_METADATA: Heirs.NONE,
     SCOPE_METADATA: Heirs.NONE,
     SITE_METADATA: Heirs.NONE,
     STORE_METADATA: Heirs.NONE,

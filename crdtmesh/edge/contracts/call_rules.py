@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from hashlib import blake2b
+
 from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.message import Message
 
-from crdtmesh.common.call_metadata import QUERY_METADATA
+from crdtmesh.common.call_metadata import QUERY_METADATA, REQUEST_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.sites import short_hash
+from crdtmesh.edge.access import current
 from crdtmesh.edge.contracts.contract_call import ContractCall
 from crdtmesh.edge.contracts.instance_fields import InstanceField
 from crdtmesh.edge.contracts.strictness import Difference, Strictness
@@ -47,13 +51,18 @@ class CallRules:
             raise Unreadable(f"{method.full_name} cannot name an instance of {template}: {field.problem}")
         raise Unreadable(f"{field.why_missing}; it names the instance of {template} to call")
 
-    def terms(self, method: MethodDescriptor, actor: ActorAddress, call: ContractCall) -> dict[str, str]:
+    def terms(
+        self, method: MethodDescriptor, actor: ActorAddress, call: ContractCall, request: Message | None
+    ) -> dict[str, str]:
         """Returns the control keys of a call."""
         terms = {}
         if call.is_get and self._is_query(method, actor):
             terms[QUERY_METADATA] = "true"
         if (call.operation or call.idempotency_key) and (found := self._operation_id(method, actor, call)):
             terms[OPERATION_METADATA] = found
+            # An older node would pass the hashes on to the turn's effects.
+            if not call.operation and self._engine.runtime.gate_0_7.is_open:
+                terms[REQUEST_METADATA] = _hashes_of(request)
         return terms
 
     def _is_query(self, method: MethodDescriptor, actor: ActorAddress) -> bool:
@@ -81,3 +90,9 @@ class CallRules:
             strictness.warn(method, Difference.KEY)
             return ""
         return operation_id_of(call.operation or call.idempotency_key)
+
+
+def _hashes_of(request: Message | None) -> str:
+    """Returns the `REQUEST_METADATA` of the current client's request. It is the same in all protocols and roles."""
+    payload = b"" if request is None else request.SerializeToString(deterministic=True)
+    return f"{short_hash(current().name)} {blake2b(payload, digest_size=8).hexdigest()}"

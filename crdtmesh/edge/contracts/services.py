@@ -287,7 +287,7 @@ class Contracts:
             return _refused(ErrorCode.INVALID_REQUEST, str(error))
         if call.instance:
             actor = ActorAddress(self._system, call.instance, actor.name)
-        metadata = self._rules.terms(method, actor, call)
+        metadata = self._rules.terms(method, actor, call, message)
         if stream:
             metadata[STREAM_METADATA] = stream
         if not stream.startswith("next:"):  # an open stream already has the headers

@@ -291,6 +291,8 @@ class Deduplication:
             actions = retry_records.actions_of(self._kernel, key, known_id, lineage)
             if actions and turn.action not in actions:
                 return _refused(ErrorCode.INVALID_REQUEST, _other_action_message(turn, actions[0]))
+            if retry_records.is_of_another_client(self._kernel, turn, key, known_id, lineage):
+                return _refused(ErrorCode.INVALID_REQUEST, _other_client_message(turn))
             turn.is_repeat = True
             if not (actions or any(answer)) and lineage.has_done(known_id, wall_ms=turn.ids_ms):
                 answer = Answer(STATE_REPEATED)  # without any record, an empty result cannot be told from a lost one
@@ -308,6 +310,14 @@ def _other_action_message(turn: Turn, recorded: str) -> str:
     return (
         f"operation id {given!r} belongs to a call of {recorded[:64]!r} of actor {turn.actor}, "
         f"so {turn.action[:64]!r} has not run; give each call its own id"
+    )
+
+
+def _other_client_message(turn: Turn) -> str:
+    given = turn.metadata.get(OPERATION_METADATA, "")
+    return (
+        f"another client has used the Idempotency-Key {given!r} for another request to actor {turn.actor}, "
+        f"so {turn.action[:64]!r} has not run; use keys that are unique among all clients, such as UUIDs"
     )
 
 

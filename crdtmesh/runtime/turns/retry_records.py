@@ -11,7 +11,7 @@ nodes of every version remove them once their key gets no more ids.
 
 from typing import Final
 
-from crdtmesh.common.call_metadata import CONSUMER_METADATA
+from crdtmesh.common.call_metadata import CONSUMER_METADATA, REQUEST_METADATA
 from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state import operation_ids
@@ -26,9 +26,15 @@ from crdtmesh.runtime.state.state_lineage import NO_STAMP, Lineage, stamp
 # The longest type URL of a stored result. A host chooses it, and it is usually below 100 characters.
 _TYPE_URL_CHARS_MAX: Final = 1_024
 
+# The longest value of `REQUEST_METADATA` that is stored. An endpoint writes 33 characters, but any client may send it.
+_REQUEST_CHARS_MAX: Final = 64
+
 
 def actions_key(state: EntryKey) -> EntryKey:
-    """Returns the hidden entry that has the action of each id, as the payload of its answer."""
+    """Returns the hidden entry that has the action of each id, as the payload of its answer.
+
+    The type URL of that answer is the call's `REQUEST_METADATA`, which version 0.6.0 leaves empty and ignores.
+    """
     return ids_key(state._replace(key=f"{state.key}{SEPARATOR}actions"))
 
 
@@ -87,9 +93,24 @@ def actions_of(kernel: Kernel, state: EntryKey, operation_id: str, lineage: Line
 
     There are several only if nodes have applied the id concurrently, or if it was displaced and used again.
     """
+    return sorted([each.payload.decode(errors="replace") for each in _actions(kernel, state, operation_id, lineage)])
+
+
+def is_of_another_client(kernel: Kernel, turn: Turn, state: EntryKey, operation_id: str, lineage: Lineage) -> bool:
+    """Whether only another client has applied an id, and with another request. A missing hash matches.
+
+    Either difference alone may be a retry: with a renewed credential, or with a timestamp in the request.
+    """
+    client, _, request = turn.metadata.get(REQUEST_METADATA, "").partition(" ")
+    if not request:
+        return False
+    recorded = [each.type_url.partition(" ") for each in _actions(kernel, state, operation_id, lineage)]
+    return bool(recorded) and all(name != client and asked not in ("", request) for name, _, asked in recorded)
+
+
+def _actions(kernel: Kernel, state: EntryKey, operation_id: str, lineage: Lineage) -> list[Answer]:
     records = _stored(kernel, actions_key(state), operation_id)
-    valid = [each for each in records if not each.stamp or lineage.includes(each.stamp) is not False]
-    return sorted([each.payload.decode(errors="replace") for each in valid])
+    return [each for each in records if not each.stamp or lineage.includes(each.stamp) is not False]
 
 
 def _has_clients_id(turn: Turn) -> bool:
@@ -101,10 +122,11 @@ def _has_clients_id(turn: Turn) -> bool:
 
 def _action_part(kernel: Kernel, turn: Turn, state: EntryKey, written: bytes) -> Part:
     replica, key = kernel.replica, actions_key(state)
+    request = turn.metadata.get(REQUEST_METADATA, "")[:_REQUEST_CHARS_MAX]
     return key, operation_ids.adding(
         replica.read(key),
         turn.operation_id,
-        answer=Answer(payload=turn.action.encode(errors="replace"), stamp=written),
+        answer=Answer(request, turn.action.encode(errors="replace"), written),
         wall_ms=replica.ids_now_ms(kernel.wall_ms),
         until_ms=replica.ids_until_ms(kernel.wall_ms),
         source=turn.id_source,

@@ -10,9 +10,11 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from multidict import CIMultiDict
 
-from crdtmesh.common.call_metadata import HEADERS_METADATA, QUERY_METADATA
+from crdtmesh.common.call_metadata import HEADERS_METADATA, QUERY_METADATA, REQUEST_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.repeats import RESULT_MISSING, RESULT_STORED, mark_repeat
+from crdtmesh.edge.access import Principal
+from crdtmesh.edge.contracts import call_rules
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.contracts.transcoding import Transcoding
@@ -105,6 +107,7 @@ class Endpoint:
             aliases=SimpleNamespace(actor=lambda actor: actor),
         )
         self.runtime = SimpleNamespace(awaits_host=False, instances=instances, gate_0_6=SimpleNamespace(is_open=True))
+        self.runtime.gate_0_7 = SimpleNamespace(is_open=True)
         self.api = AsyncMock()
         self.api.call.return_value = encode(result)
         engine = SimpleNamespace(runtime=self.runtime)
@@ -241,6 +244,22 @@ async def test_response_to_a_retry_says_that_it_is_a_repeat(files, repeat, resul
     endpoint.api.call.return_value = mark_repeat(repeat, type_url), payload
     assert (200, result or {}) == await endpoint.send("/update", {"name": "a"}, {OPERATION_METADATA: "k"})
     assert repeat == endpoint.reply_headers["crdtmesh-repeat"]
+
+
+async def test_idempotency_key_comes_with_hashes_of_the_clients_name_and_request(files, monkeypatch):
+    endpoint = Endpoint(files, is_strict=True)
+
+    async def hashes(role, name, pages, header="Idempotency-Key"):
+        monkeypatch.setattr(call_rules, "current", lambda: Principal(role, name))
+        await endpoint.send("/update", {"name": "a", "byPage": dict.fromkeys(pages, "RED")}, {header: "41"})
+        return endpoint.metadata.get(REQUEST_METADATA, "").split()
+
+    client, request = await hashes("client", "till-1", "abcdef")
+    assert [client, request] == await hashes("operator", "till-1", "fedcba")
+    assert {client, request}.isdisjoint(await hashes("client", "till-2", "a"))
+    assert [] == await hashes("client", "till-1", "a", OPERATION_METADATA)
+    endpoint.runtime.gate_0_7.is_open = False
+    assert [] == await hashes("client", "till-1", "a")
 
 
 async def test_long_operation_id_is_hashed(files):

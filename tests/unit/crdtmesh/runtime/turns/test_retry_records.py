@@ -2,7 +2,7 @@
 
 import pytest
 
-from crdtmesh.common.call_metadata import WAITING_METADATA
+from crdtmesh.common.call_metadata import REQUEST_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import NESTED_METADATA, REPLAYED, RESULT_BYTES_MAX, NestedCall
 from crdtmesh.crdts.core.operations import Operation
@@ -96,6 +96,32 @@ def test_other_action_that_waits_for_the_first_attempt_is_refused_after_it(node,
     second = call(node, actor, "remove")
     finish(host)
     assert ErrorCode.INVALID_REQUEST is node.failure(second).code
+
+
+@every_state
+@pytest.mark.parametrize(
+    ("first", "second", "is_refused"),
+    [
+        ("ann tea", "ben milk", True),
+        ("ann tea", "ann milk", False),
+        ("ann tea", "ben tea", False),
+        ("", "ben milk", False),
+        ("ann tea", "", False),
+    ],
+)
+def test_key_is_refused_only_if_both_client_and_request_differ(node, host, actor, first, second, is_refused):
+    def request(hashes):
+        return node.call(actor, "add", extra=CallExtra({OPERATION_METADATA: "41", REQUEST_METADATA: hashes}, None))
+
+    request(first)
+    finish(host)
+    if is_refused:
+        failure = node.failure(request(second))
+        assert (ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED) == (failure.code, failure.outcome)
+    else:
+        assert b"ok" == node.reply(request(second)).payload
+    assert b"ok" == node.reply(request(first)).payload
+    assert [] == host.take()
 
 
 def test_other_action_does_not_repeat_a_pending_route(node, host):
