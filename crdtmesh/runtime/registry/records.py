@@ -103,6 +103,7 @@ class Turn:
             rejected.
         is_rolled_back: its result is an error status that the handler raised.
         predecessor: for a chained event, the turn that must succeed before it may start (`turns.event_pipeline`).
+        projection_pass: for a dispatched event, the name of its projection's pass (`history.generations`).
         is_recalled: its host or peer was asked to give it back (`durable.recalls`).
         is_counted: its outcome is in the metrics of its action.
         has_written: it changed the state. The change is not necessarily committed yet.
@@ -146,6 +147,7 @@ class Turn:
     is_void = False
     is_rolled_back = False
     predecessor: "Turn | None" = None
+    projection_pass = 0
     is_recalled = False
     is_counted = False
     has_written = False

@@ -16,6 +16,7 @@ from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall, companion_parts
+from crdtmesh.runtime.state.history import generations
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress
 from crdtmesh.runtime.state.history.offsets import OffsetProgress, generation_of, with_generation_after
 from crdtmesh.runtime.state.history.rows import RowProgress
@@ -113,7 +114,7 @@ def write_state(  # noqa: PLR0913 - options by name
             lineage = lineage.with_events(events)
         moved += copied
     if lineage.places:
-        places, copied_offsets = _step_offsets(activation, lineage.places, is_first=not had_offsets)
+        places, copied_offsets = _step_offsets(replica, activation, lineage.places, is_first=not had_offsets)
         lineage = lineage._replace(places=places)
         moved += copied_offsets
     if lineage.rows is not None and activation.claim.has_ballot:
@@ -174,11 +175,13 @@ def with_lifetime(replica: Replica, key: EntryKey, lineage: Lineage, *, ttl_ms: 
     return lineage if lineage.lifetime is None else lineage._replace(lifetime=None)
 
 
-def _step_offsets(activation: Activation, places: bytes, *, is_first: bool) -> tuple[bytes, Sequence[Part]]:
+def _step_offsets(
+    replica: Replica, activation: Activation, places: bytes, *, is_first: bool
+) -> tuple[bytes, Sequence[Part]]:
     """Prepares a projection's offsets for the next write of its state.
 
-    Returns the offsets that stay in the state, and the changes that copy offsets to separate entries. `is_first` is
-    True if the state that the write replaces had no offsets.
+    Returns the offsets that stay in the state, and the changes that copy offsets to separate entries or record their
+    generation. `is_first` is True if the state that the write replaces had no offsets.
     """
     assert activation.key is not None
     progress = activation.offsets
@@ -189,7 +192,8 @@ def _step_offsets(activation: Activation, places: bytes, *, is_first: bool) -> t
         places = with_generation_after(places, progress.life)
     if progress is None or progress.life != generation_of(places):
         progress = activation.offsets = OffsetProgress(generation_of(places))
-    return progress.step(activation.key, places)
+    places, copied = progress.step(activation.key, places)
+    return places, [*copied, *generations.recording(replica, activation.key, progress.life)]
 
 
 def _undo_steps(activation: Activation) -> None:

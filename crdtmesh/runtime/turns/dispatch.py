@@ -482,6 +482,8 @@ class Turns:
         if out is None:
             out = self.columns(host)
         extra = turn.extra
+        if extra is not None and turn.origin is Origin.EVENT and activation.key is not None:
+            extra = event_pipeline.extra_for_host(self._replica, activation.key, turn)
         out.turns.append(turn.number)
         out.actors.append(turn.actor)
         out.actions.append(turn.action)

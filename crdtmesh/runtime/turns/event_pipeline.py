@@ -11,11 +11,16 @@ all build on the host's copy of the state. A host that does not chain turns gets
 from typing import Final
 
 from crdtmesh.common.call_metadata import SKIP_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.event_window import AHEAD_NS, EventWindow
 from crdtmesh.runtime.registry.records import Activation, Turn
-from crdtmesh.runtime.state.history.offsets import delivery_in, source_prefix
+from crdtmesh.runtime.state.history.generations import pass_of
+from crdtmesh.runtime.state.history.offsets import delivery_in, generation_of, source_prefix
+from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.runtime.turns.deduplication import Deduplication, Verdict
 
 # An event that has waited this long shows that the handlers are much slower than the window was made for.
@@ -45,6 +50,24 @@ def _is_next(turn: Turn, earlier: Turn) -> bool:
     if delivery is None or before is None or SKIP_METADATA in turn.metadata:
         return False
     return delivery.life == before.life and before.place == delivery.before < delivery.place
+
+
+def extra_for_host(replica: Replica, state: EntryKey, turn: Turn) -> CallExtra:
+    """Returns an event's optional fields, with an operation id that is the same in every attempt until a rebuild.
+
+    The ballot in a delivery's id changes with each activation, so the name of the projection's pass takes its place.
+    """
+    delivery, extra = delivery_in(turn.operation_id), turn.extra
+    assert extra is not None
+    if delivery is None:
+        return extra
+    if turn.predecessor is not None:
+        turn.projection_pass = turn.predecessor.projection_pass
+    else:
+        generation = generation_of(live_lineage(replica.written(state)).places)
+        turn.projection_pass = pass_of(replica, state, generation)
+    operation_id = delivery._replace(ballot=turn.projection_pass).operation_id
+    return extra._replace(metadata={**extra.metadata, OPERATION_METADATA: operation_id})
 
 
 def has_failed_predecessor(turn: Turn) -> bool:

@@ -2,12 +2,13 @@
 
 import asyncio
 from collections import Counter
+from dataclasses import dataclass
 
 import pytest
 
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.runtime.state import held_ids, state_lineage
-from crdtmesh.sdk import Context, LWWMap, Retry, RetryAfter, System, action
+from crdtmesh.sdk import Context, LWWMap, Retry, RetryAfter, System, action, applies, follows
 from crdtmesh.testing import ActorTestKit
 
 pytestmark = pytest.mark.slow
@@ -235,3 +236,69 @@ async def test_quota_with_repeat_calls_is_asked_again_after_retry_after():
         await kit.advance("3h")
 
     assert list(range(5)) == sorted(sent)
+
+
+@dataclass
+class Sold:
+    item: str
+
+
+def shipping(taken, outages, *, is_durable):
+    """A projection takes each sold item from the stock, and then fails during an outage."""
+    system = System("shop")
+
+    @system.actor("order", state=dict, history="30d")
+    class Order:
+        @action
+        def sell(self, ctx: Context, item: str) -> None:
+            ctx.emit(Sold(item))
+
+        @applies
+        def sold(self, state: dict, event: Sold) -> None:
+            state["item"] = event.item
+
+    @system.actor("stock", state=dict)
+    class Stock:
+        @action
+        def take(self, ctx: Context, item: str) -> None:
+            taken[item] += 1
+
+    @system.actor("shipping", state=dict)
+    class Shipping:
+        @follows("order")
+        async def sold(self, ctx: Context, event: Sold) -> None:
+            if is_durable:
+                ctx.effect("stock", "take", event.item, keep=True)
+            else:
+                await ctx.actor(Stock, "stock").take(event.item)
+            if outages:
+                raise ConnectionError("the mail server is down")
+            ctx.state[event.item] = "shipped"
+
+    return system
+
+
+@pytest.mark.parametrize(("is_durable", "outage"), [(False, "5m"), (True, "25m")])
+async def test_stuck_event_writes_once_within_the_window_and_always_by_a_durable_call(is_durable, outage):
+    taken, outages = Counter(), ["mail"]
+    async with ActorTestKit.running(shipping(taken, outages, is_durable=is_durable), timeout=120) as kit:
+        await kit.invoke("shop", "order", "sell", "milk")
+        await kit.advance(outage)
+        outages.clear()
+        await kit.advance("1m")
+
+        assert {"milk": "shipped"} == await kit.invoke("shop", "shipping", "get")
+    assert {"milk": 1} == taken
+
+
+async def test_rebuild_makes_the_nested_calls_of_all_events_again():
+    taken = Counter()
+    async with ActorTestKit.running(shipping(taken, [], is_durable=False), timeout=120) as kit:
+        for item in ("milk", "tea"):
+            await kit.invoke("shop", "order", "sell", item)
+        await kit.advance("1m")
+        for count in (2, 3):
+            await kit.delete("shop", "shipping")
+            await kit.advance("1m")
+
+            assert {"milk": count, "tea": count} == taken

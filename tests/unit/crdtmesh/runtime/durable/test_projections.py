@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from crdtmesh.common.call_metadata import VALUE_NEEDED
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Follow, Kind, check_definitions
@@ -48,6 +49,7 @@ class Shop:
     Attributes:
         told: the events that the projection applied, as (source, event).
         failing: an event on which the projection fails.
+        ids: for each event, the operation ids that its attempts have had.
     """
 
     def __init__(self, node: Node, *definitions: Any) -> None:
@@ -56,6 +58,7 @@ class Shop:
         self.told: list[tuple[str, str]] = []
         self.failing = b""
         self.taken = 0
+        self.ids: dict[bytes, set[str]] = {}
 
     def run(self) -> None:
         """Answers all turns and runs all due work, until none is left."""
@@ -70,6 +73,7 @@ class Shop:
             did = TurnEffects(state=OpaqueState("t", turn.payload), events=[Emitted("Put", TYPE_URL, turn.payload)])
             host.answer([(turn.number, TYPE_URL, b"", did)], [])
             return
+        self.ids.setdefault(turn.payload, set()).add(turn.extra.metadata[OPERATION_METADATA])
         if turn.payload == self.failing:
             host.answer([], [(turn.number, "no such item", 11)])
             return
@@ -172,6 +176,43 @@ def test_deleted_projection_starts_again() -> None:
     node.update(SALES_KEY, "clear")
     shop.put("ann3")
     assert ["1", "2", "1", "2", "3"] == shop.of("ann")
+
+
+@pytest.mark.parametrize("failing", [b"ann1", b"ann2"])
+@pytest.mark.parametrize("is_rebuilt", [False, True])
+def test_event_keeps_its_id_under_a_new_activation_and_while_other_events_are_applied(failing, is_rebuilt) -> None:
+    node = agreeing()
+    shop = Shop(node, carts(), sales())
+    if is_rebuilt:
+        shop.put("ann1")
+    shop.failing = failing
+    if is_rebuilt:
+        shop.ids.clear()
+        node.update(SALES_KEY, "clear")
+    shop.put(*["ann2"] if is_rebuilt else ["ann1", "ann2"])
+
+    for other in ("bob1", "bob2"):
+        node.lose(shop.hosts.pop())
+        shop.hosts.append(node.connect(carts(), sales()))
+        node.advance(RECHECK_NS // MS_NS)
+        shop.put(other)
+    shop.failing = b""
+    node.advance(RECHECK_NS // MS_NS)
+    shop.run()
+
+    assert ["1", "2"] == shop.of("ann")[-2:]
+    assert 1 == len(shop.ids[failing])
+
+
+def test_each_rebuild_gives_all_events_new_ids() -> None:
+    node = agreeing()
+    shop = Shop(node, carts(), sales())
+    shop.put("ann1", "ann2")
+    for _ in range(2):
+        node.update(SALES_KEY, "clear")
+        shop.run()
+
+    assert {b"ann1": 3, b"ann2": 3} == {event: len(ids) for event, ids in shop.ids.items()}
 
 
 def test_event_is_delivered_once_a_majority_has_it() -> None:
