@@ -33,6 +33,7 @@ class PendingCalls:
         self._engine = engine
         self._caller = engine.open_caller(self)
         self._waiting: dict[int, asyncio.Future[Reply | CallFailure]] = {}
+        self._long_polls: set[int] = set()
         self._last = 0
         # Actor, action and optional fields of the one-way calls in flight, by call number. Their failures are logged.
         self._alone: dict[int, tuple[ActorAddress, str, CallExtra | None]] = {}
@@ -127,9 +128,14 @@ class PendingCalls:
         method(self._caller, call, *arguments)
         return await self._wait(call, future)
 
-    async def job_changed(self, job: str, seen: str | None, *, timeout_ms: int) -> Reply | CallFailure:
-        """Waits until a job has a version other than `seen` or, with None, until it ends; see `Jobs.follow`."""
-        call, future = self._next()
+    async def job_changed(
+        self, job: str, seen: str | None, *, timeout_ms: int, is_long_poll: bool = False
+    ) -> Reply | CallFailure:
+        """Waits until a job has a version other than `seen` or, with None, until it ends; see `Jobs.follow`.
+
+        A long poll only observes the job, whereas a cancellation waits for a quorum, and so counts as load.
+        """
+        call, future = self._next(is_long_poll=is_long_poll)
         self._engine.woken().jobs.follow(self._caller, call, job, seen, timeout_ms=timeout_ms)
         return await self._wait(call, future)
 
@@ -139,18 +145,25 @@ class PendingCalls:
             message = "the node was stopped while the call was in flight"
             self._wake(call, CallFailure(call, ErrorCode.DRAINING, Outcome.UNKNOWN, message))
 
-    def _next(self) -> tuple[int, asyncio.Future[Reply | CallFailure]]:
+    def _next(self, *, is_long_poll: bool = False) -> tuple[int, asyncio.Future[Reply | CallFailure]]:
         self._last += 1
         future: asyncio.Future[Reply | CallFailure] = asyncio.get_running_loop().create_future()
         self._waiting[self._last] = future
         if (principal := current()) is not LOCAL:
             self._engine.caller_names.note(self._caller, str(principal), call=self._last)
-        self._engine.single_calls += 1
+        if is_long_poll:
+            self._long_polls.add(self._last)
+            self._engine.long_polls += 1
+        else:
+            self._engine.single_calls += 1
         return self._last, future
 
     def _forget(self, call: int) -> asyncio.Future[Reply | CallFailure] | None:
         future = self._waiting.pop(call, None)
-        if future is not None:
+        if call in self._long_polls:
+            self._long_polls.remove(call)
+            self._engine.long_polls -= 1
+        elif future is not None:
             self._engine.single_calls -= 1
         return future
 

@@ -94,7 +94,8 @@ class Engine:
 
     Attributes:
         requests: awaitable requests to the replica and its peers.
-        single_calls: the number of unary calls in flight. The endpoints maintain it.
+        single_calls: the number of unary calls in flight, without long polls. The endpoints maintain it.
+        long_polls: the number of calls that only wait for a job to change. They are no load, so they delay no pass.
         caller_names: the names of authenticated callers. The endpoints record them.
         ignores_replication: whether the peers' messages for the replica are dropped, as if they had been lost.
         commits: receives completions from the store's thread.
@@ -139,7 +140,7 @@ class Engine:
         self._timer = DeadlineTimer(self._loop, self.wake)
         self._batching_timer: asyncio.TimerHandle | None = None
         self._sleep: SleepWatch | None = None
-        self.single_calls = 0
+        self.single_calls = self.long_polls = 0
         self.ignores_replication = False
         self.caller_names = CallerNames()
         runtime.name_callers(self.caller_names.of)
@@ -515,7 +516,8 @@ class Engine:
                     future.set_result(None)
         # The loop may buffer what this pass has sent until the pass ends, so waiting would delay it.
         has_sent = len(outputs) > 1 or any(outgoing)
-        self._end_work(persist, may_wait=not has_sent and runtime.call_count <= FEW_CALLS_MAX)
+        has_few_calls = runtime.call_count - self.long_polls <= FEW_CALLS_MAX
+        self._end_work(persist, may_wait=not has_sent and has_few_calls)
 
     def _end_work(self, persist: Persist | None, *, may_wait: bool) -> None:
         is_awaited = self.replica.awaits_disk

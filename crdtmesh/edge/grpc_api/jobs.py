@@ -31,7 +31,7 @@ async def job_state(
     """Returns the state of a job. The request may first cancel the job, or wait for a change or for its end."""
     jobs = engine.runtime.jobs
     if jobs.find(request.id) is None and not request.at_once:
-        await pending.job_changed(request.id, "", timeout_ms=REPLICATION_WAIT_MS)
+        await pending.job_changed(request.id, "", timeout_ms=REPLICATION_WAIT_MS, is_long_poll=True)
     job = _known(jobs.find(request.id), request.id)
     forbidden = access.check_call(job.actor, job.action, None, engine.runtime.instances.template_of)
     if forbidden is not None:
@@ -41,7 +41,8 @@ async def job_state(
         if engine.woken().jobs.cancel(job.id):
             await await_cancellation(pending, job.id)
     elif wait_ms and (not job.is_final if request.until_end else job.version == request.seen):
-        reply = await pending.job_changed(job.id, None if request.until_end else job.version, timeout_ms=wait_ms)
+        seen = None if request.until_end else job.version
+        reply = await pending.job_changed(job.id, seen, timeout_ms=wait_ms, is_long_poll=True)
         if not isinstance(reply, CallFailure) or reply.code is not ErrorCode.TIMEOUT:
             done(reply)
     job = _known(jobs.find(job.id), job.id)

@@ -103,6 +103,31 @@ async def test_many_unary_calls_are_batched_across_loop_iterations(
     assert 0 == bench.engine.single_calls
 
 
+async def test_call_beside_many_long_polls_is_dispatched_without_a_delay(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    loop = asyncio.get_running_loop()
+    now = loop.time()
+    with monkeypatch.context() as stopped:
+        stopped.setattr(loop, "time", lambda: now)
+        polls = [
+            asyncio.ensure_future(bench.pending.job_changed("job", None, timeout_ms=60_000, is_long_poll=True))
+            for _ in range(BATCHING_ABOVE + 4)
+        ]
+        await bench.turns(3)
+        call = bench.call()
+        await bench.turns(3)
+        assert [1] == [len(batch) for batch in bench.batches]
+    assert len(polls) == bench.engine.long_polls
+    assert 1 == bench.engine.single_calls
+
+    for each in (call, *polls):
+        each.cancel()
+    await asyncio.gather(call, *polls, return_exceptions=True)
+    assert 0 == bench.engine.long_polls
+    assert 0 == bench.engine.single_calls
+
+
 async def test_cancelled_call_no_longer_counts_as_in_flight(bench: Bench) -> None:
     calls = [bench.call() for _ in range(BATCHING_ABOVE + 1)]
     await bench.turns(1)
