@@ -13,6 +13,7 @@ from typing import Final
 
 from crdtmesh.cli.interrupts import INTERRUPTED, discard_output, is_closed_pipe
 from crdtmesh.cli.overview import HELP, overview
+from crdtmesh.cli.quick_start import IMPORTS
 
 _ESCAPED: Final = "crdtmesh.escaped"
 
@@ -30,7 +31,9 @@ def main() -> None:
         if len(sys.argv) == 2 and sys.argv[1] in HELP:
             print(overview(), flush=True)
             return
-        from crdtmesh.cli.main import cli
+        IMPORTS.is_own_process = True
+        with IMPORTS.uncollected():
+            from crdtmesh.cli.main import cli
 
         # On Windows, click would expand `*`, `~` and variables in all arguments, including keys and JSON.
         cli.main(prog_name="crdtmesh", windows_expand_args=False)

@@ -11,6 +11,7 @@ import click
 
 from crdtmesh.cli.interrupts import INTERRUPTED
 from crdtmesh.cli.overview import COMMANDS, GROUPS, HELP, SUMMARY, WIDTH_MAX, overview
+from crdtmesh.cli.quick_start import IMPORTS
 from crdtmesh.errors import ConfigError, MeshError
 from crdtmesh.version import __version__, cores
 
@@ -28,7 +29,8 @@ class _LazyGroup(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in COMMANDS:
             return None
-        command: click.Command = importlib.import_module(f"crdtmesh.cli.{COMMANDS[cmd_name][0]}").command
+        with IMPORTS.uncollected():
+            command: click.Command = importlib.import_module(f"crdtmesh.cli.{COMMANDS[cmd_name][0]}").command
         return command
 
     def resolve_command(

@@ -332,11 +332,13 @@ def check_level(option: str, text: str | None) -> None:
     Raises:
         ConfigError: the level is invalid; the message names the expected format.
     """
+    if not text:
+        return
     from crdtmesh.common.levels import LevelInvalid
     from crdtmesh.replication.levels import parse_level
 
     try:
-        parse_level(text or "")
+        parse_level(text)
     except LevelInvalid as error:
         raise ConfigError(f"{option}: {error}") from None
 

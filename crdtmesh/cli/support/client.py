@@ -14,6 +14,7 @@ from typing import Any, Final, NoReturn
 
 import click
 
+from crdtmesh.cli.quick_start import IMPORTS
 from crdtmesh.cli.support.options import format_option, load_config
 from crdtmesh.cli.support.tables import echo
 from crdtmesh.common.durations import duration_ms
@@ -232,10 +233,11 @@ async def _call(
 ) -> None:
     # gRPC logs each connection attempt, which would bury our own error message.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
-    from crdtmesh.crdts.errors import CrdtError
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.errors import CallError
-    from crdtmesh.wire.payloads import PayloadError, UnreadableAnswer
+    with IMPORTS.uncollected():
+        from crdtmesh.crdts.errors import CrdtError
+        from crdtmesh.sdk.client.client import Client
+        from crdtmesh.sdk.errors import CallError
+        from crdtmesh.wire.payloads import PayloadError, UnreadableAnswer
 
     if address.startswith("tls:"):
         config = load_config({})
