@@ -36,6 +36,8 @@ from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.completions import Completions, Removed
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
+from crdtmesh.runtime.durable.remote_lanes import RemoteLanes
+from crdtmesh.runtime.durable.remote_pauses import RemotePauses
 from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of, waits_for_remote
 from crdtmesh.runtime.durable.site_calls import SiteCalls
 from crdtmesh.runtime.durable.task import RAISED_NOTE, ScheduledCall, Source, TaskList
@@ -47,7 +49,6 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.registry.remote_systems import LANES
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.state.receipts import Attempt
@@ -59,10 +60,6 @@ from crdtmesh.runtime.turns.waiting_routes import wait_in
 # default capacity of a mailbox and of a node, so tasks do not fill either, however many become due at once.
 IN_FLIGHT_PER_ACTOR_MAX: Final = 256
 IN_FLIGHT_MAX: Final = 16_384
-
-# The most calls in flight for one task list of a remote system. Many sites share a mailbox there, and a target
-# without receipts remembers only its last 1,024 operation ids.
-REMOTE_LANE_MAX: Final = 64
 
 CATCH_UP_PAUSE_NS: Final = 200_000_000
 """The pause of a remote call that was refused until this node has caught up, which takes a few local round trips."""
@@ -98,6 +95,7 @@ class _Run:
     """One attempt of a durable call or message, from when the dispatcher takes it until its outcome is written.
 
     Attributes:
+        is_remote: its target was a remote system when it started, so `RemoteLanes` counts it.
         number: the id of the call that `WorkflowRunner` makes for it; 0 if the call has not started or has ended.
         removed: for a task whose target keeps a deduplication record, the callback that releases that record.
         attempt: for a remote call, what it tells its target about receipts (`site_calls`).
@@ -107,12 +105,25 @@ class _Run:
             again when the attempt ends.
     """
 
-    __slots__ = ("attempt", "copy", "number", "queue", "removed", "result", "routing", "task", "task_list", "turn")
+    __slots__ = (
+        "attempt",
+        "copy",
+        "is_remote",
+        "number",
+        "queue",
+        "removed",
+        "result",
+        "routing",
+        "task",
+        "task_list",
+        "turn",
+    )
 
     def __init__(self, task_list: TaskList, queue: Queue, task: ScheduledCall) -> None:
         self.task_list = task_list
         self.queue = queue
         self.task = task
+        self.is_remote = False
         self.number = 0
         self.turn: Turn | None = None
         self.removed: Removed | None = None
@@ -127,7 +138,7 @@ class _Run:
 
 
 class _Lane:
-    """One actor's number of calls and messages in flight, and its task lists that wait for that number to fall."""
+    """One local actor's number of tasks in flight, and its task lists that wait for that number to fall."""
 
     __slots__ = ("blocked", "count")
 
@@ -181,8 +192,9 @@ class Dispatcher:
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         # Slow remote systems can hold at most half of the tasks in flight.
         self._remote = kernel.remote_systems
-        remote_lanes = LANES * max(1, len(self._remote.configured))
-        self._remote_lane_max = min(REMOTE_LANE_MAX, IN_FLIGHT_MAX // 2 // remote_lanes)
+        per_system_max = IN_FLIGHT_MAX // 2 // max(1, len(self._remote.configured))
+        self._remote_lanes = RemoteLanes(per_system_max, self._parking.wake)
+        self._remote_pauses = RemotePauses()
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight = 0
         # `_runs` has the tasks that have started and whose completion is not written yet. `_busy` counts them by queue.
@@ -268,6 +280,8 @@ class Dispatcher:
         self._lease_seen = lease.state, lease.since_ns
         for run in list(self._runs.values()):
             self._recall(run)
+        self._remote_pauses.clear()
+        self._requeue_resumed()
         self._hand_back_idle_queues()
         self._create_site_id()
         self._parking.wake_all()
@@ -287,6 +301,12 @@ class Dispatcher:
 
     def pauses_changed(self) -> list[Turn]:
         """Requeues resumed calls, and takes paused tasks out of mailboxes. Returns those that hosts or peers have."""
+        self._remote_pauses.clear()
+        self._requeue_resumed()
+        paused = [run for run in self._runs.values() if run.number and self._is_held(run.task)]
+        return [run.turn for run in paused if not self._recall(run) and run.turn is not None]
+
+    def _requeue_resumed(self) -> None:
         is_held: dict[tuple[ActorAddress, str], bool] = {}
         for task_list, task in list(self._held.values()):
             target = task.actor, task.action
@@ -295,11 +315,14 @@ class Dispatcher:
             if not is_held[target]:
                 del self._held[task.key]
                 self._put_back(task_list, task)
-        paused = [run for run in self._runs.values() if run.number and self._is_held(run.task)]
-        return [run.turn for run in paused if not self._recall(run) and run.turn is not None]
 
     def _is_held(self, task: ScheduledCall) -> bool:
-        """Whether a task is paused. The submission of a job is not, so that the job can be awaited and cancelled."""
+        """Whether a task is paused, here or in its remote system.
+
+        The submission of a job is not, so that the job can be awaited and cancelled.
+        """
+        if self._remote_pauses.holds(task):
+            return True
         pauses = self._kernel.pauses
         if not pauses.holds_any or JOB_METADATA in task.metadata:
             return False
@@ -314,6 +337,8 @@ class Dispatcher:
         """Handles the removal of a call. If it still waits in a mailbox, it is taken out."""
         self.attempts.forget(key)
         self._held.pop(key, None)
+        if self._remote_pauses.forget(key):
+            self._requeue_resumed()
         if key in self._runs:
             self._recall(self._runs[key])
 
@@ -381,7 +406,9 @@ class Dispatcher:
     def _serve_ready(self) -> None:
         budget = 0 if self.is_paused else SLICE
         while self._parking.has_ready and budget > 0 and self._in_flight < IN_FLIGHT_MAX:
-            budget -= 1 + self._serve(self._parking.next())
+            task_list = self._parking.next()
+            budget -= 1 + self._serve(task_list)
+            self._remote_lanes.served(task_list)
 
     def _serve(self, task_list: TaskList) -> int:
         """Starts as many of an actor's due tasks as ownership and the in-flight limits allow. Returns how many."""
@@ -398,21 +425,27 @@ class Dispatcher:
             self._parking.park(task_list, queue.name)
         if permit is Permit.NONE:
             return 0
-        lane = self._lanes.get(task_list.actor)
-        lane_max = self._remote_lane_max if task_list.actor.system in self._remote.names else self._per_actor_max
-        room = min(lane_max - (0 if lane is None else lane.count), IN_FLIGHT_MAX - self._in_flight)
+        room = min(self._capacity(task_list), IN_FLIGHT_MAX - self._in_flight)
         tasks = source.take(task_list, room, only_own=permit is Permit.OWN) if room > 0 else []
         if tasks:
             self._ownership.stand_in(queue)
         for task in tasks:
             self._admit(_Run(task_list, queue, task))
         if len(tasks) >= room:
-            lane = self._lanes.get(task_list.actor)
-            if lane is not None and lane.count >= lane_max:
-                lane.blocked[task_list] = None
-            else:
+            if self._capacity(task_list) > 0:
                 self._parking.wake(task_list)
+            elif task_list.actor.system in self._remote.names:
+                self._remote_lanes.wait(task_list)
+            else:
+                self._lanes[task_list.actor].blocked[task_list] = None
         return len(tasks)
+
+    def _capacity(self, task_list: TaskList) -> int:
+        """Returns how many more tasks the limit of their actor allows in flight."""
+        if task_list.actor.system in self._remote.names:
+            return self._remote_lanes.capacity(task_list)
+        lane = self._lanes.get(task_list.actor)
+        return self._per_actor_max - (0 if lane is None else lane.count)
 
     def _admit(self, run: _Run) -> None:
         key = run.task.key
@@ -451,7 +484,11 @@ class Dispatcher:
         self._runs[task.key] = run
         self._busy[run.queue.name] += 1
         self._in_flight += 1
-        self._lanes.setdefault(run.task_list.actor, _Lane()).count += 1
+        run.is_remote = task.actor.system in self._remote.names
+        if run.is_remote:
+            self._remote_lanes.started(run.task_list)
+        else:
+            self._lanes.setdefault(run.task_list.actor, _Lane()).count += 1
         metadata, failures, guard = task.metadata, self.attempts.find(task.key), None
         run.routing = self._sources[run.task_list.kind].started(run.task_list, task)
         if failures is not None and failures.routing:
@@ -529,6 +566,8 @@ class Dispatcher:
     def _ended(self, run: _Run, answer: CallFailure | str) -> None:
         failure = answer if isinstance(answer, CallFailure) else None
         self._leave(run, failure)
+        if run.is_remote and self._remote_pauses.ended(run.task, failure):
+            self._requeue_resumed()
         if run.attempt is not None:
             earlier = self.attempts.find(run.task.key)
             has_written = failure is None and (earlier is None or not earlier.may_have_run)
@@ -560,6 +599,11 @@ class Dispatcher:
         self._sources[run.task_list.kind].ended(run.task_list, run.task, failure)
         run.number, self._has_news = 0, True
         self._in_flight -= 1
+        if self._suspect == run.task.key:
+            self._suspect = None
+        if run.is_remote:
+            self._remote_lanes.ended(run.task_list)
+            return
         lane = self._lanes[run.task_list.actor]
         lane.count -= 1
         blocked, lane.blocked = lane.blocked, {}
@@ -567,8 +611,6 @@ class Dispatcher:
             self._parking.wake(task_list)
         if not lane.count:
             del self._lanes[run.task_list.actor]
-        if self._suspect == run.task.key:
-            self._suspect = None
 
     def _release(self, run: _Run) -> None:
         """Stops tracking a task that has ended or awaits a retry.
@@ -598,6 +640,8 @@ class Dispatcher:
 
     def _forget(self, task: ScheduledCall) -> None:
         self.attempts.forget(task.key)
+        if self._remote_pauses.forget(task.key):  # it was removed while it was in flight
+            self._requeue_resumed()
         if task.call_id:
             self._recent.append(task._replace(payload=b""))
 
@@ -633,7 +677,8 @@ class Dispatcher:
             failures.is_transient = is_transient(failure) or route_waits or not is_charged
             failures.routing = run.routing if route_waits and failure.outcome is Outcome.UNKNOWN else None
             failures.may_have_run |= failure.outcome is Outcome.UNKNOWN
-            if task.actor.system in self._remote.names and failure.outcome is Outcome.NOT_APPLIED and not is_charged:
+            is_refused = run.is_remote and failure.outcome is Outcome.NOT_APPLIED and not is_charged
+            if is_refused and not self._remote_pauses.is_probe(task.key):
                 self.attempts.pause_refused(failures, self._kernel.now_ns + retry.delay_ns)
             else:
                 self.attempts.pause(failures, self._kernel.now_ns + retry.delay_ns)

@@ -35,6 +35,7 @@ from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import CANCEL_COMMAND, CallKind
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
+from crdtmesh.runtime.turns.site_pauses import pause_refusal
 
 WITHHOLD_NS: Final = 5_000_000_000
 """How long work is withheld. Each batch of a drop renews it."""
@@ -121,9 +122,15 @@ class QueueControl:
 
     def _apply(self) -> None:
         self._recalls.recall(self._scheduler.dispatcher.pauses_changed())
+        self._recall_site_calls()
         self._messages.owners_changed()
         self._jobs.wake_all()
         self._kernel.timers.arm_by(TimedTask.SCHEDULE, self._kernel.now_ns)
+
+    def _recall_site_calls(self) -> None:
+        """Takes the paused calls of other meshes out of mailboxes and hosts. Complexity: O(calls in flight)."""
+        placed = [turn for turn in self._kernel.live.values() if turn.activation is not None]
+        self._recalls.recall([turn for turn in placed if pause_refusal(self.pauses, turn) is not None])
 
     # --- polls
 

@@ -124,7 +124,7 @@ class TaskList(NamedTuple):
 
     Attributes:
         kind: whether the tasks are calls or messages.
-        actor: the target of all of its tasks. For a remote system, a group of targets (`RemoteSystems.lane_of`).
+        actor: the target of all of its tasks. For a remote system, their actor or template (`RemoteSystems.lane_of`).
         action: the subscribing action, for messages; empty for calls.
     """
 

@@ -7,24 +7,16 @@ connection takes the place of a host.
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
-from zlib import crc32
 
 from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.abilities import FeatureGate
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, RegistrationRefused
 from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.runtime.workflow import Invocation
-
-LANES: Final = 8
-"""The number of task lists for the durable calls of one remote system.
-
-With a single list, one slow actor would delay the calls of all others. With a list for each actor, the calls in flight
-would grow with the number of instances, and could use up the capacity for local tasks.
-"""
 
 SITE_ID_KEY: Final = EntryKey(MESH_SYSTEM, "remote\x1fsite-id", OPAQUE_TYPE)
 """The register with the id by which other meshes recognise this mesh. It is linearizable, so the id never changes."""
@@ -103,11 +95,11 @@ class RemoteSystems:
         )
 
     def lane_of(self, actor: ActorAddress) -> ActorAddress:
-        """Returns the address of the task list for an actor's durable calls: one of `LANES`, or the local actor."""
-        if actor.system not in self.configured:
-            return actor
-        number = crc32((actor.parent or actor.name).encode("utf-8", "surrogatepass")) % LANES
-        return ActorAddress(actor.system, f"\x1f{number}")
+        """Returns the address of the task list for an actor's durable calls.
+
+        The instances of a remote template share one, so that they cannot use up the calls in flight to their system.
+        """
+        return declared_as(actor) if actor.system in self.configured else actor
 
     def check_registration(self, definitions: Sequence[ActorDefinition], is_live: Callable[[str], bool]) -> None:
         """Raises `RegistrationRefused` if a host declares an actor of a remote system, whose backlog it would take.

@@ -60,6 +60,7 @@ from crdtmesh.runtime.state.state_lineage import NO_STAMP
 from crdtmesh.runtime.turns import overlapping_calls
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.site_pauses import pause_refusal
 from crdtmesh.runtime.turns.turnless_updates import TurnlessUpdates
 
 MS_NS: Final = 1_000_000
@@ -125,6 +126,8 @@ class Router:
             is_known = activation is not None and turn.action in activation.definition.actions and not activation.slots
             extra = turn.extra
             if activation is not None and is_known and (extra is None or not (extra.scheduled_ms or turn.node)):
+                if extra is not None and self._refuses_paused(turn):
+                    continue
                 self.enqueue(activation, turn, now_ns=now_ns)
             else:
                 self._place(turn, now_ns)
@@ -454,7 +457,8 @@ class Router:
         """Handles a turn that must not be sent to a host or peer now, and returns True. Returns False for other turns.
 
         A query of a projection's SQL view is passed to `Need.VIEW`. A local call of an unknown actor is queued while
-        the node waits for its own host to connect. An invalid call is failed (`Validator.refuses_unknown`).
+        the node waits for its own host to connect. An invalid call is failed (`Validator.refuses_unknown`), and so is
+        another mesh's durable call that is paused.
         """
         if self._kernel.view_tables and self._is_view(turn, address):
             self._kernel.delegate(Need.VIEW, turn, now_ns)
@@ -463,7 +467,13 @@ class Router:
         validator = self.validator
         if validator.awaits_host and is_ours and not validator.is_known(address) and self._unplaced.wait(turn, now_ns):
             return True
-        return validator.refuses_unknown(turn, address)
+        return self._refuses_paused(turn) or validator.refuses_unknown(turn, address)
+
+    def _refuses_paused(self, turn: Turn) -> bool:
+        refusal = pause_refusal(self._kernel.pauses, turn)
+        if refusal is not None:
+            self._replies.fail_with(turn, refusal)
+        return refusal is not None
 
     def _is_view(self, turn: Turn, address: ActorAddress) -> bool:
         """Whether a turn calls a projection's SQL view. As in Spawn, an action of the same name takes precedence."""
