@@ -2,8 +2,10 @@
 
 from collections import Counter
 
+import pytest
+
 from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS, IdSource
-from crdtmesh.runtime.state import state_lineage
+from crdtmesh.runtime.state import held_ids, state_lineage
 from crdtmesh.runtime.state.held_ids import HELD_MAX, split_held
 from crdtmesh.runtime.state.state_lineage import Lineage
 
@@ -52,3 +54,59 @@ def test_node_that_knows_no_holds_drops_them_as_expired_ids():
 
     # A node that has not caught up has `jobs_ms` 0, and keeps every id of a job.
     assert ordinary == state_lineage._unexpired(operations, NOW_MS, 0)
+
+
+def job(number):
+    return b"job-%04d" % number
+
+
+def with_holds(lineage, owners, source=IdSource.JOB, *, ended=()):
+    """Adds a hold for each owner. Its id is its position."""
+    for number, owner in enumerate(owners):
+        lineage = lineage.with_hold(
+            str(number), owner, now_ms=NOW_MS, can_run=lambda each: each not in ended, evicted=Counter(), source=source
+        )
+    return lineage
+
+
+@pytest.fixture
+def small_list(monkeypatch):
+    monkeypatch.setattr(held_ids, "HELD_MAX", 20)
+    monkeypatch.setattr(held_ids, "_LONG_JOB_HOLDS", 5)
+
+
+@pytest.mark.parametrize("other_count", [1, 20])
+def test_jobs_neither_displace_other_work_nor_put_it_in_doubt(other_count, small_list):
+    lineage = with_holds(Lineage(), [OWNER] * other_count, IdSource.NESTED)
+    lineage = with_holds(lineage, map(job, range(30)))
+
+    assert all(lineage.holds(str(number), OWNER) for number in range(other_count))
+    assert lineage.holds_all_since(NOW_MS)
+    assert lineage.has_displaced_since(NOW_MS, IdSource.JOB)
+    assert not lineage.has_displaced_since(NOW_MS + 5_000, IdSource.JOB)
+    assert 20 + 1 == len(split_held(lineage.operations)[0].owners())  # with the divider
+
+
+def test_other_work_takes_the_room_of_jobs(small_list):
+    lineage = with_holds(with_holds(Lineage(), map(job, range(20))), [OWNER] * 20, IdSource.NESTED)
+
+    assert lineage.holds("0", OWNER)
+    assert lineage.holds_all_since(NOW_MS)
+    assert not lineage.holds("19", job(19))
+
+
+def test_long_jobs_lose_their_oldest_holds_first_and_without_doubt(small_list):
+    lineage = with_holds(Lineage(), [job(0), *[job(1), job(2)] * 30, job(3)])
+
+    assert lineage.holds("0", job(0))
+    assert not lineage.holds("1", job(1))
+    assert lineage.holds("60", job(2))
+    assert lineage.holds("61", job(3))
+    assert not lineage.has_displaced_since(NOW_MS, IdSource.JOB)
+
+
+def test_hold_of_an_ended_job_makes_room_wherever_it_is(small_list):
+    lineage = with_holds(with_holds(Lineage(), map(job, range(20))), [job(20)], ended=[job(15)])
+
+    assert lineage.holds("0", job(0))
+    assert not lineage.has_displaced_since(NOW_MS, IdSource.JOB)

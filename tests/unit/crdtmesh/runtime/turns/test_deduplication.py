@@ -4,7 +4,10 @@ from itertools import product
 
 import pytest
 
+from crdtmesh.common.call_metadata import RAISED_METADATA
 from crdtmesh.replication.state.operation_ids import PRUNE_EVERY
+from crdtmesh.runtime.durable.task import FORCED_NOTE
+from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.state import state_lineage
 from tests.unit.crdtmesh.runtime.turns.retry_mesh import (
     BOOKS,
@@ -116,3 +119,33 @@ def test_each_state_changes_once_in_every_combination(cell, small_window):
 @pytest.mark.slow
 def test_dead_letter_is_booked_once_after_2000_routes_of_other_actors():
     check_cell("call", STATELESS, "forward", "busy", "dead letter", "hour", busy_count=2_000)
+
+
+def raised_values(mesh):
+    """Returns the `RAISED_METADATA` of each attempt that has reached `BOOKS` by a forward."""
+    return [extra.metadata.get(RAISED_METADATA) for extra in mesh.extras]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("origin", ["call", "message", "job"])
+@pytest.mark.parametrize("has_raised", [False, True])
+def test_dead_letter_gets_new_ids_only_if_its_last_attempt_has_raised(origin, has_raised):
+    mesh = RetryMesh(STATELESS, "forward", books=STATELESS)
+    mesh.failure = "jam"
+    mesh.begin(origin)
+    mesh.failure = FINAL if has_raised else HANG
+    for _ in range(20):
+        mesh.wait(10_000, step_ms=2_000)
+        if not has_raised:
+            mesh.lose_printer()
+            mesh["a"].lose(mesh._hosts["a", FIRST])
+            mesh.started("a")
+        if mesh.dead_letters():
+            break
+    *_, last = before = raised_values(mesh)
+    assert mesh.dead_letters()
+    assert last is not None
+
+    mesh.retry()
+    retried = raised_values(mesh)[len(before)]
+    assert retried not in before if has_raised else last == retried
