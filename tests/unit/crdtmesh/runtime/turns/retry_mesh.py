@@ -112,6 +112,12 @@ class RetryMesh(Mesh):
         self._hosts["a", FIRST] = self["a"].connect(self.first, definition(CART))
         self.deliver()
 
+    def restart_printer(self):
+        """Replaces the host of `PRINTER`, which interrupts its turns."""
+        self["a"].lose(self._hosts["a", FIRST])
+        self._hosts["a", FIRST] = self["a"].connect(self.first, definition(PRINTER), definition(CART))
+        self.deliver()
+
     # --- the operator and the clients
 
     def begin(self, origin, **metadata):

@@ -5,9 +5,10 @@ from itertools import product
 import pytest
 
 from crdtmesh.common.call_metadata import RAISED_METADATA
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.state.operation_ids import PRUNE_EVERY
+from crdtmesh.replication.update import Update
 from crdtmesh.runtime.durable.task import FORCED_NOTE
-from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.state import state_lineage
 from tests.unit.crdtmesh.runtime.turns.retry_mesh import (
     BOOKS,
@@ -136,12 +137,9 @@ def test_dead_letter_gets_new_ids_only_if_its_last_attempt_has_raised(origin, ha
     mesh.failure = FINAL if has_raised else HANG
     for _ in range(20):
         mesh.wait(10_000, step_ms=2_000)
-        if not has_raised:
-            mesh.lose_printer()
-            mesh["a"].lose(mesh._hosts["a", FIRST])
-            mesh.started("a")
         if mesh.dead_letters():
             break
+        mesh.restart_printer()
     *_, last = before = raised_values(mesh)
     assert mesh.dead_letters()
     assert last is not None
@@ -149,3 +147,18 @@ def test_dead_letter_gets_new_ids_only_if_its_last_attempt_has_raised(origin, ha
     mesh.retry()
     retried = raised_values(mesh)[len(before)]
     assert retried not in before if has_raised else last == retried
+
+
+@pytest.mark.slow
+def test_retry_that_version_0_6_has_stored_keeps_its_ids():
+    mesh = RetryMesh(STATELESS, "forward", books=STATELESS)
+    mesh.failure = FINAL
+    mesh.begin("call")
+    (letter,) = mesh.dead_letters()
+
+    call, node = letter.call.with_notes({FORCED_NOTE: False}), mesh["a"]
+    retry = Update(call.key, [Operation("set", (call.value,))], companions=[(letter.key, [Operation("clear")])])
+    node.replica.apply(retry, wall_ms=node.wall_ms)
+    mesh.wait(1_000)
+
+    assert [None, None] == raised_values(mesh)
