@@ -217,7 +217,7 @@ def _actor_warnings(engine: Engine) -> Iterator[str]:
     for name, count in engine.runtime.undeclared_targets().most_common(_EXAMPLES_SHOWN_MAX):
         yield Condition.TARGET_UNDECLARED.says(target=name, count=count)
     for hung, count in engine.runtime.hung_handlers().most_common(_EXAMPLES_SHOWN_MAX):
-        yield Condition.HANDLERS_HUNG.says(host=hung.host, actor=str(hung.actor), count=count)
+        yield Condition.HANDLERS_HUNG.says(actor=str(hung.actor), count=count)
     for case in engine.runtime.diverged_calls():
         target = f"{case.actor} {case.action}"
         yield Condition.WRITE_DIVERGED.says(caller=str(case.caller), target=target, cases=case.cases)

@@ -169,8 +169,8 @@ class Condition(Enum):
         "find the work with crdtmesh calls and drop it with crdtmesh calls drop ID",
     )
     HANDLERS_HUNG = _Row(
-        "host {host} has hung handlers of {actor:.200} ({count}): they have not ended long after their deadlines, and "
-        "the actor's other hosts are preferred until they do. Restart that host, and give blocking requests a timeout",
+        "a host of this node has hung handlers of {actor:.200} ({count}), so the actor's other hosts are preferred "
+        "until they end. Restart the host that has logged host.notice, and give blocking requests a timeout",
     )
     PATTERN_HAS_SYSTEM = _Row(
         "the pattern {pattern!r} of the setting {setting} does not apply to {shown!r:.200}, because patterns match the "
