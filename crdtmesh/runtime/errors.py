@@ -32,8 +32,8 @@ A turn may pass its call on to another actor, by a *pipe* or *forward*. If that 
 `unknown` whatever the code, because the first turn has taken effect. The following three codes are normally
 `not_applied`. They are `unknown` after a failed pipe or forward, and in these cases:
 
-- `handler_error`: a job was cancelled or dropped, or the API server could not convert the action's result. If the
-  action itself fails, its turn is rolled back.
+- `handler_error`: a job was cancelled or dropped, the API server could not convert the action's result, or the action
+  did not catch the `unknown` of a nested call. If the action itself fails, its turn is rolled back.
 - `invalid_request`: the action ran, but its pipe or forward exceeded the hop limit, or its reply is too large to send
   between nodes. Or an earlier attempt may have been applied, and its record is gone.
 - `limit_reached`: a job or a subscriber ran, but its result is too large to store.

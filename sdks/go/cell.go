@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"sync"
 
 	"example.com/crdtmesh/internal/wire"
@@ -150,6 +151,7 @@ func (c *cell) run(next *task) {
 		failure := failureOfTurn(err)
 		failure.IsUnreadable = errors.As(err, &unreadable{})
 		failure.IsInvalidArgument = errors.As(err, &invalidArgument{})
+		failure.IsOutcomeUnknown = hasUnknownOutcome(err)
 		failure.IsFinal = handle.retriesOn != nil && !handle.retriesOn(err)
 		if next.context.progress != nil {
 			failure.Traceback = traceOf(err)
@@ -160,6 +162,19 @@ func (c *cell) run(next *task) {
 		c.fail(next, failure)
 	}
 	hasReturned = true
+}
+
+// hasUnknownOutcome reports whether err is, wraps or joins the error of a call that may have taken effect.
+func hasUnknownOutcome(err error) bool {
+	switch found := err.(type) {
+	case *Error:
+		return found.Outcome == Unknown
+	case interface{ Unwrap() []error }:
+		return slices.ContainsFunc(found.Unwrap(), hasUnknownOutcome)
+	case interface{ Unwrap() error }:
+		return hasUnknownOutcome(found.Unwrap())
+	}
+	return false
 }
 
 func (c *cell) do(next *task, handle *handler) error {

@@ -140,5 +140,8 @@ func callersError(failure *wire.TurnFailure, cause error) error {
 	if failure.GetUnknownAction() {
 		err.Code = "unknown_action"
 	}
+	if failure.GetIsOutcomeUnknown() {
+		err.Outcome = Unknown
+	}
 	return err.refused(failure.GetRefusal())
 }

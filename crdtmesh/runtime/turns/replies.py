@@ -154,6 +154,8 @@ class Replies:
         self._report(turn, CallFailure(turn.id, code, outcome, message))
 
     def _report(self, turn: Turn, failure: CallFailure) -> None:
+        if turn.failure is not None and turn.failure.outcome is Outcome.UNKNOWN:
+            failure = failure._replace(outcome=Outcome.UNKNOWN)  # a later error does not undo the handler's nested call
         self.action_stats.failed(turn, failure.code, self._kernel.now_ns)
         caller = turn.caller
         if caller is not None:

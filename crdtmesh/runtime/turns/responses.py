@@ -216,6 +216,7 @@ class Responses:
             elif activation.key is None:
                 self._replies.fail_with(turn, failure._replace(code=ErrorCode.HANDLER_ERROR))
             elif activation.is_preempted:
+                turn.failure = failure
                 self._results.refuse_preempted(activation, turn)
             else:
                 self._results.show_failure(

@@ -71,7 +71,7 @@ class Answers:
         self._payloads.append(payload)
         self._mutations.append(mutations)
 
-    def fail(
+    def fail(  # noqa: PLR0913 - the fields of a TurnFailure
         self,
         turn: int,
         message: str,
@@ -82,6 +82,7 @@ class Answers:
         is_final: bool = False,
         is_unreadable: bool = False,
         is_invalid_argument: bool = False,
+        is_outcome_unknown: bool = False,
     ) -> None:
         """Queues the failure of a turn. `refusal` is the machine-readable reason if the handler raised `Refused`."""
         text = message if len(message) <= _MESSAGE_CHARS_MAX else message[: _MESSAGE_CHARS_MAX - 1] + "…"
@@ -96,6 +97,7 @@ class Answers:
                 is_final=is_final,
                 is_unreadable=is_unreadable,
                 is_invalid_argument=is_invalid_argument,
+                is_outcome_unknown=is_outcome_unknown,
             )
         )
 

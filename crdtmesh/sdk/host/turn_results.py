@@ -15,7 +15,7 @@ from crdtmesh.sdk.actors.responses import answered, refused
 from crdtmesh.sdk.actors.results import encode_result
 from crdtmesh.sdk.actors.status_error import StatusError
 from crdtmesh.sdk.actors.system import ActionSpec
-from crdtmesh.sdk.errors import Refused
+from crdtmesh.sdk.errors import CallError, Refused
 from crdtmesh.sdk.host.actor_records import ActorRecord
 from crdtmesh.sdk.host.answers import ANSWER_SIZE_BYTES_MAX, Answers
 from crdtmesh.sdk.host.calls import HostCalls
@@ -112,6 +112,7 @@ class TurnResults:
                 traceback=traceback,
                 is_final=is_final,
                 is_invalid_argument=is_invalid_argument,
+                is_outcome_unknown=_is_outcome_unknown(error),
             )
         else:
             self._answers.add(turn, *payloads.encode(item), b"")
@@ -208,6 +209,13 @@ def _is_excluded(action: ActionSpec | None, error: BaseException) -> bool:
     if action is None or action.retry is None or isinstance(error, asyncio.CancelledError):
         return False
     return isinstance(error, BindingError) or not isinstance(error, action.retry.on)
+
+
+def _is_outcome_unknown(error: BaseException) -> bool:
+    """Whether an error is that of a call that may have taken effect. A task group raises such errors as a group."""
+    if isinstance(error, BaseExceptionGroup):
+        return any(map(_is_outcome_unknown, error.exceptions))
+    return isinstance(error, CallError) and error.outcome == "unknown"
 
 
 def _refusal(error: BaseException) -> str:
