@@ -118,6 +118,20 @@ async def test_spawns_variables_select_the_database_and_the_key_for_pods_with_ra
     assert "s3cr3t" not in f"{shown}{first.log_tail(99)}{second.log_tail(99)}"
 
 
+async def test_spawns_variables_name_a_ca_and_a_node_warns_if_it_cannot_verify(database, nodes):
+    url = database.url
+    given = {"TYPE": url.kind.removesuffix("ql"), "HOST": "localhost", "PORT": str(url.port), "NAME": url.database}
+    given |= {"USERNAME": url.user, "SECRET": PASSWORD, "SSL_VERIFY": "true"}
+    variables = {f"PROXY_DATABASE_{name}": value for name, value in given.items()}
+    unverified = await nodes.start("a", **variables)
+    assert any("SSL_VERIFY is ignored" in warning for warning in (await status(unverified)).warnings)
+    assert 0 == await unverified.stop()
+
+    variables |= {"PROXY_DATABASE_SSL": "true", "PROXY_DATABASE_SSL_CA": str(database.server.certificate)}
+    verified = await nodes.start("a", **variables)
+    assert not any("SSL_VERIFY" in warning for warning in (await status(verified)).warnings)
+
+
 async def test_node_moves_between_all_stores_with_the_rights_of_its_earlier_runs(servers, nodes, tmp_path):
     postgresql, mariadb = (servers(kind).new_database() for kind in ("postgresql", "mariadb"))
     node = await nodes.start("a")
