@@ -21,6 +21,7 @@ from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.turns import site_work
 from crdtmesh.runtime.turns.action_stats import ActionStats
+from crdtmesh.runtime.turns.site_pauses import pause_refusal
 from crdtmesh.runtime.turns.site_receipts import with_policy
 
 # The consistency levels below a majority: at these levels a write may be acknowledged before a majority has it.
@@ -156,6 +157,8 @@ class Replies:
     def _report(self, turn: Turn, failure: CallFailure) -> None:
         if turn.failure is not None and turn.failure.outcome is Outcome.UNKNOWN:
             failure = failure._replace(outcome=Outcome.UNKNOWN)  # a later error does not undo the handler's nested call
+        if failure.code is ErrorCode.NO_HOST:  # as for a call that a pause has recalled
+            failure = pause_refusal(self._kernel.pauses, turn) or failure
         self.action_stats.failed(turn, failure.code, self._kernel.now_ns)
         caller = turn.caller
         if caller is not None:

@@ -8,6 +8,7 @@ from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.durable.remote_lanes import REMOTE_LANE_MAX
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.registry.pauses import Selector
 from tests.unit.crdtmesh.runtime.durable.sites import LEDGER, OFFICE, Office, Shop
@@ -109,6 +110,44 @@ def test_pause_holds_no_other_actor_instance_or_action(selector, expected):
     set_paused(shop.office, selector, False)
     assert calls - expected == {(turn.actor.name, turn.action) for turn in work(shop, host, 10)}
     assert 0 == shop.pending()
+
+
+def test_pause_takes_back_the_calls_that_a_host_has_not_started():
+    shop, mailer = Shop(Office()), ActorAddress(OFFICE, "mailer")
+    host = shop.office["a"].connect(definition(mailer))
+    mails = [str(number).encode() for number in range(8)]
+    for mail in mails:
+        store(shop, mailer, payload=mail)
+    shop.work(1)
+    running, *unstarted = host.take()
+
+    set_paused(shop.office, Selector(OFFICE, "mailer"), True)
+    shop.work(1)
+    assert [] == host.take()
+    assert [turn.number for turn in (running, *unstarted)] == host.recalled
+    host.answer([(running.number, "", b"", ())], [(turn.number, "returned", ErrorCode.NO_HOST) for turn in unstarted])
+    assert [] == work(shop, host, 1)
+
+    set_paused(shop.office, Selector(OFFICE, "mailer"), False)
+    store(shop, mailer, payload=b"later")
+    assert [*mails[1:], b"later"] == [turn.payload for turn in work(shop, host, 12)]
+
+
+def test_pause_takes_the_calls_out_of_the_mailbox():
+    shop, mailer = Shop(Office()), ActorAddress(OFFICE, "mailer")
+    host = shop.office["a"].connect(definition(mailer), keeps_state=False)  # such a host gets one turn at a time
+    for mail in (b"0", b"1", b"2"):
+        store(shop, mailer, payload=mail)
+    shop.work(1)
+    (running,) = host.take()
+
+    set_paused(shop.office, Selector(OFFICE, "mailer"), True)
+    host.answer([(running.number, "", b"", ())], [])
+    assert [] == work(shop, host, 1)
+
+    set_paused(shop.office, Selector(OFFICE, "mailer"), False)
+    store(shop, mailer, payload=b"3")
+    assert [b"1", b"2", b"3"] == [turn.payload for turn in work(shop, host, 8)]
 
 
 def test_held_calls_go_on_if_the_probe_is_dropped():
