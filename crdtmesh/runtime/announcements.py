@@ -108,6 +108,9 @@ def announcement(
     ]
     if concurrent:
         entry["concurrent"] = concurrent
+    hung: list[PlainValue] = [[offer.address.system, offer.address.name] for offer in offers if offer.is_hung]
+    if hung:
+        entry["hung"] = hung
     rated: list[PlainValue] = [
         [offer.address.system, offer.address.name, sorted(offer.rated_actions)]
         for offer in offers
@@ -309,6 +312,7 @@ def _read(value: Any) -> _Entry | None:
         events = {(system, name): tuple(map(str, names)) for system, name, names in value.get("events", ())}
         event_only = {(system, name): names for system, name, names in value.get("event_only", ())}
         concurrent = {(system, name): names for system, name, names in value.get("concurrent", ())}
+        hung = {(system, name) for system, name in value.get("hung", ())}
         rated = {(system, name): names for system, name, names in value.get("rated", ())}
         retries = {(system, name): parse_policies(text) for system, name, text in value.get("retries", ())}
         formats = {(system, name): tuple(map(str, texts)) for system, name, texts in value.get("formats", ())}
@@ -330,6 +334,7 @@ def _read(value: Any) -> _Entry | None:
                 rated_actions=frozenset(map(str, rated.get((system, name), ()))),
                 formats=formats.get((system, name), ("",)),
                 ttl_ms=ttls.get((system, name), 0),
+                is_hung=(system, name) in hung,
                 limits=limits.get((system, name), ()),
                 consumers=tuple(consumers.get((system, name), ())),
             )

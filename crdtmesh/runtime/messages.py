@@ -370,6 +370,7 @@ class ActorOffer:
         rated_actions: the actions whose jobs have a rate limit; empty if they are unknown.
         ttl_ms: the ttl of a template's instances among the node's hosts (`longest_ttl_ms`); 0 for none.
         formats: the distinct formats of its state among the node's hosts; an empty text for hosts that declare none.
+        is_hung: it has hung handlers at each of the node's hosts (`registry.hung_handlers`).
     """
 
     address: ActorAddress
@@ -389,6 +390,7 @@ class ActorOffer:
     rated_actions: frozenset[str] = frozenset()
     formats: tuple[str, ...] = ("",)
     ttl_ms: int = 0
+    is_hung: bool = False
 
 
 Offers: TypeAlias = Sequence[ActorOffer]

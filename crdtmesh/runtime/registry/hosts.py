@@ -160,6 +160,10 @@ class Hosts:
             return hosts
         return [host for host in hosts if not self.hung.includes(host.id, address)] or hosts
 
+    def are_hung(self, address: ActorAddress) -> bool:
+        """Whether an actor that has a host has hung handlers even at its `preferred` hosts."""
+        return bool(self.hung.counts) and any(self.hung.includes(host.id, address) for host in self.preferred(address))
+
     def with_latest_definition(self, address: ActorAddress) -> list[Host]:
         """Returns the hosts that may run an actor: those that declare it exactly as its latest registration does.
 
@@ -207,6 +211,7 @@ class Hosts:
                 rated_actions=frozenset(dict(definition.rates)),
                 formats=self.formats(address),
                 ttl_ms=longest_ttl_ms([each.ttl_ms for _, each in self.declared(address)]),
+                is_hung=self.are_hung(address),
             )
             for address, definition in sorted(self._definitions.items(), key=lambda item: item[0])
             if address in self._hosts_of

@@ -35,8 +35,10 @@ class TargetSelector:
         is_routed = turn.caller is not None and turn.caller.peer is not None
         if turn.node and not is_routed:
             return self._named(turn, has_local_host=has_local_host)
-        if state is StateKind.NONE and (place := self._concurrent(turn, has_local_host=has_local_host)) is not None:
-            return NOWHERE if is_routed and place != LOCAL else place
+        if state is StateKind.NONE:
+            found = self._concurrent(turn, has_local_host=has_local_host, is_routed=is_routed)
+            if found is not None:
+                return NOWHERE if is_routed and found != LOCAL else found
         if is_routed and (turn.node or state is StateKind.MERGED or is_active or not has_local_host):
             return LOCAL if has_local_host else NOWHERE
         if state is StateKind.OPAQUE and turn.tried:
@@ -57,24 +59,32 @@ class TargetSelector:
         is_guarded = turn.extra is not None and turn.extra.guard is not None
         return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
 
-    def _concurrent(self, turn: Turn, *, has_local_host: bool) -> Place | None:
+    def _concurrent(self, turn: Turn, *, has_local_host: bool, is_routed: bool) -> Place | None:
         """Returns where a call of a concurrent actor runs; None for other calls, or if no such host is reachable.
 
         A node without a host spreads its calls over the peers. It keeps the steps of a stream, and the calls of an
-        instance, on one peer.
+        instance, on one peer. Hosts with hung handlers come last, even local ones, except for the steps of a stream.
         """
-        address, action = turn.actor, turn.action
+        address, action, hosts = turn.actor, turn.action, self._instances.hosts
+        is_stream = STREAM_METADATA in turn.metadata
         if has_local_host:
-            own = self._instances.hosts.definition(declared_as(address))
-            return LOCAL if own is not None and own.is_concurrent and action not in own.in_order else None
-        peers = [
-            name
+            own = hosts.definition(declared_as(address))
+            if own is None or not own.is_concurrent or action in own.in_order:
+                return None
+            if is_routed or is_stream or not hosts.are_hung(address):
+                return LOCAL
+        offers = {
+            name: offer
             for name, offer in self._remote_offers.by_node(address).items()
             if action in offer.concurrent_actions and name in self._routes.reachable and name not in turn.tried
-        ]
+        }
+        preferred = [name for name, offer in offers.items() if is_stream or not offer.is_hung]
+        if has_local_host and not preferred:
+            return LOCAL
+        peers = preferred or list(offers)
         if not peers:
             return None
-        if address.parent or STREAM_METADATA in turn.metadata:
+        if address.parent or is_stream:
             return Place(Site.PEER, self._placement.winner(address, peers))
         return Place(Site.PEER, min(peers, key=self._load))
 

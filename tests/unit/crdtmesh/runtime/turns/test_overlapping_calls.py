@@ -146,6 +146,31 @@ def test_only_host_gets_calls_despite_a_hung_handler_and_is_forgotten_when_it_le
     assert {} == node.runtime.hung_handlers()
 
 
+@pytest.mark.parametrize(("is_peer_hung", "counts"), [(False, [0, 1]), (True, [1, 0])])
+def test_node_whose_hosts_are_hung_sends_its_calls_to_a_healthy_peer(is_peer_hung, counts):
+    a, b = Node("a", overdue_max_ms=1_000), Node("b", overdue_max_ms=1_000)
+    hosts = [node.connect(concurrent(2)) for node in (a, b)]
+    hang(a, hosts[0])
+    if is_peer_hung:
+        hang(b, hosts[1])
+    link(a, b)
+
+    a.call(ECHO, "add")
+    deliver(a, b)
+
+    assert counts == [len(host.take()) for host in hosts]
+
+
+def test_announcement_says_that_an_actor_is_hung():
+    node, announcements = Node("b", overdue_max_ms=1_000), Announcements("a")
+    hang(node, node.connect(concurrent(8)))
+
+    announcements.set_entry("b", announcement(b"1", node.runtime.offers()).arguments[0])
+    announcements.set_live({"b": b"1".hex()})
+
+    assert [True] == [offer.is_hung for offer in announcements.offers()["b"]]
+
+
 def test_stop_waits_for_the_running_calls_and_the_actor_then_starts_again():
     node = Node(overdue_max_ms=1_000)
     host = node.connect(concurrent(2))
