@@ -138,6 +138,8 @@ class RouteRunner:
                 failure = as_waiting(failure, wait)
             if wait is not Wait.UNDECLARED:  # version 0.5.0 ignores the mark, but retries a timeout
                 code = ErrorCode.TIMEOUT
+        elif route.turn.origin is Origin.JOB and code is ErrorCode.PEER_LOST and route.call.operation_id:
+            self._keep(route, failure)  # the job's next attempt repeats it, and does not run the handler
         elif is_unreadable(failure):  # it may not wait, so it is an ordinary error of the target
             failure = failure._replace(refusal="", is_unreadable=False)
             code = ErrorCode.HANDLER_ERROR
@@ -164,7 +166,7 @@ class RouteRunner:
     def _keep(self, route: _InFlight, failure: CallFailure) -> None:
         """Lists a route as waiting, with its call unless the first actor has stored that."""
         call = route.call
-        if failure.outcome is Outcome.UNKNOWN:  # the target has run, and its own route waits
+        if failure.outcome is Outcome.UNKNOWN:  # the target may have run
             call = call._replace(doubt_ms=call.doubt_ms or route.sent_ms)
         is_stored = route.is_stored and len(call.payload) <= PIPED_BYTES_MAX
         self._pending.waiting.add(route.turn, None if is_stored else call, undeclared=self._undeclared(call, failure))

@@ -14,7 +14,7 @@ from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
 from crdtmesh.runtime.durable.jobs.records import FAILOVER, Ending, Job, Kind, Run
 from crdtmesh.runtime.durable.jobs.scopes import scope_of
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record, raised_of
-from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, decide, reason_of
+from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, Defaults, decide, reason_of
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure, HostId
 from crdtmesh.runtime.registry.crash_blame import SUSPECT_LOSSES, culprit_among
@@ -305,10 +305,25 @@ class Attempts:
                 self._wait(record, _after_crash(job), _HOST_LOST, 0)
             elif ending.code is ErrorCode.HOST_LOST:
                 lost.setdefault(attempt.host, []).append((record, job))
+            elif ending.code is ErrorCode.PEER_LOST and self.waiting_routes.has(attempt.turn):
+                self._route_lost(record, job, ending._replace(id=0), attempt)
             else:
                 self._failed(record, job, ending._replace(id=0), attempt)
         for jobs in lost.values():
             self._crashed(jobs)
+
+    def _route_lost(self, record: Record, job: Job, failure: CallFailure, attempt: Attempt) -> None:
+        """Repeats a job's route after the node of its target was lost, unless the job has used all its attempts.
+
+        The loss is not among the job's `failures`, because those give nested calls new ids under `repeat_calls`.
+        """
+        defaults = Defaults(attempt.policy or JOB_DEFAULTS.policy, frozenset({ErrorCode.PEER_LOST}))
+        retry = decide(defaults, None, failure, attempts=job.attempt - 1, age_ms=0, name=job.id)
+        if retry is None:
+            self._agreement.propose(record, job._replace(ending=failure))
+            return
+        self.route_waits[job.id] = RouteWait(self._kernel.delay_start_ms + retry.delay_ns // MS_NS, attempt.policy)
+        self._wait(record, job._replace(run=Run(lost_count=job.run.lost_count)), failure, retry.delay_ns)
 
     def _failed(self, record: Record, job: Job, failure: CallFailure, attempt: Attempt) -> None:
         if failure.code is ErrorCode.TIMEOUT:  # it exceeded its own time limit, which must count as an attempt

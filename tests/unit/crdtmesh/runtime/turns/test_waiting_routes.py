@@ -87,6 +87,43 @@ def test_waiting_job_shows_its_reason_uses_no_attempt_and_gets_the_targets_resul
     assert (1, 0) == (job.attempt, job.failures)
 
 
+def job_in_a_route():
+    """Returns a mesh with a job whose target at node b has written, and waits for its own forward."""
+    mesh = RetryMesh(STATELESS, "pipe", nodes="abc", books_at="b")
+    mesh.failure = HANG
+    mesh.begin("job")
+    return mesh
+
+
+def restart_target(mesh):
+    mesh.crash("b")
+    mesh.heal()
+    mesh.wait(6_000)
+
+
+def test_job_repeats_only_its_route_after_the_node_of_the_target_was_lost():
+    mesh = job_in_a_route()
+    mesh.failure = None
+
+    restart_target(mesh)
+
+    job = mesh.job("a", "job-1")
+    assert {FIRST: 1, BOOKS: 1, PRINTER: 1} == mesh.ran
+    assert WORK == job.answer[1]
+    assert (2, 0) == (job.attempt, job.failures)
+
+
+@pytest.mark.slow
+def test_job_whose_route_keeps_losing_its_node_fails_after_its_attempts():
+    mesh = job_in_a_route()
+    for _ in range(9):
+        assert mesh.job("a", "job-1").failure is None
+        restart_target(mesh)
+
+    assert ErrorCode.PEER_LOST is mesh.job("a", "job-1").failure.code
+    assert {FIRST: 1, BOOKS: 1} == mesh.ran
+
+
 def test_cancelled_job_does_not_run_its_waiting_route():
     mesh = RetryMesh(STATELESS, "pipe")
     mesh.lose_books()
