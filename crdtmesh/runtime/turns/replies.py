@@ -157,8 +157,8 @@ class Replies:
     def _report(self, turn: Turn, failure: CallFailure) -> None:
         if turn.failure is not None and turn.failure.outcome is Outcome.UNKNOWN:
             failure = failure._replace(outcome=Outcome.UNKNOWN)  # a later error does not undo the handler's nested call
-        if failure.code is ErrorCode.NO_HOST:  # as for a call that a pause has recalled
-            failure = pause_refusal(self._kernel.pauses, turn) or failure
+        if failure.code is ErrorCode.NO_HOST and failure.outcome is Outcome.NOT_APPLIED:
+            failure = pause_refusal(self._kernel.pauses, turn) or failure  # the pause may have recalled the call
         self.action_stats.failed(turn, failure.code, self._kernel.now_ns)
         caller = turn.caller
         if caller is not None:
