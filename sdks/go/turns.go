@@ -30,6 +30,7 @@ type turns struct {
 	knowsConcurrent bool   // the node enforces the limits of concurrent actors
 	lacksDeletion   bool   // the node would ignore Turn.Delete
 	nodeRun         string // identifies the node's process
+	nodeName        string // empty if an older node has sent none
 	aliases         aliases
 	failures        failureLog
 	slots           actionSlots
@@ -63,7 +64,7 @@ func newTurns(ctx context.Context, host *Host, stream stream[wire.HostBatch, wir
 func (t *turns) run(batch *wire.TurnBatch) error {
 	t.isNodeOlder = !batch.GetKnowsRenames()
 	t.lacksDeletion = !batch.GetKnowsDeletion()
-	t.nodeRun, t.aliases = batch.GetNode(), batch.GetAliases()
+	t.nodeRun, t.nodeName, t.aliases = batch.GetNode(), batch.GetNodeName(), batch.GetAliases()
 	if t.knowsConcurrent = batch.GetKnowsConcurrent(); !t.knowsConcurrent {
 		t.host.warnOfSerialActors()
 	}

@@ -71,6 +71,11 @@ export interface ActorOptions {
   listens?: Record<string, string>
   /** Actions that get durable messages one at a time, in the order in which each node published them. */
   inOrder?: string[]
+  /**
+   * Actions that read a contract's stream of requests themselves. Their argument is an `AsyncIterable` of the requests.
+   * Any other action is called once for each request.
+   */
+  readsRequests?: string[]
   /** The most durable messages that this host holds for the actor, including the running one; by default and at most 64. */
   prefetch?: number
   /** How many jobs of an action this host runs at once, 16 by default: `{ encode: 2 }`. */
@@ -97,6 +102,9 @@ const PERIOD_MS_MAX = 2 ** 31 - 1 // the protocol's limit
  * On each node, the turns of one actor run one at a time, even if a handler is async, unless the actor is
  * `concurrent`. If a handler throws, its turn is rolled back, and the caller gets the error's message. The error is
  * also logged, unless it is a `Refused`.
+ *
+ * An actor can serve the service of the same name in its node's contract (`--protos`). Requests and responses are plain
+ * objects in protobuf's JSON mapping, and a generator yields a stream of responses.
  *
  * The node runs an action named `init`, `Init`, `setup` or `Setup` by itself, each time it activates the actor.
  *
@@ -127,6 +135,7 @@ export function actor<S extends AnyState>(
     ...Object.keys(limits),
     ...Object.keys(rates),
     ...Object.keys(options.actionsWere ?? {}),
+    ...(options.readsRequests ?? []),
   ]) {
     if (!Object.hasOwn(handlers, action)) throw new TypeError(`actor ${name} has no action ${JSON.stringify(action)}`)
   }

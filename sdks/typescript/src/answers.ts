@@ -16,7 +16,7 @@ import type { Workflow } from './wire/spawn/actors/protocol_pb.js'
 /** A node accepts messages up to 16 MiB, and a larger message would end the stream with all its turns. */
 const ANSWER_SIZE_MAX = 8 * 1024 * 1024
 const BATCH_SIZE_MAX = 1024 * 1024
-const FAILURE_CHARS_MAX = 2_000
+export const FAILURE_CHARS_MAX = 2_000
 const TRACEBACK_CHARS_MAX = 8_000
 const NOTHING = new Uint8Array()
 

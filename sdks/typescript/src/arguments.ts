@@ -3,7 +3,7 @@ import type { Hosted } from './actors.js'
 import { codeNamesOf } from './code-names.js'
 import { describe } from './logging.js'
 import { hasOtherType, mismatchOf, pathText } from './mismatch.js'
-import { decodePayload } from './payloads.js'
+import { decodePayload, isMessage } from './payloads.js'
 import { Unreadable } from './releases.js'
 import { refuseUnknown, Shape } from './shapes.js'
 import type { Turn } from './turn.js'
@@ -11,6 +11,9 @@ import { InvalidArgument, isValidated } from './validation.js'
 import { warnOnce } from './warnings.js'
 
 const MISMATCH = 'an argument does not match its schema, and the handler runs anyway; use validated() to refuse it'
+const NOT_CONVERTED =
+  "; the host's node converts a message to JSON if it is newer than version 0.6.0, has all its types in --protos, " +
+  'and the result is at most 12 MiB and a million values'
 
 export interface Input {
   action: string
@@ -35,7 +38,8 @@ export function argumentOf(input: Input, hosted: Hosted | undefined, handler: ob
     if (found) warnOnce(MISMATCH, { ...input.context.logFields, path: pathText(found.path), expected: found.expected })
     return argument
   } catch (cause) {
-    throw new UnreadableArgument(`the argument of ${input.action}: ${describe(cause)}`, { cause })
+    const advice = isMessage(input.typeUrl) ? NOT_CONVERTED : ''
+    throw new UnreadableArgument(`the argument of ${input.action}: ${describe(cause)}${advice}`, { cause })
   }
 }
 

@@ -1,6 +1,6 @@
 /** One actor on a host's stream: the copy of its state, and its queue of turns and state updates. */
 
-import type { AnyState, Hosted } from './actors.js'
+import { type AnyState, type Hosted, Stateless } from './actors.js'
 import type { Answers } from './answers.js'
 import { argumentOf, deferInvalid, type Input, UnreadableArgument } from './arguments.js'
 import { BLOCKED_MS, catchUp } from './blocked.js'
@@ -17,11 +17,17 @@ import type { Progress } from './progress.js'
 import { own, Unreadable } from './releases.js'
 import { isExcluded } from './retry.js'
 import { Replicated } from './states.js'
+import { StatusError } from './status-error.js'
+import { statusItem } from './streaming-call.js'
+import type { Step } from './streaming-calls.js'
 import { inTurn } from './tracing.js'
 import type { Turn } from './turn.js'
 import { fromData } from './values.js'
 import { warnOnce } from './warnings.js'
 import type { StateUpdate } from './wire/crdtmesh/v1/actors_pb.js'
+
+/** Only the calls of a contract have this metadata, and only their callers can get a status. */
+const HEADERS_METADATA = 'crdtmesh.headers'
 
 export interface Task extends Input {
   turn: bigint
@@ -29,6 +35,8 @@ export interface Task extends Input {
   progress?: Progress | undefined
   /** The turn that must have succeeded before this one starts, if any. */
   afterTurn?: bigint | undefined
+  /** Set if the action streams. */
+  step?: Step | undefined
   isCancelled?: boolean
   /** When its caller stops waiting, by `performance.now()`; undefined if no caller waits. */
   deadline?: number | undefined
@@ -54,6 +62,19 @@ export class Cell {
     state = hosted && new hosted.State(),
   ) {
     this.#state = state
+  }
+
+  get hasState(): boolean {
+    return this.hosted?.State !== Stateless
+  }
+
+  get isIdle(): boolean {
+    return !this.#isBusy
+  }
+
+  /** Returns another queue of this stateless actor, for turns that run beside its others. */
+  sibling(): Cell {
+    return new Cell(this.actor, this.hosted, this.answers)
   }
 
   add(task: Task | StateUpdate): void {
@@ -130,10 +151,10 @@ export class Cell {
       if (this.#fault) throw this.#fault
       if (this.#state instanceof Opaque) this.#begin(this.#state)
       else if (this.#state instanceof Replicated && this.#state.done.length) this.#undoStray(this.#state)
-      const argument = argumentOf(task, this.hosted, handler)
-      const result = inTurn(this.actor, task.context.metadata, () =>
-        handler(this.#state as never, argument, task.context),
-      )
+      const { step, context } = task
+      const argument = step?.hasRequest === false ? undefined : argumentOf(task, this.hosted, handler)
+      const handle = (given: unknown) => handler(this.#state as never, given, context)
+      const result = inTurn(this.actor, context.metadata, () => (step ? step.run(handle, argument) : handle(argument)))
       if (isAwaited(result)) {
         return Promise.resolve(result)
           .then(
@@ -185,8 +206,11 @@ export class Cell {
     const reason = deferInvalid(thrown, task, this.hosted)
     task.progress?.end()
     if (this.#state instanceof Replicated || this.#state instanceof Opaque) this.#state.rollBack()
+    task.step?.onFailure?.()
     if (reason instanceof Refused) this.answers.fail(task.turn, reason.message, false, reason.refusal)
-    else {
+    else if (reason instanceof StatusError && HEADERS_METADATA in task.context.metadata) {
+      this.answers.add(task.turn, encodePayload(statusItem(reason)), [], undefined, undefined)
+    } else {
       const isFinal = isExcluded(this.hosted?.options.retries?.[task.action], reason)
       this.answers.fail(task.turn, describe(reason), false, '', isFinal)
     }

@@ -2,6 +2,7 @@
 import { MeshError, Refused } from './errors.js'
 import { describe, type LogFields, log, stackOf } from './logging.js'
 import { Unreadable } from './releases.js'
+import { StatusError } from './status-error.js'
 import type { Turn } from './turn.js'
 
 const PERIOD_MS = 1_000
@@ -16,10 +17,11 @@ let periodEndsAt = 0
 
 /**
  * Logs a turn's error once a period for each action and stack, so that a frequent error does not hide a rare one.
- * Refusals, cancellations and unreadable data are no faults of the handler, and only its caller gets them.
+ * Refusals, statuses, cancellations and unreadable data are no faults of the handler, and only its caller gets them.
  */
 export function logFailure(turn: Turn, reason: unknown): void {
   if (reason instanceof Refused || reason instanceof Unreadable || reason instanceof NotStarted) return
+  if (reason instanceof StatusError) return
   if (isCancellation(reason) && turn.signal.aborted) return
   if (performance.now() >= periodEndsAt) {
     periodEndsAt = performance.now() + PERIOD_MS

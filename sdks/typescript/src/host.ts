@@ -170,7 +170,13 @@ export class Host {
     const schemas = schemasOf(this.actors)
     const register = this.#registration() as never
     const declared = { register, schemas, stateFormats: stateFormats(this.actors) }
-    const abilities = { returnsTurns: true, reportsStarts: true, appliesParts: true, chainsTurns: true }
+    const abilities = {
+      returnsTurns: true,
+      reportsStarts: true,
+      appliesParts: true,
+      chainsTurns: true,
+      wantsJson: true,
+    }
     await stream.send(create(HostBatchSchema, { ...declared, ...abilities }))
     if (this.#isLeaving) turns.leave(0)
     const end = await stream.ended

@@ -31,6 +31,8 @@ export interface NodeLink {
   mesh: Pick<Transport, 'invoke' | 'timeoutOf'>
   /** Identifies the node's process. */
   run: string
+  /** Empty if an older node has sent none. */
+  nodeName: string
   aliases: Readonly<Record<string, string>>
 }
 
@@ -53,6 +55,10 @@ export class NestedCalls implements TurnHost {
     readonly action: string,
     private readonly terms: NestedTerms,
   ) {}
+
+  get nodeName(): string {
+    return this.link.nodeName
+  }
 
   async call(turn: Turn, actor: ActorName, action: string, argument: unknown, options: NestedCallOptions) {
     const [typeUrl, payload] = encodeArgument(action, argument)

@@ -21,9 +21,18 @@ const NAMED_FIELD = 12
 /** Like `NAMED_FIELD`, for the keys that the code uses as properties. */
 export const PROPERTIES_FIELD = 11
 
+/** A protobuf message that this SDK has encoded itself. */
+export class Encoded {
+  constructor(
+    readonly typeUrl: string,
+    readonly payload: Uint8Array,
+  ) {}
+}
+
 /** Type URL and bytes of a value; `undefined` is no payload. */
 export function encodePayload(value: unknown): [string, Uint8Array] {
   if (value === undefined) return ['', NOTHING]
+  if (value instanceof Encoded) return [value.typeUrl, value.payload]
   if (value instanceof Uint8Array) {
     const [data, start] = field(value.length)
     data.set(value, start)
@@ -74,6 +83,11 @@ export function decodePayload(typeUrl: string, payload: Uint8Array): unknown {
   if (typeUrl.endsWith('JSONType')) return content.length ? fromJSON(textOf(content)) : null
   if (typeUrl.endsWith('/google.protobuf.BytesValue')) return content
   throw new TypeError(`expected JSON or bytes, got a ${typeUrl.split('/').at(-1)}`)
+}
+
+/** Whether a payload is a protobuf message, which `decodePayload` cannot read. */
+export function isMessage(typeUrl: string): boolean {
+  return !/^$|\.Noop$|JSONType$|\/google\.protobuf\.BytesValue$/.test(typeUrl)
 }
 
 /** Returns the bytes that follow a state's JSON, to record the fields that its writers declare. */

@@ -15,6 +15,7 @@ export function schemasOf(actors: readonly Hosted[]): ActionSchema[] {
       const { argument = shown(`${handler}`), answer = {}, summary = '' } = options.schemas?.[action] ?? {}
       const schema = create(ActionSchemaSchema, { actor: name, action, argument: text(argument), answer: text(answer) })
       schema.summary = summary.toWellFormed()
+      schema.readsRequests = options.readsRequests?.includes(action) ?? false
       size += toBinary(ActionSchemaSchema, schema).length
       if (size > SIZE_MAX) return found
       found.push(schema)

@@ -13,6 +13,7 @@ import { NestedCalls } from './nested.js'
 import { Opaque } from './opaque.js'
 import { decodePayload, encodePayload } from './payloads.js'
 import { Replicated } from './states.js'
+import { readsRequests, type Step, streamOf, yields } from './streaming-calls.js'
 import { Turn } from './turn.js'
 import type { HostBatch } from './wire/crdtmesh/v1/actors_pb.js'
 import type { InvocationRequest } from './wire/spawn/actors/protocol_pb.js'
@@ -51,6 +52,8 @@ export interface TestTurn {
 export interface TestActorOptions {
   /** The name of the instance if the actor is a template; `test` by default. */
   instance?: string
+  /** The value of `turn.nodeName`; `kit` by default. */
+  nodeName?: string
   /** Replies to `turn.call`, or throws its error. Without it, such calls fail. */
   onCall?: (call: TestCall) => unknown
 }
@@ -66,7 +69,8 @@ export interface TestCallOptions {
  * An actor in a unit test: `const { result, effects } = await new TestActor('shop', cart).call('put', 'tea')`.
  *
  * As on a host, arguments and states are encoded, and a failed turn is rolled back. Only the action that the test calls
- * runs: effects are recorded, and init actions, timers and retries do not start.
+ * runs: effects are recorded, and init actions, timers and retries do not start. A streaming action runs as one turn,
+ * with an array in place of each stream.
  */
 export class TestActor<S extends AnyState> {
   /** The actor's state. A test can change it before a turn, and inspect it afterwards. */
@@ -101,17 +105,36 @@ export class TestActor<S extends AnyState> {
     const batch = await new Promise<HostBatch>((resolve, reject) => {
       const answers = new Answers({ send: async (sent) => resolve(sent), endSending() {}, cancel() {} })
       const cell = new Cell(this.#self, this.hosted, answers, (_, reason) => reject(reason), this.state)
-      cell.add({ turn: 1n, action, typeUrl, payload, context, onEnd() {} })
+      cell.add({ turn: 1n, action, typeUrl, payload, context, step: this.#wholeStream(action), onEnd() {} })
     }).finally(() => this.#showState())
     if (batch.failures[0]) throw notApplied('unknown_action', batch.failures[0].message)
     const result = decodePayload(String(batch.bindings[0]?.target.value ?? ''), batch.payload[0] as Uint8Array)
     return { result, ...this.#requestsOf(context) }
   }
 
+  /** Returns the step that runs a streaming action in one turn, with arrays in place of its streams. */
+  #wholeStream(action: string): Step | undefined {
+    const [isReading, isYielding] = [readsRequests(this.hosted, action), yields(this.hosted, action)]
+    if (!isReading && !isYielding) return undefined
+    const run: Step['run'] = async (handle, argument) => {
+      const result = await handle(isReading ? streamOf(argument as unknown[]) : argument)
+      if (!isYielding) return result
+      const responses = []
+      for await (const response of result as AsyncIterable<unknown>) responses.push(structuredClone(response))
+      return responses
+    }
+    return { hasRequest: true, run }
+  }
+
   #turn(action: string, { caller = '', operationId, metadata }: TestCallOptions): Turn {
     const mesh = { invoke: (call: Call) => this.#reply(call), timeoutOf: () => Number.POSITIVE_INFINITY }
     const repeatCalls = this.hosted.options.retries?.[action]?.repeatCalls
-    const calls = new NestedCalls({ mesh, run: '', aliases: {} }, this.#self, action, { repeatCalls })
+    const calls = new NestedCalls(
+      { mesh, run: '', nodeName: this.options.nodeName ?? 'kit', aliases: {} },
+      this.#self,
+      action,
+      { repeatCalls },
+    )
     const extra = {
       metadata: { ...metadata, ...(operationId && { 'crdtmesh.operation': operationId }) },
       caller: { system: this.#self.system, name: caller, parent: '' },

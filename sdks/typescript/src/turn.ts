@@ -37,6 +37,7 @@ export interface NestedCallOptions extends Pick<SendTerms, 'template' | 'existin
 /** What a host provides to one turn. */
 export interface TurnHost {
   readonly action: string
+  readonly nodeName: string
   call(turn: Turn, actor: ActorName, action: string, argument: unknown, options: NestedCallOptions): Promise<unknown>
 }
 
@@ -61,7 +62,7 @@ export class Turn {
     private readonly tell?: (fraction: number, text: string) => void,
     private readonly shutdown?: AbortSignal,
     private readonly isNodeOlder = false,
-    private readonly host?: TurnHost,
+    private host?: TurnHost,
   ) {
     this.metadata = extra?.metadata ?? {}
     this.caller = extra?.caller?.name ? fullName(extra.caller) : undefined
@@ -80,6 +81,15 @@ export class Turn {
   /** The actor that runs, such as `shop/stock`. */
   get actor(): string {
     return fullName(this.self)
+  }
+
+  /**
+   * The name of the node that runs this turn. No other member has it, so it can prefix ids that are made offline.
+   * Throws if the node has version 0.6.0 or older, and does not send its name.
+   */
+  get nodeName(): string {
+    if (!this.host?.nodeName) throw new Error('turn.nodeName needs a node that is newer than version 0.6.0')
+    return this.host.nodeName
   }
 
   /**
@@ -165,6 +175,13 @@ export class Turn {
   abort(): void {
     this.#isAborted = true
     this.#aborter?.abort()
+  }
+
+  /** For the host: makes this object stand for the next turn of its stream, because the handler holds it. */
+  continueAs(next: Turn): this {
+    this.host = next.host
+    this.#workflow = this.#kept = undefined
+    return this
   }
 
   /** For the host: the effects that the turn requested. */

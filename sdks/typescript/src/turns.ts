@@ -13,6 +13,7 @@ import { warn } from './logging.js'
 import { NestedCalls, type NodeLink } from './nested.js'
 import { Progress } from './progress.js'
 import type { Stream } from './stream.js'
+import { StreamingCalls } from './streaming-calls.js'
 import { Turn } from './turn.js'
 import type { HostBatchSchema, TurnBatch } from './wire/crdtmesh/v1/actors_pb.js'
 
@@ -28,6 +29,7 @@ export class Turns {
   /** The turns of jobs that are running and not cancelled. */
   readonly #jobs = new Set<bigint>()
   readonly #slots = new ActionSlots()
+  readonly #streams = new StreamingCalls()
   readonly #shutdown = new AbortController()
   #stage: 'serving' | 'finishing' | 'leaving' = 'serving'
   #isNodeOlder = false
@@ -48,7 +50,7 @@ export class Turns {
   readonly #active = new Map<string, Cell>()
 
   constructor(actors: readonly Hosted[], stream: Stream<typeof HostBatchSchema>, mesh: NodeLink['mesh']) {
-    this.#link = { mesh, run: '', aliases: {} }
+    this.#link = { mesh, run: '', nodeName: '', aliases: {} }
     this.#actors = new Map(actors.map((actor) => [actor.name, actor]))
     this.answers = new Answers(stream)
     this.#inbox = new Inbox(this.answers, {
@@ -100,6 +102,7 @@ export class Turns {
     clearTimeout(this.#returnTimer)
     this.#inbox.close()
     for (const task of this.#open.values()) cancel(task)
+    this.#streams.close()
   }
 
   /** Takes a batch from the node. It is processed once everything that has arrived with it is read. */
@@ -115,6 +118,7 @@ export class Turns {
       this.#mayOverlap = batch.knowsConcurrent
       if (!this.#mayOverlap) warnOfSerialActors(this.#actors.values())
       this.#link.run = batch.node
+      this.#link.nodeName = batch.nodeName
       this.#link.aliases = batch.aliases
     }
     if (batch.shuttingDown) this.#shutdown.abort()
@@ -138,11 +142,11 @@ export class Turns {
     let cell = this.#cell(batch.actor[index] ?? 0)
     const isJob = JOB_METADATA in (extra?.metadata ?? {}) && cell.hosted?.State === Stateless
     // A job may run for days, so it gets its own queue and does not block the actor's other turns.
-    if (isJob) cell = new Cell(cell.actor, cell.hosted, this.answers)
+    if (isJob) cell = cell.sibling()
     if (isJob) this.#jobs.add(turn)
     const progress = isJob ? new Progress((...step) => this.answers.step(turn, ...step)) : undefined
     const action = this.#actions.get(batch.action[index] ?? 0) ?? ''
-    if (this.#mayOverlap && overlaps(cell.hosted, action)) cell = new Cell(cell.actor, cell.hosted, this.answers)
+    if (this.#mayOverlap && overlaps(cell.hosted, action)) cell = cell.sibling()
     const timeoutMs = batch.timeoutMs[index]
     const deadline = timeoutMs && !extra?.isQueued ? at + timeoutMs : undefined
     const repeatCalls = cell.hosted?.options.retries?.[action]?.repeatCalls
@@ -169,6 +173,7 @@ export class Turns {
       },
     }
     this.#open.set(turn, task)
+    cell = this.#streams.route(task, cell)
     if (limit) this.#slots.acquire(slot, limit, () => cell.add(task))
     else cell.add(task)
   }
@@ -189,8 +194,14 @@ export class Turns {
   }
 
   #bind(handle: number, actor: ActorName): void {
-    const active = this.#active.get(actorKey(actor))
-    this.#cells.set(handle, active ?? new Cell(actor, this.#actors.get(actor.parent || actor.name), this.answers))
+    this.#cells.set(handle, this.#active.get(actorKey(actor)) ?? this.#inactiveCell(actor))
+  }
+
+  #inactiveCell(actor: ActorName): Cell {
+    const hosted = this.#actors.get(actor.parent || actor.name)
+    const cell = this.#streams.heldCell(actor) ?? new Cell(actor, hosted, this.answers)
+    cell.isActive = false
+    return cell
   }
 
   #cell(handle: number): Cell {

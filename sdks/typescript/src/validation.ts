@@ -26,6 +26,7 @@ const PATH_CHARS_MAX = 150
 export class InvalidArgument extends Refused {}
 
 const validators = new WeakMap<object, Validator>()
+const originals = new WeakMap<object, object>()
 
 /**
  * Returns a handler whose argument is validated, and has the validator's output type:
@@ -48,6 +49,7 @@ export function validated<S, A, R>(
   }
   validating.toString = () => String(handler) // the host reads the names of fields from a handler's source
   validators.set(validating, validator)
+  originals.set(validating, handler)
   return validating
 }
 
@@ -61,6 +63,11 @@ function accepted<T>(verdict: Verdict<T>): T {
 
 export function isValidated(handler: object): boolean {
   return validators.has(handler)
+}
+
+/** Returns the function that was passed to `validated`, or else the handler itself. */
+export function unvalidated(handler: object): object {
+  return originals.get(handler) ?? handler
 }
 
 /** Returns the JSON Schema of a handler's argument, if it has a validator that provides one. */

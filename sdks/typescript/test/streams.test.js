@@ -1,0 +1,42 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { actor, PNCounter, StatusError, TestActor, validated } from 'crdtmesh'
+
+const anything = { '~standard': { validate: async (value) => ({ value }) } }
+
+const meter = actor(
+  'meter',
+  PNCounter,
+  {
+    Count: validated(anything, function* (state, { to }) {
+      while (state.value < to) {
+        state.increment()
+        yield { total: state.value }
+      }
+    }),
+    async Sum(_, steps) {
+      let total = 0
+      for await (const step of steps) total += step
+      return total
+    },
+    Where: (_, __, turn) => turn.nodeName,
+  },
+  { readsRequests: ['Sum'] },
+)
+
+test('a test actor runs a streaming action with arrays in place of its streams', async () => {
+  const kit = new TestActor('lab', meter)
+  assert.deepEqual((await kit.call('Count', { to: 2 })).result, [{ total: 1 }, { total: 2 }])
+  assert.equal((await kit.call('Sum', [1, 2])).result, 3)
+})
+
+test('a test chooses the name of the node', async () => {
+  assert.equal((await new TestActor('lab', meter).call('Where')).result, 'kit')
+  assert.equal((await new TestActor('lab', meter, { nodeName: 'till' }).call('Where')).result, 'till')
+  await assert.rejects(new TestActor('lab', meter, { nodeName: '' }).call('Where'), /needs a node that is newer/)
+})
+
+test('a misspelt status code or streaming action is refused', () => {
+  assert.throws(() => new StatusError('notfound'), /expected one of the codes/)
+  assert.throws(() => actor('meter', PNCounter, {}, { readsRequests: ['Sum'] }), /has no action "Sum"/)
+})
