@@ -18,6 +18,8 @@ type TestActor[S State] struct {
 	State S
 	// Instance is the name of the instance if the actor is a template; "test" by default.
 	Instance string
+	// NodeName is the result of [Turn.NodeName]; "kit" by default.
+	NodeName string
 	// Caller is the name of the calling actor; "" for a client.
 	Caller string
 	// OnCall replies to the calls that a handler makes to a [Turn.Actor] and waits for. If it is nil, they fail.
@@ -32,7 +34,7 @@ func NewTestActor[S State](system string, actor *ActorType[S]) *TestActor[S] {
 	if err != nil {
 		panic(err)
 	}
-	made := &TestActor[S]{State: actor.newState(), Instance: "test", defined: defined}
+	made := &TestActor[S]{State: actor.newState(), Instance: "test", NodeName: "kit", defined: defined}
 	if err := made.showState(); err != nil {
 		panic(err)
 	}
@@ -51,6 +53,7 @@ func (a *TestActor[S]) Call(ctx context.Context, action string, argument any, op
 	}
 	var returned Answer[any]
 	actor := &cell{turns: newTurns(ctx, &Host{}, nil), id: a.id(), definition: a.recording(action, &returned), state: a.State}
+	actor.turns.nodeName = a.NodeName
 	mesh := stubMesh(a.reply)
 	turn := Turn{self: mesh.named(actor.id), action: action, metadata: termsOfCall(options).metadata, turns: actor.turns}
 	if a.Caller != "" {

@@ -61,3 +61,17 @@ func TestTestActorFailsATurnThatItCannotRun(t *testing.T) {
 		expectEqual(t, code, CodeOf(err))
 	}
 }
+
+func TestHandlerGetsTheNodeNameOfItsTestActor(t *testing.T) {
+	till := NewTestActor("shop", NewActor("till", Stateless).Handle("where", func(ctx context.Context, _ *None) (string, error) {
+		return TurnOf(ctx).NodeName(), nil
+	}))
+	till.NodeName = "north"
+	turn, err := till.Call(t.Context(), "where", nil)
+	expectEqual(t, nil, err)
+	expectEqual(t, "north", turn.Result)
+
+	till.NodeName = "" // as from an older node
+	_, err = till.Call(t.Context(), "where", nil)
+	expectEqual(t, true, err != nil)
+}
