@@ -51,6 +51,8 @@ def simulated(
         ConfigError: a setting is unknown or not simulated.
     """
     checked_systems(systems)
+    if "seed" in settings:
+        raise TypeError(f"to run one seed, pass seeds=[{settings['seed']!r}]")
     config_of(settings)
     if not (isinstance(count, int) and 1 <= count <= _COUNT_MAX):
         raise ValueError(f"count: expected 1 to {_COUNT_MAX} nodes, got {count!r:.64}")

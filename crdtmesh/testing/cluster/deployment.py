@@ -58,6 +58,7 @@ class Deployment:
         self.names = (*simulation.names, *map(host_of, simulation.names))
         self._simulation = simulation
         self._config = config_of(settings)
+        self._voters = min(len(simulation.names), self._config.voters_max or len(simulation.names))
         self._systems = dict.fromkeys(simulation.names, tuple(map(narrated, systems)))
         self._hosts: dict[str, list[Host]] = {}
         self._stop_requests: dict[str, asyncio.Event] = {}
@@ -110,10 +111,9 @@ class Deployment:
         if node is None or not self.is_working(name):
             return f"{name} has not started"
         replica, count = node.engine.replica, len(simulation.names)
-        voters = min(count, node.config.voters_max or count)
-        if not (node.is_ready or self._systems[name]) or not replica.is_reconciled:
+        if not replica.is_reconciled:
             return f"{name} has not caught up"
-        if len(replica.voter_list().voters) < voters or sum(member.linked for member in node.members()) < count:
+        if len(replica.voter_list().voters) < self._voters or sum(member.linked for member in node.members()) < count:
             return f"{name} has not joined all other nodes"
         host, hosts = host_of(name), self._hosts.get(host_of(name), [])
         is_hosting = host in simulation.processes and not self._stop_requests[host].is_set() and hosts
@@ -130,7 +130,7 @@ class Deployment:
             bind=machine.address,
             join=tuple(f"{address}:{self._config.gossip_port}" for address in others),
             discovery="static" if others else "none",
-            expected_nodes=len(simulation.names),
+            expected_nodes=self._voters,
         )
         node = Node(config, awaits_host=bool(self._systems[machine.name]), platform=platform_of(process))
         _when_set(process, stop, node.request_stop)

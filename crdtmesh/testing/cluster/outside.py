@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from crdtmesh.sdk.transport.in_process import running
 from crdtmesh.testing.cluster.errors import Killed
-from crdtmesh.testing.cluster.narration import raised, tell
+from crdtmesh.testing.cluster.narration import raised
 from crdtmesh.testing.cluster.process import Process, current, resolve
 from crdtmesh.testing.cluster.simulation import TEST
 from crdtmesh.testing.cluster.story import shown
@@ -60,11 +60,12 @@ def wrapped(function: Callable[..., Any], name: str) -> Callable[..., Any]:
     async def call_async(*arguments: Any, **named: Any) -> Any:
         caller = _living_caller()
         caller.simulation.moment(caller, "outside", name)
-        await asyncio.sleep(_TRAVEL_S_MIN)  # a process may freeze just before it sends the request
         text = f"  {name}({shown(*arguments, **named)})"
         response = caller.create_future()
         request = functools.partial(function, *arguments, **named)
-        caller.simulation.processes[TEST].spawn(_serve(caller, name, request, text, response))
+        # The request leaves in the next loop iteration, so a crash can still lose it, and a pause can delay it.
+        server = caller.simulation.processes[TEST]
+        caller.call_soon(lambda: server.spawn(_serve(caller, name, request, text, response)))
         return await response
 
     return functools.wraps(function, updated=())(call_async if inspect.iscoroutinefunction(function) else call)
@@ -81,9 +82,7 @@ async def _serve(
     except Exception as error:
         failure = error
     ending = f"-> {shown(result)}" if failure is None else raised(failure)
-    unheard = ", but the caller is gone" if caller.is_gone or response.done() else ""
-    caller.simulation.tell(caller.label, f"{text} {ending}{unheard}")
-    caller.simulation.moment(caller, "outside", name)
+    _respond(caller, name, f"{text} {ending}", is_awaited=not response.done())
     await asyncio.sleep(_travel_s(caller))
     resolve(response, result, error=failure)
 
@@ -95,8 +94,9 @@ def _living_caller() -> Process:
     return caller
 
 
-def _respond(caller: Process, name: str, text: str) -> None:
-    tell(caller, text)
+def _respond(caller: Process, name: str, text: str, *, is_awaited: bool = True) -> None:
+    is_lost = caller.is_gone or not is_awaited
+    caller.simulation.tell(caller.label, f"{text}, but the caller is gone" if is_lost else text)
     caller.simulation.moment(caller, "outside", name)
 
 

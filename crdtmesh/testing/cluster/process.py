@@ -197,8 +197,10 @@ class Process(VirtualLoop):
         with self.entered(), warnings.catch_warnings():
             warnings.filterwarnings("ignore", "coroutine .* was never awaited")
             # A thread that is blocked comes last, because one of the others may hold its lock.
-            for each in sorted(self.threads.values(), key=lambda each: each.thread is self.simulation.running_thread):
-                each.unwind()
+            blocked = self.simulation.running_thread
+            with self.simulation.watchdog.excused():
+                for each in sorted(self.threads.values(), key=lambda each: each.thread is blocked):
+                    each.unwind()
             while self._tasks:
                 _throw_into(cast("_Task", self._tasks.pop()))
             self.kill()

@@ -175,7 +175,7 @@ class Call:
         self._number = next(channel.numbers)
         self._responses: asyncio.Queue[bytes | None] = asyncio.Queue()
         self._status: grpc.aio.AioRpcError | None = None
-        self._is_cancelled = False
+        self._is_cancelled = self._is_half_closed = False
         self._timer: asyncio.TimerHandle | None = None
         if not channel.takes_calls:
             self.on_status("UNAVAILABLE", _UNSENT)
@@ -214,13 +214,14 @@ class Call:
 
     async def write(self, request: Any) -> None:
         """Sends one request of a stream."""
-        if self.done():
-            raise asyncio.InvalidStateError("RPC already finished.")
+        if self.done() or self._is_half_closed:
+            raise asyncio.InvalidStateError("RPC already finished, or half closed.")
         self._channel.send("message", self._number, self._serialize(request))
 
     async def done_writing(self) -> None:
         """Ends the stream of requests."""
-        if not self.done():
+        if not (self.done() or self._is_half_closed):
+            self._is_half_closed = True
             self._channel.send("message", self._number, None)
 
     async def trailing_metadata(self) -> Any:

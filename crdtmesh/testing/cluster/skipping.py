@@ -23,6 +23,10 @@ _LEAD_NS: Final = QUIET_NS // 2
 """A jump ends this long before the work, because the nodes need a moment to renew their leases."""
 _RETRY_NS: Final = 100 * MILLISECOND_NS
 
+_NEVER_NS: Final = 50 * 365 * 86_400 * SECOND_NS
+_IDLE_JUMPS_MAX: Final = 24
+"""A test is stuck if no work has been scheduled during this many of the longest jumps, which is a day."""
+
 STRETCH_S_MAX = 900
 """Limit on the seconds that are simulated in full without a jump. They take about half a minute."""
 BUSY_S_MAX = 7_200
@@ -36,31 +40,37 @@ def run_until_done(simulation: Simulation, task: asyncio.Task[Any]) -> None:
         Endless: the test waits for something that cannot happen, or has passed a limit.
     """
     scheduler, errors = simulation.scheduler, simulation.errors
-    check_ns = skipped_at_ns = 0
+    check_ns = skipped_at_ns = idle_jumps = 0
     while not (task.done() or errors):
+        now_ns = scheduler.now_ns
+        if now_ns >= check_ns:
+            check_ns = now_ns + _RETRY_NS
+            idle_ns = _idle_ns(simulation)
+            if idle_ns >= _SKIP_NS_MIN:
+                _skip(simulation, int(min(idle_ns, _SKIP_NS_MAX)) - _LEAD_NS)
+                skipped_at_ns = scheduler.now_ns
+                idle_jumps = idle_jumps + 1 if idle_ns > _NEVER_NS else 0
+            if idle_jumps > _IDLE_JUMPS_MAX:
+                raise Endless(f"{_waiting(task)}, but nothing is left that could happen")
+            if now_ns - skipped_at_ns > STRETCH_S_MAX * SECOND_NS:
+                raise _too_busy(simulation, task, f"no time could be skipped for {STRETCH_S_MAX} s")
+            if now_ns - simulation.skipped_ns > BUSY_S_MAX * SECOND_NS:
+                raise _too_busy(simulation, task, f"{BUSY_S_MAX} s were simulated in full")
         scheduler.run_next()
-        if scheduler.now_ns < check_ns:
-            continue
-        if scheduler.now_ns > simulation.busy_until_ns and not task.done() and _skip(simulation):
-            skipped_at_ns = scheduler.now_ns
-        check_ns = scheduler.now_ns + _RETRY_NS
-        if scheduler.now_ns - skipped_at_ns > STRETCH_S_MAX * SECOND_NS:
-            raise _endless(simulation, task, f"no time could be skipped for {STRETCH_S_MAX} s")
-        if scheduler.now_ns - simulation.skipped_ns > BUSY_S_MAX * SECOND_NS:
-            raise _endless(simulation, task, f"{BUSY_S_MAX} s were simulated in full")
 
 
-def _skip(simulation: Simulation) -> bool:
-    """Jumps to the next work. Returns False if that is too near."""
-    scheduler = simulation.scheduler
-    work_ns = min(_next_work_ns(simulation, process) for process in simulation.processes.values())
-    if work_ns - scheduler.now_ns < _SKIP_NS_MIN:
-        return False
-    until_ns = int(min(work_ns, scheduler.now_ns + _SKIP_NS_MAX)) - _LEAD_NS
-    simulation.skipped_ns += until_ns - scheduler.now_ns
-    scheduler.skip_to(until_ns)
+def _idle_ns(simulation: Simulation) -> float:
+    """Returns how long it is until any process has something to do."""
+    now_ns = simulation.scheduler.now_ns
+    if now_ns <= simulation.busy_until_ns:
+        return 0
+    return min(_next_work_ns(simulation, process) for process in simulation.processes.values()) - now_ns
+
+
+def _skip(simulation: Simulation, duration_ns: int) -> None:
+    simulation.skipped_ns += duration_ns
+    simulation.scheduler.skip_to(simulation.scheduler.now_ns + duration_ns)
     simulation.keep_busy(QUIET_NS)
-    return True
 
 
 def _next_work_ns(simulation: Simulation, process: Process) -> float:
@@ -80,7 +90,7 @@ def _next_work_ns(simulation: Simulation, process: Process) -> float:
     return min(clock.scheduled_ns(node.engine.runtime.next_work_ns()), expiry_ns)
 
 
-def _endless(simulation: Simulation, task: asyncio.Task[Any], reason: str) -> Endless:
+def _too_busy(simulation: Simulation, task: asyncio.Task[Any], reason: str) -> Endless:
     """Returns an error that says where the test waits, and what keeps the cluster busy."""
     causes = [
         f"{process.label} has a timer in {_owner(timer.task, timer.due)}"
@@ -92,10 +102,14 @@ def _endless(simulation: Simulation, task: asyncio.Task[Any], reason: str) -> En
     causes += [f"{name} is in {count} of the story's last lines" for name, count in recent.most_common(3) if count > 10]
     listed = "".join(f"\n  {cause}" for cause in dict.fromkeys(causes))
     return Endless(
-        f"the test is still waiting in {location(awaited_by(task.get_coro()))}, and {reason}. "
+        f"{_waiting(task)}, and {reason}. "
         f"Time is skipped only between timers that are at least {(_SKIP_NS_MIN + QUIET_NS) // SECOND_NS} s apart; "
         f"lengthen their period in the test.{listed}"
     )
+
+
+def _waiting(task: asyncio.Task[Any]) -> str:
+    return f"the test is still waiting in {location(awaited_by(task.get_coro()))}"
 
 
 def _owner(task: asyncio.Task[Any] | None, due: Any) -> str:

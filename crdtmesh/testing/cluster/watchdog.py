@@ -34,7 +34,8 @@ class Watchdog:
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         self._loop_thread = threading.current_thread()
-        self._is_blocked = False
+        self._ticks = 0
+        self._is_excused = False
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
@@ -52,10 +53,20 @@ class Watchdog:
             stack.callback(stopped.set)
             yield
 
+    @contextlib.contextmanager
+    def excused(self) -> Iterator[None]:
+        """Does not count a block that has its own timeouts."""
+        self._is_excused = True
+        try:
+            yield
+        finally:
+            self._ticks = 0
+            self._is_excused = False
+
     def check(self) -> None:
         """Called in the thread of the event loops. Fails the run if the running process is blocked."""
-        if self._is_blocked and (process := running.process) is not None:
-            self._is_blocked = False
+        if self._ticks >= _TICKS and not self._is_excused and (process := running.process) is not None:
+            self._ticks = 0
             frames = stack_of(sys._current_frames().get(self._running_ident()))
             outer = (frame for frame in frames if frame.f_globals is not globals())
             process.refuse(f"the wait or endless loop in {location(outer)}", _REMEDY)
@@ -64,12 +75,12 @@ class Watchdog:
         return (self._simulation.running_thread or self._loop_thread).ident or 0
 
     def _watch(self, stopped: threading.Event, number: int | None) -> None:
-        ticks, seen_ns = 0, -1
+        seen_ns = -1
         while not stopped.wait(BLOCKED_S / _TICKS):
             now_ns = self._simulation.scheduler.now_ns
-            ticks += 1
+            self._ticks += 1
             if now_ns != seen_ns or is_in_debugger(self._running_ident()):
-                ticks, seen_ns = 0, now_ns
-            self._is_blocked = ticks >= _TICKS
-            if self._is_blocked and number is not None and sys.platform != "win32":
+                self._ticks = 0
+            seen_ns = now_ns
+            if self._ticks >= _TICKS and number is not None and sys.platform != "win32":
                 signal.pthread_kill(self._loop_thread.ident or 0, number)
