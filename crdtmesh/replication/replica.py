@@ -351,6 +351,13 @@ class Replica:
             self._expiry.catch_up(key)
         return self._updates.snapshot(key, is_linearizable=is_linearizable)
 
+    def end_expired(self, key: EntryKey, *, is_linearizable: bool) -> None:
+        """Treats an expired entry as `snapshot` does, so that the caller knows beforehand what a turn will see."""
+        if self._expiry.is_behind:
+            self._expiry.catch_up(key)
+        if not is_linearizable:
+            self._updates.end_if_expired(key)
+
     def is_large(self, view: EntryView) -> bool:
         """Returns True if an entry is so large that it should be read in a worker thread."""
         return self.options.is_large(value_length_of(view))

@@ -248,9 +248,15 @@ class Updates:
     def snapshot(self, key: EntryKey, *, is_linearizable: bool) -> Snapshot:
         """Opens a stable view of an entry for an actor's turn; see `Replica.snapshot`."""
         entry = self._systems.entry(key)
-        if entry is not None and entry.is_hidden and not is_linearizable and not self.awaits_relay(key):
-            self._end_expired(key)
+        if entry is not None and entry.is_hidden and not is_linearizable:
+            self.end_if_expired(key)
         return Snapshot(entry if entry is not None else self.make_for_turn(key))
+
+    def end_if_expired(self, key: EntryKey) -> None:
+        """Removes or continues an entry that a turn is about to use, if it is hidden."""
+        entry = self._systems.entry(key)
+        if entry is not None and entry.is_hidden and not self.awaits_relay(key):
+            self._end_expired(key)
 
     def _prepare(
         self, update: Update, wall_ms: int

@@ -174,6 +174,7 @@ class TurnEffects(NamedTuple):
         is_checkpoint: the turn asks that the state be on disk before the reply, which is always the case anyway.
         events: the events that the turn emitted, for the history of its actor.
         beginning: the actor's state after an earlier event of its history. It replaces the events up to that event.
+        deletes_instance: the turn deletes its instance, and `state` is ignored (`turns.deletions`).
         is_rewrite: `state` is the unchanged state in the host's format, so it creates no event and no row.
         is_rolled_back: the handler raised a contract's error status, which arrives as the turn's result.
     """
@@ -185,6 +186,7 @@ class TurnEffects(NamedTuple):
     events: Sequence[Emitted] = ()
     beginning: BaseSnapshot | None = None
     is_rewrite: bool = False
+    deletes_instance: bool = False
     is_rolled_back: bool = False
 
 

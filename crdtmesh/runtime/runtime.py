@@ -708,7 +708,7 @@ class Runtime:
         for address in self._lifecycle.active_instances(*gone):
             if not self.instances.is_recorded(address):
                 self._scheduler.end(address)
-                self._lifecycle.passivate_now(address)
+                self._lifecycle.forgotten(address)
 
     def answered(self, event: TicketEvent) -> None:
         """Handles the outcome of a wait for the disk or a quorum. Waits that the runtime did not start are ignored."""

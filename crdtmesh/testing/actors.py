@@ -31,7 +31,7 @@ from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure, not_applied
 from crdtmesh.runtime.messaging.route_runner import HOPS_MAX
 from crdtmesh.runtime.refusals import for_caller, within_limits
-from crdtmesh.runtime.turns.results import refusal
+from crdtmesh.runtime.turns.results import UNDONE_BY_DELETION, refusal
 from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.sdk.actors.context import TEST_NODE_NAME, AnswerT, utc_now
@@ -135,7 +135,9 @@ class ActorTestKit:
         self._calls: dict[int, _Call] = {}  # the turns whose callers are waiting
         self._unanswered: dict[int, ActorRef] = {}  # the turns that the host has got and not answered
         self._open_turns: Counter[ActorRef] = Counter()  # their number for each actor
+        self._undone: set[int] = set()  # those that run on a state that was deleted
         self._active: set[ActorRef] = set()
+        self._deleted: set[ActorRef] = set()  # the instances of which the host still has an old state and object
         self._templates: dict[str, str] = {}  # the template of each spawned instance
         self._states = ActorStates()
         self._slots = CallSlots(system.actors.values())
@@ -453,7 +455,8 @@ class ActorTestKit:
     async def _run(self, number: int, call: _Call) -> None:
         """Runs a turn. The host orders the turns of an ordinary actor, and a node limits those of a concurrent one."""
         if not self._overlaps(call):
-            await self._hand_over(number, call)
+            if number in self._waiting and not self._waiting[number].done():  # otherwise it was undone
+                await self._hand_over(number, call)
             return
         waiting = [each.actor for each in self._waiting_for(call)]
         async with self._slots.initializing(call.actor) if call.is_init else self._slots.slot(call.actor, waiting):
@@ -467,10 +470,13 @@ class ActorTestKit:
         if call.caller is not None:
             extra.caller.CopyFrom(_id(call.caller))
         names = (pb.Binding(handle=_HANDLE, actor=_id(actor)), pb.Binding(handle=_HANDLE, action=call.action))
+        is_new, is_idle = actor in self._deleted, not self._open_turns[actor]
+        self._deleted.discard(actor)
         batch = pb.TurnBatch(
             bindings=(*names, pb.Binding(handle=_HANDLE, type_url=type_url)),
             # While the actor has open turns, an update would overwrite their changes.
-            states=() if self._open_turns[actor] else self._states.take_updates(actor, _HANDLE),
+            states=self._states.take_updates(actor, _HANDLE) if is_idle or is_new else (),
+            released=[_HANDLE] if is_idle and is_new else (),
             turn=[number],
             actor=[_HANDLE],
             action=[_HANDLE],
@@ -494,6 +500,7 @@ class ActorTestKit:
             handles, contents = batch.type_url or [0] * len(batch.turn), batch.payload or [b""] * len(batch.turn)
             changes = batch.mutations or [b""] * len(batch.turn)
             for turn, handle, payload, mutations in zip(batch.turn, handles, contents, changes, strict=True):
+                is_undone = turn in self._undone
                 actor, answer = self._close_turn(turn)
                 try:
                     self._states.apply(actor, mutations)
@@ -503,15 +510,29 @@ class ActorTestKit:
                 else:
                     if answer is not None:
                         answer.set_result((self._type_urls[handle], payload, effects.get(turn, pb.TurnEffects())))
+                    if turn in effects and effects[turn].deletes_instance and not is_undone:
+                        self._delete(actor)
             for failed in batch.failures:
                 if (answer := self._close_turn(failed.turn)[1]) is not None:
                     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
                     failure = not_applied(code, failed.message)._replace(refusal=failed.refusal)
                     answer.set_exception(_error_of(within_limits(failure)))
 
+    def _delete(self, instance: ActorRef) -> None:
+        """Ends an instance that has deleted itself, and undoes its other calls, as a node does."""
+        self._active.discard(instance)
+        self._deleted.add(instance)
+        if self._templates.get(instance.name) == instance.parent:
+            del self._templates[instance.name]
+        self._undone.update(number for number, actor in self._unanswered.items() if actor == instance)
+        for number, call in self._calls.items():
+            if call.actor == instance and not self._waiting[number].done():
+                self._waiting[number].set_exception(_error_of(not_applied(ErrorCode.UNDONE, UNDONE_BY_DELETION)))
+
     def _close_turn(self, turn: int) -> tuple[ActorRef, asyncio.Future[Any] | None]:
         """Records that a turn was answered. Returns its actor, and its caller's future unless the caller has left."""
         actor = self._unanswered.pop(turn)
+        self._undone.discard(turn)
         self._open_turns[actor] -= 1
         answer = self._waiting.get(turn)
         return actor, None if answer is None or answer.done() else answer

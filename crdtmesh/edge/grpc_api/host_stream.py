@@ -477,6 +477,7 @@ def _with_effects(
         events=[Emitted(event.name, event.value.type_url, event.value.value) for event in effects.events],
         beginning=_beginning(effects.beginning) if effects.HasField("beginning") else None,
         is_rewrite=effects.is_rewrite,
+        deletes_instance=effects.deletes_instance,
     )
 
 

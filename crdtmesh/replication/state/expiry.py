@@ -121,6 +121,8 @@ class Expiry:
         on_deleted: is called with the system and key of a register that is marked as deleted. `EventWriter` sets it.
         delay_ms: returns how much longer an entry must stay although its time has passed. `Lifetimes` sets it.
         is_needed: returns whether a hidden register must not be removed yet. `Lifetimes` sets it.
+        on_hidden: is called with each entry that becomes hidden. `Lifetimes` sets it.
+        on_time_replaced: is called with an entry whose time has changed or gone, and that time. `Lifetimes` sets it.
         is_behind: the last tick left work that is due, as after a long stop or a jump of the clock. An entry may then
             have expired without being hidden, so call `catch_up` before using it.
     """
@@ -153,6 +155,8 @@ class Expiry:
         self.is_behind = False
         self.delay_ms: Callable[[EntryKey], int] = lambda _: 0
         self.is_needed: Callable[[EntryKey], bool] = lambda _: False
+        self.on_hidden: Callable[[EntryKey], None] = lambda _: None
+        self.on_time_replaced: Callable[[EntryKey, int], None] = lambda _key, _ms: None
         self.on_deleted: Callable[[str, str], None] = lambda _system, _key: None
 
     def __len__(self) -> int:
@@ -242,6 +246,8 @@ class Expiry:
         elif before_ms is not None:
             self._drop_time(key)
             self._queue.remove(key)
+        if before_ms is not None and expires_ms != before_ms:
+            self.on_time_replaced(key, before_ms)
         if is_gone:
             self.hide(key, is_expired=False)
             self.on_deleted(key.system, key.key)
@@ -438,6 +444,7 @@ class Expiry:
             self._hidden[key] = entry
             entry.version += 1
             self._changed(Changed(key, WHOLE, False, entry.version, is_expired=is_expired))
+            self.on_hidden(key)
 
     def unhide(self, key: EntryKey) -> None:
         """Unhides an entry that had expired only according to this node's clock."""

@@ -24,7 +24,8 @@ from crdtmesh.crdts.core import values
 from crdtmesh.replication.agreement.lifetime import EXEMPT, UNLIMITED, Lifetime, lifetime_of
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, current_state, embedded_lifetime
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.expiry import NO_EXPIRY_MS, TAKEOVER_MS, Expiry, expiry_key, explicit_ms
+from crdtmesh.replication.state.entry import Entry
+from crdtmesh.replication.state.expiry import GRACE_MS, NO_EXPIRY_MS, TAKEOVER_MS, Expiry, expiry_key, explicit_ms
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.state.systems import Systems
 
@@ -77,6 +78,28 @@ class Lifetimes:
     def hold_values(self, is_needed: Callable[[EntryKey], bool]) -> None:
         """Sets the function that says whether a hidden register must stay, because a retry needs its records."""
         self._expiry.is_needed = is_needed
+
+    def watch_ends(self, *, on_hidden: Callable[[EntryKey], None], on_removed: Callable[[EntryKey], None]) -> None:
+        """Reports each instance's state that becomes hidden, or that any node removes because it has expired.
+
+        The functions are called during the change, so they must not use the replica.
+        """
+
+        def hidden(state: EntryKey) -> None:
+            if INSTANCE_SEPARATOR in state.key:
+                on_hidden(state)
+
+        def time_replaced(state: EntryKey, expires_ms: int) -> None:
+            entry = self._systems.entry(state) if INSTANCE_SEPARATOR in state.key else None
+            if entry is None or not (entry.is_bottom or entry.open_snapshot is not None):
+                return
+            wall_ms = self._expiry.wall_ms
+            has_passed = expires_ms <= max(wall_ms, self._voters.agreed_ms(wall_ms)) + GRACE_MS
+            if has_passed and (entry.is_bottom or _was_emptied_during_turn(entry)):
+                on_removed(state)
+
+        self._expiry.on_hidden = hidden
+        self._expiry.on_time_replaced = time_replaced
 
     def ttl_of(self, state: EntryKey) -> int | None:
         """Returns the ttl of a state's template: 0 if it has none, and None if the template is unknown."""
@@ -189,6 +212,12 @@ class Lifetimes:
     def may_be_in_use(self, state: EntryKey) -> bool:
         """Whether a hidden state may have a change that its lifetime does not show, or that has not arrived."""
         return self.is_obsolete(state) or self._voters.has_just_healed() or not self._voters.has_heard_all()
+
+
+def _was_emptied_during_turn(entry: Entry) -> bool:
+    """Whether nothing is left of what a running turn sees. A peer's removal may arrive together with its next write."""
+    view, dots = entry.open_snapshot, entry.data_type.dots
+    return view is not None and view.is_detached and set(dots(view.store)).isdisjoint(dots(entry.store))
 
 
 def _ttl_in(ttls: Mapping[EntryKey, int], state: EntryKey) -> int | None:

@@ -49,6 +49,7 @@ class Instances:
         provisional: this node's provisional activations, by system and name. `Lifecycle` adds and removes them.
         subscribing: the provisional activations that receive this node's messages, each until a turn has ended.
         on_recorded: is called with each instance that this node records. `InstanceExpiry` sets it.
+        has_ended: returns whether the instance with this state only awaits its removal. `InstanceExpiry` sets it.
     """
 
     def __init__(
@@ -61,14 +62,16 @@ class Instances:
         self.provisional: dict[tuple[str, str], Activation] = {}
         self.subscribing: dict[Activation, Turn] = {}
         self.on_recorded: Callable[[ActorAddress], None] = lambda _: None
+        self.has_ended: Callable[[EntryKey], bool] = lambda _: False
         self.hosts = hosts
         self.remote_offers = remote_offers
 
-    def resolve(self, address: ActorAddress) -> ActorAddress:
+    def resolve(self, address: ActorAddress, operation_id: str = "") -> ActorAddress:
         """Returns an actor's canonical address, or `address` itself if the actor is unknown.
 
         The result has stored names (`aliases`). For a bare name, a declared actor takes precedence over an instance. A
-        template can be called by its own name. For a pool, each call returns the next member in turn.
+        template can be called by its own name. For a pool, each call returns the next member in turn. With the
+        `operation_id` of a call, a bare name also reaches a deleted instance that has applied that call.
         """
         address = self.aliases.actor(address)
         system, name, parent = address
@@ -83,7 +86,8 @@ class Instances:
             return bare
         if parent:
             return address
-        template = self._template(system, name) or self._pending_template(system, name) or self._template_by_state(bare)
+        template = self._template(system, name) or self._pending_template(system, name)
+        template = template or self._template_by_state(bare, operation_id)
         return self.aliases.actor(ActorAddress(system, name, template)) if template else address
 
     def _pending_template(self, system: str, name: str) -> str | None:
@@ -95,7 +99,7 @@ class Instances:
         has_job = any((address, each) in concurrent for each in activation.definition.actions)
         return address.parent if has_job or activation.overlapping or not activation.is_idle else None
 
-    def _template_by_state(self, bare: ActorAddress) -> str | None:
+    def _template_by_state(self, bare: ActorAddress, operation_id: str) -> str | None:
         """Returns the template of an instance that has an opaque state but no record. Complexity: O(templates).
 
         A reply waits until a majority has the state. The record may come later, or be lost with its node.
@@ -105,9 +109,14 @@ class Instances:
                 continue
             instance = bare._replace(parent=template.name)
             with suppress(UnicodeEncodeError):  # no entry can have such a name
-                if self._is_stored(EntryKey(bare.system, state_key(instance), OPAQUE_TYPE), StateKind.OPAQUE):
+                key = EntryKey(bare.system, state_key(instance), OPAQUE_TYPE)
+                if self._is_stored(key, StateKind.OPAQUE) or (operation_id and self._has_applied(key, operation_id)):
                     return None if self.is_recorded(instance) else template.name
         return None
+
+    def _has_applied(self, state: EntryKey, operation_id: str) -> bool:
+        entry = self._replica.written(state)
+        return entry is not None and opaque.lineage_in(entry.store).has_done(operation_id, wall_ms=0)
 
     def provisional_subscribers(self) -> list[ActorDefinition]:
         """Returns the definitions of the activations in `subscribing`, after removing those whose turn has ended."""
@@ -116,10 +125,15 @@ class Instances:
         return [each.definition for each in self.subscribing]
 
     def exists(self, activation: Activation) -> bool:
-        """Whether an active actor is declared, recorded, or has a stored state, which may arrive before its record."""
+        """Whether an active actor is declared, recorded, or has a stored state, which may arrive before its record.
+
+        The record of an instance that has expired or was deleted does not count.
+        """
         address = activation.definition.address
-        if not address.parent or activation.definition.kind is Kind.POOLED or self.is_recorded(address):
+        if not address.parent or activation.definition.kind is Kind.POOLED:
             return True
+        if self.is_recorded(address):
+            return activation.key is None or not self.has_ended(activation.key)
         return activation.key is not None and self._is_stored(activation.key, activation.state)
 
     def _is_stored(self, key: EntryKey, state: StateKind) -> bool:

@@ -57,6 +57,10 @@ class Need(enum.Enum):
     """Request a ballot for an activation, once its actor has finished its running task on another node."""
     CREATE = enum.auto()
     """Record the instance of a provisional activation, because a call has succeeded. Takes the `Activation`."""
+    DELETED = enum.auto()
+    """Record that an instance must end, because one of its turns has deleted it. Takes the `Activation`."""
+    END = enum.auto()
+    """End an instance, because a majority has confirmed its deletion. Takes the `Activation`."""
     FOLD = enum.auto()
     """Activate an actor if its host must replay its expired history events. Takes the actor's address."""
     ACTIVATED = enum.auto()

@@ -26,7 +26,7 @@ from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.json.json_changes import ListOrders
 from crdtmesh.crdts.parts import DIVISIBLE
 from crdtmesh.replication.agreement.ballots import Ballot
-from crdtmesh.replication.agreement.registers import is_still_base
+from crdtmesh.replication.agreement.registers import current, is_still_base
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.entry import Snapshot
@@ -46,6 +46,7 @@ from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress, UnconfirmedEvents
 from crdtmesh.runtime.state.history.offsets import OffsetProgress, UnconfirmedOffsets
 from crdtmesh.runtime.state.history.rows import RowProgress, UnconfirmedRows
+from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import NO_STAMP, Lineage
 from crdtmesh.runtime.workflow import Workflow
@@ -127,6 +128,7 @@ class Turn:
         retry_records: the changes of hidden entries that are written with that id (`turns.retry_records`).
         has_generated_id: it runs a task of this node, whose operation id no program has chosen.
         is_repeat: a client waits for it, and an earlier attempt was applied.
+        is_deletion: it, or an earlier attempt, has deleted its instance, which must end before the reply.
         is_site_work: it runs another mesh's durable call, whose end must be recorded (`turns.site_work`).
         large_update: its update of a CRDT state, if the update is large enough for a worker thread; None otherwise.
         to_confirm: the history events, projection offsets and view rows in the write that the reply waits for. They are
@@ -172,6 +174,7 @@ class Turn:
     retry_records: "tuple[Part, ...]" = ()
     has_generated_id = False
     is_repeat = False
+    is_deletion = False
     is_site_work = False
     large_update: "Update | None" = None
     to_confirm: "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]" = ()
@@ -312,6 +315,7 @@ class Activation:
         needs_init: its init action is postponed until a call is accepted.
         has_changed_state: one of its turns has changed the state, so a failed init action is not retried.
         deferred_init: the changes of its init action, while they wait for a successful call (`turns.first_calls`).
+        has_lost_state: its instance may have ended since its last turn began (`turns.restarts`).
         resolves: the actor has a `resolve` action, which receives the values that lost to a concurrent write.
         runs_concurrently: its turns run concurrently (`Turns.dispatch_concurrent`).
         slots: for a concurrent actor, the slots of its calls at the host; otherwise None.
@@ -345,6 +349,7 @@ class Activation:
         "embedded_calls",
         "event_window",
         "has_changed_state",
+        "has_lost_state",
         "host",
         "in_flight",
         "is_blocked",
@@ -402,6 +407,7 @@ class Activation:
         self.is_provisional = False
         self.needs_init = False
         self.has_changed_state = False
+        self.has_lost_state = False
         self.deferred_init: Operations | None = None
         self.write_level = definition.write_level or (MAJORITY if definition.state is StateKind.OPAQUE else None)
         self.unconfirmed: EventRun | None = None
@@ -506,6 +512,8 @@ class Activation:
         """
         view = self.view
         if view is None or not (self.claim.has_ballot and view.is_detached):
+            return False
+        if not view.entry.store and is_nothing(current(view.store)):  # only the removal marker has gone
             return False
         return not is_still_base(view.store, view.entry.store, self.claim.snapshot_ballot)
 

@@ -473,10 +473,11 @@ class Lifecycle:
         addresses = [ActorAddress(system, name, template) for template in self._templates.get(system, {})]
         return [address for address in addresses if address in self.activations]
 
-    def passivate_now(self, address: ActorAddress) -> bool:
-        """Passivates an actor at once if it is active and idle. Returns True if it was passivated."""
-        activation = self.activations.get(address)
-        return activation is not None and self._passivate_if_idle(activation)
+    def forgotten(self, instance: ActorAddress) -> None:
+        """Passivates an instance whose record is gone. If it is busy and has a state, its next call starts it again."""
+        activation = self.activations.get(instance)
+        if activation is not None and not self._passivate_if_idle(activation) and not activation.is_provisional:
+            activation.has_lost_state = activation.key is not None
 
     def _passivate_if_idle(self, activation: Activation) -> bool:
         if activation.phase is not Phase.ACTIVE or not activation.is_idle or activation.overlapping:

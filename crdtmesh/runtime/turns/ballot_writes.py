@@ -146,7 +146,7 @@ def write_state(  # noqa: PLR0913 - options by name
     activation.embedded_calls = lineage.calls
     version = result.entry.version
     activation.wrote(written, version)
-    activation.latest = None if activation.view is None else (version, state, lineage)
+    activation.latest = None if activation.view is None or result.entry.is_hidden else (version, state, lineage)
     return result.event
 
 
@@ -260,11 +260,11 @@ def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> 
     assert activation.key is not None
     if not activation.claim.has_ballot or activation.claim.write_count:
         return
-    entry = activation.view or replica.read(activation.key)
-    kept = None if entry is None or entry.is_hidden else opaque.current(entry.store)
-    if entry is None or is_nothing(kept):
-        return
-    _write_again(replica, activation, entry, wall_ms=wall_ms)
+    entry = activation.view or replica.written(activation.key)
+    kept = None if entry is None else opaque.current(entry.store)
+    # A removal marker is written back too, because the reply reveals the deletion.
+    if entry is not None and kept is not None and (is_nothing(kept) or not entry.is_hidden):
+        _write_again(replica, activation, entry, wall_ms=wall_ms)
 
 
 def _write_again(
@@ -275,7 +275,7 @@ def _write_again(
     is_host_equal = activation.view is None and activation.copy_version == entry.version
     lineage = opaque.lineage_of(kept)
     # A write without a time clears a hidden entry's companion, by which restarts and `instance_expiry` find the expiry.
-    until_ms = lineage.until_ms if entry.is_hidden else None
+    until_ms = lineage.until_ms if entry.is_hidden or is_nothing(kept) else None
     activation.unconfirmed = write_state(
         replica, activation, opaque.from_plain(kept), lineage, until_ms=until_ms, relayed=relayed, wall_ms=wall_ms
     )

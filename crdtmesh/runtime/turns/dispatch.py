@@ -66,6 +66,7 @@ from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.queue_advice import QueueAdvice
 from crdtmesh.runtime.turns.rate_advice import RateAdvice
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.restarts import Restarts
 from crdtmesh.runtime.turns.results import Results, refusal
 from crdtmesh.runtime.turns.state_access import StateAccess, StateEncoder
 from gossip.timers import NEVER_NS
@@ -120,6 +121,7 @@ class Turns:
         self.failed_inits = FailedInits()
         self.first_calls = FirstCalls(kernel, instances, self.results)
         self.state_access = StateAccess(kernel, replies, self.results, encode_state)
+        self._restarts = Restarts(kernel, instances, self.state_access.activations)
         # For each kind of turn, the function that starts or ends the first turn of a mailbox. It returns False if the
         # turn must stay in the mailbox.
         self._begin: Final[Mapping[TurnKind, Callable[[Activation, Turn, int], bool]]] = {
@@ -143,10 +145,14 @@ class Turns:
             self._rate_advice.call_arrived(activation, turn.action)
         mailbox = activation.mailbox
         is_plain = turn.kind is TurnKind.HANDLER and not (turn.operation_id or turn.is_one_way or turn.is_existing_only)
-        is_starting = activation.needs_init or activation.deferred_init is not None
+        is_starting = activation.needs_init or activation.deferred_init is not None or activation.has_lost_state
+        if is_plain and activation.definition.ttl_ms and self._restarts.is_due(activation):
+            is_starting = True
         if self.failed_inits.retries and self.failed_inits.is_due(activation, now_ns):
             is_starting = True
         is_special = activation.resolves or activation.runs_concurrently or is_starting
+        if activation.is_provisional and self._restarts.is_leftover(activation, turn):
+            is_special = True
         is_late = turn.deadline_ns <= now_ns  # it is routed again after a stall, and `pump` fails it
         if mailbox or not is_plain or is_special or is_late or not self._has_capacity(activation, now_ns):
             if activation.slots is not None and overlapping_calls.is_reentrant(self._kernel, activation, turn):
@@ -172,21 +178,21 @@ class Turns:
             if turn.deadline_ns <= now_ns:
                 message = "the deadline passed before the call reached a host" + self.advice.for_timeout(turn)
                 self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
-            elif turn.is_existing_only and not self._instances.exists(activation):
-                if in_flight or activation.overlapping:  # an earlier call may create the instance
-                    break
-                self._refuse_missing(activation, turn, now_ns)
-            elif activation.deferred_init is not None and not self.first_calls.can_build_on_init(activation, turn):
+            elif _follows_init(turn) and self._restarts.is_due(activation):
                 if in_flight:
                     break
-                activation.deferred_init = None
-                activation.needs_init = True
-                activation.forget_copy()
+                self._restart(activation)
                 continue
-            elif self.failed_inits.retries and self.failed_inits.is_due(activation, now_ns) and _follows_init(turn):
+            elif activation.is_provisional and self._restarts.is_leftover(activation, turn):
+                self._replies.reply(turn, NO_PAYLOAD, b"")
+            elif turn.is_existing_only and not self._instances.exists(activation):
+                # An earlier call may still create the instance.
+                if in_flight or activation.overlapping or not self._refuse_missing(activation, turn, now_ns):
+                    break
+            elif self._must_repeat_init(activation, turn, now_ns):
                 if in_flight:  # those turns may still change the state
                     break
-                self.failed_inits.begin_retry(activation, now_ns)
+                self._repeat_init(activation, now_ns)
                 continue
             elif activation.needs_init and _follows_init(turn):
                 activation.needs_init = False
@@ -214,10 +220,45 @@ class Turns:
             claim.refused()
         return claim.needs_reload
 
-    def _refuse_missing(self, activation: Activation, turn: Turn, now_ns: int) -> None:
-        """Refuses a call of an instance that does not exist. Like any read, this waits for a majority if necessary."""
+    def _must_repeat_init(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
+        """Whether a turn cannot use the deferred changes of the init action, or that action has failed and is due."""
+        if activation.deferred_init is not None:
+            return not self.first_calls.can_build_on_init(activation, turn)
+        return bool(self.failed_inits.retries) and self.failed_inits.is_due(activation, now_ns) and _follows_init(turn)
+
+    def _repeat_init(self, activation: Activation, now_ns: int) -> None:
+        if activation.deferred_init is None:
+            self.failed_inits.begin_retry(activation, now_ns)
+            return
+        activation.deferred_init = None
+        activation.needs_init = True
+        activation.forget_copy()
+
+    def _restart(self, activation: Activation) -> None:
+        """Starts an instance again if it has ended. The host then drops its object of the actor's class too."""
+        if self._restarts.begin(activation):
+            self.failed_inits.discard(activation)
+            self.columns(activation.host).released.append(activation.definition.address)
+
+    def _deduplicate(self, activation: Activation, turn: Turn, now_ns: int) -> Verdict:
+        """Returns the verdict of a stored state on a turn that has an operation id, and ends the turn accordingly."""
+        instances = self._instances
+        # The node that ran an earlier attempt may have failed before it ended the instance.
+        is_ending = activation.is_provisional and instances.is_recorded(turn.actor) and not instances.exists(activation)
+        return self.state_access.deduplicate(activation, turn, now_ns=now_ns, is_ending=is_ending)
+
+    def _refuse_missing(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
+        """Refuses a call of an instance that does not exist. Like any read, this waits for a majority if necessary.
+
+        A retry gets its first result instead, because the instance may have ended since. Returns False if it must wait.
+        """
+        if turn.operation_id and activation.key is not None:
+            verdict = self._deduplicate(activation, turn, now_ns)
+            if verdict is not Verdict.RUN:
+                return verdict is not Verdict.WAIT
         failure = not_applied(ErrorCode.HANDLER_ERROR, f"instance {activation.definition.address} does not exist")
         self.results.show_failure(activation, turn, refused(failure, UNKNOWN_INSTANCE), now_ns=now_ns)
+        return True
 
     def init_turn(self, activation: Activation, now_ns: int) -> Turn:
         """Creates a turn of an activation's init action."""
@@ -269,7 +310,7 @@ class Turns:
         if activation.in_flight and (runs_alone or (turn.operation_id and self._may_be_done(activation, turn))):
             return turn.origin is Origin.EVENT and self._pipeline_event(activation, turn, now_ns)
         if turn.operation_id and activation.key is not None:
-            verdict = self.state_access.deduplicate(activation, turn, now_ns=now_ns)
+            verdict = self._deduplicate(activation, turn, now_ns)
             if verdict is not Verdict.RUN:
                 return verdict is not Verdict.WAIT
         if activation.key is None or self._prepare(activation, turn):

@@ -7,6 +7,7 @@ are discarded and the init action runs again.
 A query (`Turn.is_query`) that changes nothing creates no instance either.
 """
 
+from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.messages import Operations, TurnEffects
 from crdtmesh.runtime.registry.instances import Instances
@@ -29,6 +30,8 @@ class FirstCalls:
         """Defers the changes of an init action if its instance does not exist. Returns False for any other result."""
         view = activation.view
         if not changes or not is_init(activation, turn) or view is None or view.is_detached:
+            return False
+        if isinstance(changes, InvalidOperation):  # it fails now, and not with each later call
             return False
         if activation.state is StateKind.MERGED and not activation.host.keeps_state:
             return False  # the host needs the CRDT's new value, which only the write computes
@@ -66,7 +69,7 @@ class FirstCalls:
 
         Returns True in that case.
         """
-        is_success = turn.kind is TurnKind.HANDLER and turn.failure is None
+        is_success = turn.kind is TurnKind.HANDLER and turn.failure is None and not turn.is_deletion
         if turn.is_query and not turn.has_written and turn.workflow is None:
             return False
         if not (is_success or (turn.has_written and is_init(activation, turn))):

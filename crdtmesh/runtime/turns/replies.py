@@ -16,7 +16,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallerId, CallFailure, ReplyColumns
-from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.turns import site_work
@@ -236,11 +236,10 @@ class Replies:
         has_ballot = activation.claim.has_ballot
         if has_ballot:
             turn.stamp = activation.claim.stamp
-            if activation.embedded_calls:
-                if turn.outbox_calls or turn.operation_id:
-                    level = MAJORITY if level is None or level.kind in _LOWER else level
-                if level is not None and level.kind not in _LOWER:
-                    turn.to_relay = activation.embedded_calls
+            if turn.is_deletion or (activation.embedded_calls and (turn.outbox_calls or turn.operation_id)):
+                level = MAJORITY if level is None or level.kind in _LOWER else level
+            if activation.embedded_calls and level is not None and level.kind not in _LOWER:
+                turn.to_relay = activation.embedded_calls
         if level is not None and not level.is_local:
             if activation.state is StateKind.OPAQUE:
                 if turn.run is None:
@@ -369,7 +368,11 @@ class Replies:
             self.awaiting_relay.append(turn)
             return
         failure = turn.failure
-        if failure is None:
+        if turn.is_deletion:
+            turn.is_deletion = False
+            self._kernel.delegate(Need.END, turn.activation, self._kernel.now_ns)
+            self.hold(turn, turn.type_url, turn.payload)  # the removals are pushed with their commit
+        elif failure is None:
             self.reply(turn, turn.type_url, turn.payload)
         else:
             self.fail_with(turn, failure)

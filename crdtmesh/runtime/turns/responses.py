@@ -7,6 +7,7 @@ results of an actor are applied in the order in which its host sent them, becaus
 from collections.abc import Iterable
 from typing import Final
 
+from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.events import OffersChanged
@@ -25,6 +26,7 @@ from crdtmesh.runtime.registry.unreadable_work import Unreadable
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.turns import event_pipeline, replays
 from crdtmesh.runtime.turns.built_in_turns import is_outdated
+from crdtmesh.runtime.turns.deletions import deletion_refusal
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
 from crdtmesh.runtime.turns.first_calls import is_init, only_read_init
 from crdtmesh.runtime.turns.pending_routes import is_of_task
@@ -66,7 +68,10 @@ class Responses:
                 self._ignore(host, number)
                 continue
             operations = _without_rollback(turn, changes) if isinstance(changes, TurnEffects) else changes
-            if activation.deferred_init is not None:
+            if isinstance(operations, TurnEffects) and operations.deletes_instance:
+                problem = deletion_refusal(self._kernel, activation, turn)
+                operations = operations if problem is None else InvalidOperation(problem)
+            elif activation.deferred_init is not None:
                 operations = self._write_init_before(activation, turn, operations, now_ns)
             is_counter = activation.key is not None and activation.key.type_name == COUNTER_TYPE
             if is_counter and self._rights.holds_result(activation, turn, (number, type_url, payload, changes)):
@@ -80,7 +85,7 @@ class Responses:
                 activation.late_answers += ((number, type_url, payload, operations),)
                 continue
             self._leave(activation, turn, has_run=True)
-            if turn.is_void or (activation.is_provisional and self._first_calls.defer(activation, turn, changes)):
+            if turn.is_void or (activation.is_provisional and self._first_calls.defer(activation, turn, operations)):
                 self._end(turn)
                 self._advance(activation, now_ns)
                 continue

@@ -10,6 +10,7 @@ from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights, InvalidOperation, InvalidValue
+from crdtmesh.crdts.parts import DIVISIBLE
 from crdtmesh.replication.errors import LimitExceeded, ReplicaIdLost, ReplicationError, StorageFailed
 from crdtmesh.replication.state.entry import Snapshot
 from crdtmesh.replication.update import Update
@@ -31,6 +32,7 @@ from crdtmesh.runtime.turns import replays, revisions
 from crdtmesh.runtime.turns.ballot_writes import write_adopted, write_state
 from crdtmesh.runtime.turns.built_in_turns import is_built_in
 from crdtmesh.runtime.turns.deduplication import Deduplication
+from crdtmesh.runtime.turns.deletions import write_deletion
 from crdtmesh.runtime.turns.history_writes import (
     TailFull,
     check_retention,
@@ -49,6 +51,8 @@ from crdtmesh.runtime.workflow import Workflow
 
 _UNDONE: Final = "an earlier turn of the actor was refused, so this turn was undone; call again"
 """The error message for a turn that is discarded because it saw the changes of an earlier, rejected turn."""
+
+UNDONE_BY_DELETION: Final = "an earlier call has deleted the instance, so this turn was undone; call again"
 
 
 class Cause:
@@ -138,6 +142,9 @@ class Results:
             operations = operations.operations
         if not operations and turn.operation_id and not replays.must_record(turn):
             return True
+        if operations and activation.has_lost_state and _would_store_fragment(activation):
+            self.refuse(activation, turn, ErrorCode.UNDONE, _expired(activation))
+            return False
         try:
             if isinstance(operations, InvalidOperation):
                 raise operations
@@ -177,6 +184,8 @@ class Results:
             return False
         latest = activation.latest
         _, before, lineage = latest if latest is not None and latest[0] == view.version else _decode(activation, view)
+        if effects is not None and effects.deletes_instance:
+            return self._delete(activation, turn, lineage)
         after = before if effects is None or effects.state is None else before.followed_by(effects.state)
         emitted = () if effects is None else effects.events
         is_silent = is_built_in(turn)
@@ -224,13 +233,11 @@ class Results:
                 self._kernel.emit(StateConflict(definition.address, len(losers)))
             if definition.revisions_max:
                 self._revise(activation, view.value() is not None, before, wall_ms)
-            calls = (*lineage.calls, *turn.outbox_calls)
-            written = lineage._replace(calls=calls) if turn.outbox_calls else lineage
             turn.run = write_state(
                 self._replica,
                 activation,
                 after,
-                self.deduplication.recorded(activation, turn, written),
+                self._with_records(activation, turn, lineage),
                 operation_id=turn.operation_id,
                 answer=turn.answer,
                 records=turn.retry_records,
@@ -244,9 +251,28 @@ class Results:
             return False
         turn.has_written = True
         activation.has_changed_state |= bool(emitted) or (after != before and not is_rewrite)
+        if after != before:  # the turn has stored a whole state, even if the previous one expired meanwhile
+            activation.has_lost_state = False
         if activation.archive is not None:
             check_retention(self._kernel, activation)
         return True
+
+    def _delete(self, activation: Activation, turn: Turn, lineage: Lineage) -> bool:
+        """Deletes an instance's state, and undoes the turns that have run on it since. Returns False on failure."""
+        try:
+            write_deletion(self._kernel, activation, turn, self._with_records(activation, turn, lineage))
+        except (CrdtError, ReplicationError) as error:
+            self._refuse_write(activation, turn, error, lineage)
+            return False
+        activation.deferred_init = None
+        self._void_later(activation, UNDONE_BY_DELETION)
+        return True
+
+    def _with_records(self, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
+        """Returns a lineage with a turn's outbox calls and deduplication records."""
+        if turn.outbox_calls:
+            lineage = lineage._replace(calls=(*lineage.calls, *turn.outbox_calls))
+        return self.deduplication.recorded(activation, turn, lineage)
 
     def _refuse_write(
         self, activation: Activation, turn: Turn, error: TailFull | CrdtError | ReplicationError, lineage: Lineage
@@ -351,9 +377,12 @@ class Results:
 
     def refuse_preempted(self, activation: Activation, turn: Turn) -> None:
         """Fails a turn that ran while another node changed the opaque state, since the two cannot be merged."""
-        message = (
-            f"actor {activation.definition.address} was taken over by another node while this call ran; call again"
-        )
+        assert activation.key is not None
+        address = activation.definition.address
+        if activation.has_lost_state and self._replica.written(activation.key) is None:
+            message = _expired(activation)
+        else:
+            message = f"actor {address} was taken over by another node while this call ran; call again"
         self.refuse(activation, turn, ErrorCode.PEER_LOST, message)
 
     def refuse(self, activation: Activation, turn: Turn, code: ErrorCode, message: str) -> None:
@@ -371,14 +400,14 @@ class Results:
         self._replies.fail_with(turn, failure)
         self._void_later(activation)
 
-    def _void_later(self, activation: Activation) -> None:
-        """Fails the turns in flight as `undone`, because the host runs them on top of a rejected turn's changes."""
+    def _void_later(self, activation: Activation, message: str = _UNDONE) -> None:
+        """Fails the turns in flight as `undone`, because the host runs them on a state that the node does not have."""
         replies = self._replies
         activation.forget_copy()
         for later in activation.in_flight:
             if later.phase is TurnPhase.DISPATCHED and not later.is_void:
                 later.is_void = True
-                replies.report_failure(later, ErrorCode.UNDONE, Outcome.NOT_APPLIED, _UNDONE)
+                replies.report_failure(later, ErrorCode.UNDONE, Outcome.NOT_APPLIED, message)
 
 
 def _decode(activation: Activation, view: Snapshot) -> tuple[int, OpaqueState, Lineage]:
@@ -389,6 +418,16 @@ def _decode(activation: Activation, view: Snapshot) -> tuple[int, OpaqueState, L
         state, lineage = activation.definition.initial, lineage.restarted()
     latest = activation.latest = view.version, state, lineage
     return latest
+
+
+def _would_store_fragment(activation: Activation) -> bool:
+    """Whether a turn ran on a set, map or document that is gone, so that its changes would be stored alone."""
+    view = activation.view
+    return view is not None and view.is_detached and view.key.type_name in DIVISIBLE
+
+
+def _expired(activation: Activation) -> str:
+    return f"the state of actor {activation.definition.address} expired while this call ran; call again"
 
 
 def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> Update:

@@ -244,8 +244,11 @@ class StateAccess:
             if key.type_name == COUNTER_TYPE:
                 self._results.rights.record_use(key, operations)
 
-    def deduplicate(self, activation: Activation, turn: Turn, *, now_ns: int) -> Verdict:
-        """Returns the verdict on a turn that has an operation id. Ends the turn, unless it must run or wait."""
+    def deduplicate(self, activation: Activation, turn: Turn, *, now_ns: int, is_ending: bool = False) -> Verdict:
+        """Returns the verdict on a turn that has an operation id. Ends the turn, unless it must run or wait.
+
+        With `is_ending`, the reply to an applied call waits until the instance, if it was deleted, has ended.
+        """
         found, wall_ms = self._results.deduplication.find(activation, turn), self._kernel.wall_ms
         if found.has_route:
             turn.workflow = REPEAT_ROUTE
@@ -258,6 +261,7 @@ class StateAccess:
             level = turn.write_level or activation.write_level
             self._hold(turn, activation.key, level, found.type_url, found.payload, now_ns=now_ns)
         elif found.verdict is Verdict.APPLIED:
+            turn.is_deletion = is_ending and activation.claim.has_ballot
             self._results.show(activation, turn, found.type_url, found.payload, now_ns=now_ns, wall_ms=wall_ms)
         return found.verdict
 

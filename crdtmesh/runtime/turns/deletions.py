@@ -1,0 +1,75 @@
+"""Deletion of a single-writer instance by one of its own turns (`ctx.delete()`).
+
+1. The turn writes a removal marker in place of the state, with its deduplication records and outbox calls. Like any
+   write under a ballot, the marker takes effect entirely or not at all.
+2. The instance's deadline is set to the past (`durable.instance_expiry`), so that any node ends the instance if this
+   one fails. The next call starts a new instance (`restarts`).
+3. Once a majority has confirmed the marker, the instance's record, timers and subscriptions go, unless the state was
+   written again. Then the caller gets the reply.
+
+A successor builds on the marker's records. A retry of the turn therefore finds its operation id in the marker or in any
+later value, and does not delete a successor. `DELETION_ID` keeps expiry from removing these values meanwhile.
+"""
+
+from typing import Final
+
+from crdtmesh.replication.agreement.registers import GONE_MS
+from crdtmesh.replication.state.operation_ids import IdSource
+from crdtmesh.runtime.definition import Kind
+from crdtmesh.runtime.registry.kernel import Kernel, Need
+from crdtmesh.runtime.registry.phases import TurnKind
+from crdtmesh.runtime.registry.records import Activation, Turn
+from crdtmesh.runtime.state.linearizable_registers import live_lineage, state_of, version_of
+from crdtmesh.runtime.state.state_lineage import Lineage
+from crdtmesh.runtime.turns import replays
+from crdtmesh.runtime.turns.ballot_writes import write_state
+
+DELETION_ID: Final = "\0deletion"
+"""A further operation id that a deletion records, and that expires with its own (`durable.held_values`)."""
+
+
+def deletion_refusal(kernel: Kernel, activation: Activation, turn: Turn) -> str | None:
+    """Returns why a turn cannot delete its actor, or None if it can."""
+    definition = activation.definition
+    if not definition.address.parent or definition.kind is Kind.POOLED:
+        cause = "it is not an instance of a template"
+    elif not activation.claim.has_ballot:
+        cause = "it has no single-writer state that is written at a majority"
+    elif definition.history_ms or definition.follows or live_lineage(activation.view).events.last:
+        cause = "it has a history or is a projection"
+    elif turn.kind is not TurnKind.HANDLER:
+        cause = f"the node itself has called {turn.action[:64]!r}"
+    else:
+        return kernel.gate_0_7.refusal("deleting an instance from its handler")
+    return f"actor {definition.address} cannot delete itself, because {cause}"
+
+
+def write_deletion(kernel: Kernel, activation: Activation, turn: Turn, lineage: Lineage) -> None:
+    """Replaces an instance's state with a removal marker. `lineage` has the turn's records and outbox calls.
+
+    Raises:
+        CrdtError, ReplicationError: nothing was changed.
+    """
+    replica, claim, wall_ms = kernel.replica, activation.claim, kernel.wall_ms
+    if turn.operation_id:
+        # In the window of tasks, like a route's marker, so that it displaces no client's id.
+        now_ms, until_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms)
+        lineage = lineage.with_operation(
+            DELETION_ID, wall_ms=now_ms, until_ms=until_ms, jobs_ms=replica.jobs_ms(), source=IdSource.TASK
+        )
+    turn.run = write_state(
+        replica,
+        activation,
+        state_of(None, version_of(claim.ballot, claim.write_count)),
+        lineage.restarted(),
+        operation_id=turn.operation_id,
+        answer=turn.answer,
+        records=turn.retry_records,
+        id_source=turn.id_source,
+        owner=replays.owner_of_id(turn),
+        until_ms=GONE_MS,
+        wall_ms=wall_ms,
+    )
+    turn.has_written = turn.is_deletion = True
+    activation.has_lost_state = True  # also if the entry was hidden before
+    kernel.delegate(Need.DELETED, activation, kernel.now_ns)
