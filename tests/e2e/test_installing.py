@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -72,6 +73,51 @@ async def test_a_new_project_passes_its_test_and_runs_its_actor(installed: Path,
             assert ["ada"] == await client.invoke("my-inn", "guests", "present")
     finally:
         await node.stop()
+
+
+def start_of_unit(project: Path) -> tuple[list[str], dict[str, str]]:
+    (line,) = re.findall(
+        r"^ExecStart=.* up --bind 0.0.0.0 (.*)", (project / "deploy/crdtmesh.service").read_text(), re.MULTILINE
+    )
+    return line.split(), {}
+
+
+def start_of_image(project: Path) -> tuple[list[str], dict[str, str]]:
+    return [], dict(re.findall(r"(CRDTMESH_\w+)=(\S+)", (project / "Containerfile").read_text()))
+
+
+async def test_a_new_project_with_a_contract_passes_its_tests_and_serves_once_installed(tmp_path: Path) -> None:
+    project, prefix = tmp_path / "my-inn", tmp_path / "opt"
+
+    async def python(*arguments: str, folder: Path) -> str:
+        return await asyncio.to_thread(
+            subprocess.check_output, [sys.executable, "-m", *arguments], cwd=folder, text=True
+        )
+
+    await python("crdtmesh", "new", "my-inn", "--contract", folder=tmp_path)
+    assert "3 passed" in await python("pytest", folder=project)
+    install = ("pip", "install", "--no-deps", "--no-build-isolation", "--no-compile", "--prefix", str(prefix))
+    await python(*install, ".", folder=project)
+    (package,) = prefix.rglob("my_inn")
+    for start in (start_of_unit, start_of_image):
+        flags, variables = start(project)
+        flags = [flag.replace("/opt/crdtmesh", str(prefix)) for flag in flags]
+        variables = {name: value.replace("/opt/crdtmesh", str(prefix)) for name, value in variables.items()}
+        variables["PYTHONPATH"] = str(package.parent)
+        arguments = ("--discovery", "none", *flags)
+        node = LocalNode(
+            start.__name__.replace("_", "-"), tmp_path, cluster="new", arguments=arguments, environment=variables
+        )
+        await node.start()
+        try:
+            async with aiohttp.ClientSession(f"http://{node.http}") as session:
+                for body, status in (({"name": "ada"}, 200), ({"nmae": "bob"}, 400)):
+                    async with session.post("/v1/guests", json=body) as response:
+                        assert status == response.status
+                async with session.get("/v1/guests") as response:
+                    assert {"names": ["ada"]} == await response.json()
+        finally:
+            await node.stop()
 
 
 async def test_an_installed_node_serves_calls_and_pages(installed: Path, tmp_path: Path) -> None:

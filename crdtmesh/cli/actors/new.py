@@ -7,6 +7,7 @@ import json
 import keyword
 import re
 import shlex
+import tempfile
 import unicodedata
 from importlib import metadata, resources
 from pathlib import Path
@@ -19,6 +20,10 @@ from crdtmesh.cli.actors.own_wheel import own_wheel
 from crdtmesh.cli.actors.sdk_copies import find_checkout, go_sdk, typescript_sdk
 from crdtmesh.cli.support.options import format_option
 from crdtmesh.errors import ConfigError
+
+_CONTRACT_FILE: Final = "protos/guests.proto"
+# The first compiles the contract, and the second has the classes of the files that it imports.
+_CONTRACT_TOOLS: Final = ("grpcio-tools", "googleapis-common-protos")
 
 # The template of each file. Templates have the suffix `.in`, so that tools do not take them for files of this package.
 _PYTHON_TEMPLATES: Final = {
@@ -33,6 +38,12 @@ _PYTHON_TEMPLATES: Final = {
     "$package/__init__.py": "package.py.in",
     "$package/actors.py": "actors.py.in",
     "tests/test_actors.py": "test_actors.py.in",
+}
+# These are added for a contract, or replace those above.
+_CONTRACT_TEMPLATES: Final = {
+    _CONTRACT_FILE: "contract/guests.proto.in",
+    "$package/actors.py": "contract/actors.py.in",
+    "tests/test_actors.py": "contract/test_actors.py.in",
 }
 _GO_TEMPLATES: Final = {
     ".gitignore": "go/ignore.in",
@@ -61,6 +72,19 @@ class _Project(NamedTuple):
     files: dict[str, bytes]
     actors: str  # where its actors are defined
     commands: list[str]  # they start its node and its host
+    first_call: str = ""  # by default, an invocation of the actor `guests`
+
+
+class _Variant(NamedTuple):
+    """The parts of a Python project's shared templates that a contract changes."""
+
+    calls: str  # the README's first calls
+    flags: str = ""  # of `crdtmesh up` in the project's folder
+    deployed_flags: str = ""  # of `crdtmesh up` in the systemd unit
+    variables: str = ""  # of the image
+    dependencies: str = ""
+    readme_part: str = ""
+    pyproject_part: str = ""
 
 
 @click.command()
@@ -77,35 +101,43 @@ class _Project(NamedTuple):
     type=click.Path(path_type=Path),
     help="The checkout of crdtmesh with the Go or TypeScript SDK. Default: the one that crdtmesh was installed from.",
 )
+@click.option(
+    "--contract",
+    "has_contract",
+    is_flag=True,
+    help="Give a Python project a .proto file, which its nodes serve by gRPC, REST and Connect.",
+)
 @format_option
-def command(folder: Path, language: str, checkout: Path | None, output: str) -> None:
+def command(folder: Path, language: str, checkout: Path | None, has_contract: bool, output: str) -> None:
     """Create a project with an actor and a test.
 
     NAME is a new or empty folder. Its last part also names the package and the actor system. The project gets a copy of
     its SDK, so that it builds on any machine. A Python project also gets deployment files, and must not have the name
     of an installed package.
     """
-    project = _project(_project_name(folder.resolve().name), language, checkout)
+    project = _project(_project_name(folder.resolve().name), language, checkout, has_contract=has_contract)
     try:
         _write(folder, project.files)
     except OSError as error:
         raise ConfigError(f"cannot create {error.filename or folder}: {error.strerror}") from None
-    name, files, actors, commands = project
+    name, files, actors, commands, first_call = project
     if output == "json":
         click.echo(json.dumps({"folder": str(folder.resolve()), "system": name, "actors": actors, "files": [*files]}))
         return
     click.echo(f"created the project {name}. Its README.md says how to test and deploy it. To run it:\n")
     click.echo(f"  cd {shlex.quote(str(folder))}")
     click.echo(f"  {commands[0]}")
-    for further in (*commands[1:], f"crdtmesh invoke {name}/guests arrive ada"):
+    for further in (*commands[1:], first_call or f"crdtmesh invoke {name}/guests arrive ada"):
         click.echo(f"  {further}   # in another terminal")
 
 
-def _project(name: str, language: str, checkout: Path | None) -> _Project:
+def _project(name: str, language: str, checkout: Path | None, *, has_contract: bool) -> _Project:
     if language == "python":
         if checkout is not None:
             raise ConfigError("--checkout needs --language go or --language typescript")
-        return _python_project(_importable_name(name))
+        return (_contract_project if has_contract else _python_project)(_importable_name(name))
+    if has_contract:
+        raise ConfigError("--contract needs --language python")
     if name == "crdtmesh":
         raise ConfigError("NAME: crdtmesh is the name of the SDK; choose another, as my-crdtmesh")
     if language == "go":
@@ -119,10 +151,51 @@ def _project(name: str, language: str, checkout: Path | None) -> _Project:
 
 def _python_project(name: str) -> _Project:
     package = name.replace("-", "_")
-    wheel, content = own_wheel()
-    files = _render(_PYTHON_TEMPLATES, name=name, package=package, wheel=wheel) | {f"vendor/{wheel}": content}
+    calls = f"crdtmesh invoke {name}/guests arrive ada\ncrdtmesh invoke {name}/guests present"
+    files = _python_files(_PYTHON_TEMPLATES, name, package, _Variant(calls))
     actors = f"{package}.actors:system"
     return _Project(name, files, actors, [f"crdtmesh up --actors {actors}"])
+
+
+def _contract_project(name: str) -> _Project:
+    package = name.replace("-", "_")
+    deployed = f"/opt/crdtmesh/share/{name}/protos"
+    first_call = """curl -d '{"name": "ada"}' 127.0.0.1:9001/v1/guests"""
+    variant = _Variant(
+        calls=f"{first_call}\ncurl 127.0.0.1:9001/v1/guests",
+        flags=f"--protos protos --strict-contracts --system {name} ",
+        deployed_flags=f"--protos {deployed} --strict-contracts --system {name} ",
+        variables=f" CRDTMESH_SYSTEM={name} \\\n    CRDTMESH_PROTOS={deployed} CRDTMESH_STRICT_CONTRACTS=true",
+        dependencies="".join(f', "{each}"' for each in _CONTRACT_TOOLS),
+        readme_part=_text("contract/README.part.in", name=name, package=package),
+        pyproject_part=_text("contract/pyproject.part.in", name=name),
+    )
+    files = _python_files(_PYTHON_TEMPLATES | _CONTRACT_TEMPLATES, name, package, variant)
+    files |= {f"{package}/{path}": text.encode() for path, text in _classes(files[_CONTRACT_FILE]).items()}
+    actors = f"{package}.actors:system"
+    return _Project(name, files, actors, [f"crdtmesh up {variant.flags}--actors {actors}"], first_call)
+
+
+def _python_files(templates: dict[str, str], name: str, package: str, variant: _Variant) -> dict[str, bytes]:
+    wheel, content = own_wheel()
+    files = _render(templates, name=name, package=package, wheel=wheel, **variant._asdict())
+    return files | {f"vendor/{wheel}": content}
+
+
+def _classes(contract: bytes) -> dict[Path, str]:
+    """Returns what `crdtmesh classes` writes into the project's package.
+
+    Raises:
+        ConfigError: a tool is missing that the project's node needs too.
+    """
+    from crdtmesh.edge.contracts.proto_files import read_protos
+    from crdtmesh.edge.contracts.python_classes import generated
+
+    if missing := [name for name in _CONTRACT_TOOLS if not any(metadata.distributions(name=name))]:
+        raise ConfigError(f"--contract needs further packages: pip install {' '.join(missing)}")
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, Path(_CONTRACT_FILE).name).write_bytes(contract)
+        return generated(read_protos(Path(folder)), is_package=True)
 
 
 def _project_name(folder_name: str) -> str:
@@ -163,11 +236,12 @@ def _is_taken(package: str) -> bool:
 
 def _render(sources: dict[str, str], **names: str) -> dict[str, bytes]:
     """Returns the content of each file by its relative path."""
-    templates = resources.files("crdtmesh.cli.actors") / "project"
-    return {
-        Template(path).substitute(names): Template((templates / source).read_text("utf-8")).substitute(names).encode()
-        for path, source in sources.items()
-    }
+    return {Template(path).substitute(names): _text(source, **names).encode() for path, source in sources.items()}
+
+
+def _text(source: str, /, **names: str) -> str:
+    template = resources.files("crdtmesh.cli.actors") / "project" / source
+    return Template(template.read_text("utf-8")).substitute(names)
 
 
 def _write(folder: Path, files: dict[str, bytes]) -> None:

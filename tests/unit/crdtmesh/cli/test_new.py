@@ -65,6 +65,19 @@ def test_refusal_changes_nothing(tmp_path: Path, typed: str, message: str) -> No
     assert {"notes": "mine"} == {path.name: path.read_text() for path in tmp_path.iterdir()}
 
 
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [([], "pip install grpcio-tools googleapis"), (["--language", "go"], "needs --language python")],
+)
+def test_contract_is_refused_without_its_tools_or_in_another_language(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags: list[str], message: str
+) -> None:
+    monkeypatch.setattr(sdk_copies.metadata, "distributions", lambda name: [])
+    ran = CliRunner().invoke(command, [str(tmp_path / "inn"), "--contract", *flags])
+    assert message in str(ran.exception)
+    assert [] == [*tmp_path.iterdir()]
+
+
 def test_sdk_comes_from_the_checkout_that_pip_recorded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     checkout = Path(__file__).parents[4]
     installed = SimpleNamespace(read_text=lambda _: json.dumps({"url": checkout.as_uri()}))
