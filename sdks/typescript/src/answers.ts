@@ -21,6 +21,8 @@ const TRACEBACK_CHARS_MAX = 8_000
 const NOTHING = new Uint8Array()
 
 export class Answers {
+  /** Whether the node applies a deletion. Version 0.6.0 would ignore it. */
+  knowsDeletion = true
   /** The number of unanswered turns. */
   open = 0
   readonly #names = new Handles()
@@ -40,12 +42,13 @@ export class Answers {
     done: Replicated['done'],
     state: ActorState | undefined,
     workflow: Workflow | undefined,
-    kept?: { keepsBroadcast: boolean; answers: string },
+    terms?: { keepsBroadcast?: boolean; answers?: string; deletesInstance: boolean },
   ): void {
+    if (terms?.deletesInstance && !this.knowsDeletion) throw new Error('turn.delete needs version 0.7.0 on all nodes')
     const mutations = done.length > 1 ? Buffer.concat(done) : (done[0] ?? NOTHING)
     const effects =
-      state || workflow
-        ? create(TurnEffectsSchema, { turn, ...(state && { state }), ...(workflow && { workflow }), ...kept })
+      state || workflow || terms?.deletesInstance
+        ? create(TurnEffectsSchema, { turn, ...(state && { state }), ...(workflow && { workflow }), ...terms })
         : undefined
     const size = payload.length + mutations.length + (effects ? toBinary(TurnEffectsSchema, effects).length : 0)
     if (size > ANSWER_SIZE_MAX) {

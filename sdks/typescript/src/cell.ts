@@ -152,6 +152,7 @@ export class Cell {
       if (this.#state instanceof Opaque) this.#begin(this.#state)
       else if (this.#state instanceof Replicated && this.#state.done.length) this.#undoStray(this.#state)
       const { step, context } = task
+      context.hosted = this.hosted
       const argument = step?.hasRequest === false ? undefined : argumentOf(task, this.hosted, handler)
       const handle = (given: unknown) => handler(this.#state as never, given, context)
       const result = inTurn(this.actor, context.metadata, () => (step ? step.run(handle, argument) : handle(argument)))
@@ -191,8 +192,10 @@ export class Cell {
       const state = this.#state
       const operations = state instanceof Replicated ? state.done : []
       if (state instanceof Replicated) warnOfLostEdit(state, task.context)
-      const left = state instanceof Opaque ? state.left() : undefined
-      this.answers.add(task.turn, encodePayload(result), operations, left, task.context.workflow, task.context.kept)
+      const { workflow, kept, deletesInstance } = task.context
+      // After a deletion, the node sends the full state.
+      const left = state instanceof Opaque && !deletesInstance ? state.left() : undefined
+      this.answers.add(task.turn, encodePayload(result), operations, left, workflow, { ...kept, deletesInstance })
       this.#succeededTurn = task.turn
       if (!(state instanceof Replicated) && !(state instanceof Opaque)) return
       if (left || state instanceof Replicated) state.commit() // also forgets the objects that the handler has read

@@ -5,7 +5,8 @@ import { warnOnce } from './warnings.js'
 /** Spawn's names for the init action. The first that an actor declares applies. */
 const INIT_ACTIONS = ['init', 'Init', 'setup', 'Setup']
 
-function initActionOf({ handlers }: Hosted): string | undefined {
+/** Returns the action that the node runs at each activation, if there is one. */
+export function initActionOf({ handlers }: Hosted): string | undefined {
   return INIT_ACTIONS.find((action) => Object.hasOwn(handlers, action))
 }
 

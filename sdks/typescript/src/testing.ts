@@ -1,4 +1,5 @@
 /** Runs an actor's handlers in unit tests, without a node. */
+import { create } from '@bufbuild/protobuf'
 import type { AnyState, Hosted } from './actors.js'
 import { Answers } from './answers.js'
 import type { Call } from './calls.js'
@@ -16,6 +17,7 @@ import { Replicated } from './states.js'
 import { readsRequests, type Step, streamOf, yields } from './streaming-calls.js'
 import { Turn } from './turn.js'
 import type { HostBatch } from './wire/crdtmesh/v1/actors_pb.js'
+import { ActorStateSchema } from './wire/spawn/actors/actor_pb.js'
 import type { InvocationRequest } from './wire/spawn/actors/protocol_pb.js'
 
 /** A call that a handler has made or requested. Properties that the call does not use are absent. */
@@ -47,6 +49,8 @@ export interface TestTurn {
   messages: { topic: string; value: unknown; keep: boolean }[]
   pipe?: TestCall
   forward?: TestCall
+  /** Set if the handler called `turn.delete`. The actor then has its initial state again. */
+  isDeleted?: true
 }
 
 export interface TestActorOptions {
@@ -109,7 +113,10 @@ export class TestActor<S extends AnyState> {
     }).finally(() => this.#showState())
     if (batch.failures[0]) throw notApplied('unknown_action', batch.failures[0].message)
     const result = decodePayload(String(batch.bindings[0]?.target.value ?? ''), batch.payload[0] as Uint8Array)
-    return { result, ...this.#requestsOf(context) }
+    if (!context.deletesInstance) return { result, ...this.#requestsOf(context) }
+    if (this.state instanceof Opaque) this.state.load(create(ActorStateSchema))
+    this.#showState()
+    return { result, ...this.#requestsOf(context), isDeleted: true }
   }
 
   /** Returns the step that runs a streaming action in one turn, with arrays in place of its streams. */

@@ -1,6 +1,8 @@
 /** The context of a turn, and the effects that its handler requests, as Spawn's messages. */
 
 import { create } from '@bufbuild/protobuf'
+import type { Hosted } from './actors.js'
+import { checkDeletion } from './deletion.js'
 import { failureOf, type MeshError, needsNewerNode } from './errors.js'
 import { type ActorName, fullName } from './handles.js'
 import { anyOf, invocation, type SendTerms } from './invocations.js'
@@ -51,7 +53,10 @@ export class Turn {
   readonly metadata: Readonly<Record<string, string>>
   /** The actor that called, such as `shop/cart`; `undefined` if none did. */
   readonly caller: string | undefined
+  /** For the host: the declaration of the actor that runs. */
+  hosted: Hosted | undefined
   #workflow: Workflow | undefined
+  #deletesInstance = false
   #kept: { keepsBroadcast: boolean; answers: string } | undefined
   #aborter: AbortController | undefined // created on first use
   #isAborted = false
@@ -181,6 +186,7 @@ export class Turn {
   continueAs(next: Turn): this {
     this.host = next.host
     this.#workflow = this.#kept = undefined
+    this.#deletesInstance = false
     return this
   }
 
@@ -253,6 +259,26 @@ export class Turn {
       ...(at ? { at } : { delay }),
     })
     return metadata[JOB_METADATA] ?? ''
+  }
+
+  /**
+   * Deletes this instance if the turn is committed: its state, its record, its timers and its subscriptions. The turn's
+   * result and effects stay. The next call runs the init action, and creates a new instance.
+   *
+   * A retry of this call gets its first result, and never deletes a successor. The operation ids of earlier calls end
+   * with the state, so their retries may run again.
+   *
+   * Throws unless the actor is an instance of a template with an `opaque` state. The turn fails until all nodes have
+   * version 0.7.0.
+   */
+  delete(): void {
+    if (this.hosted) checkDeletion(this.self, this.hosted, this.host?.action ?? '')
+    this.#deletesInstance = true
+  }
+
+  /** For the host: whether the turn has called `delete`. */
+  get deletesInstance(): boolean {
+    return this.#deletesInstance
   }
 
   /** For the host: the options of a durable broadcast. */

@@ -115,6 +115,7 @@ export class Turns {
   #begin(batch: TurnBatch): void {
     if (batch.registered) {
       this.#isNodeOlder = !batch.knowsRenames
+      this.answers.knowsDeletion = batch.knowsDeletion
       this.#mayOverlap = batch.knowsConcurrent
       if (!this.#mayOverlap) warnOfSerialActors(this.#actors.values())
       this.#link.run = batch.node

@@ -78,3 +78,30 @@ test('a turn without operations leaves no change in the objects that it has read
   await shop.call('quote')
   assert.deepEqual(shop.state.value, { tea: ['price'] })
 })
+
+const closing = {
+  close(_, fails, turn) {
+    turn.delete()
+    if (fails) throw new Error('spoiled')
+  },
+  init: (_, __, turn) => turn.delete(),
+}
+
+test('a deletion resets a test actor, unless its turn fails', async () => {
+  const State = opaque(() => [])
+  const cart = new TestActor('shop', actor('cart', State, closing, { template: true }))
+  cart.state.value.push('jam')
+  await assert.rejects(cart.call('close', true), /spoiled/)
+  assert.deepEqual(cart.state.value, ['jam'])
+  assert.equal((await cart.call('close', false)).isDeleted, true)
+  assert.deepEqual(cart.state.value, [])
+})
+
+test('a deletion names why an actor cannot delete itself', async () => {
+  const State = opaque(() => [])
+  const call = (action, ...declared) => new TestActor('shop', actor('cart', ...declared)).call(action)
+  await assert.rejects(call('close', State, closing), /not an instance/)
+  await assert.rejects(call('close', LWWMap, closing, { template: true }), /no single-writer state/)
+  await assert.rejects(call('close', State, closing, { template: true, write: 'local' }), /without a majority/)
+  await assert.rejects(call('init', State, closing, { template: true }), /init action/)
+})
