@@ -214,6 +214,8 @@ class Chooser:
             # A node that is alone may yet join a mesh, whose value it must not replace.
             if replica.lease.linked_peers():
                 candidates.update_limit()
+            if any(name != self._node and each.rank > Rank.UNFIT for name, each in candidates.by_name.items()):
+                voters.record_several()
             if candidates.limit and self._has_system_lists:
                 self._has_system_lists = False
                 voters.clear_system_lists()

@@ -17,6 +17,7 @@ two lists replicate independently, so a demoted node would otherwise be on neith
 
 from __future__ import annotations
 
+import contextlib
 import logging
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -179,6 +180,11 @@ class Voters:
         """Adds this node to the mesh's list. It counts toward quorum once it has caught up under the new list."""
         self._replica.reconcile()  # an earlier vote proves nothing about the writes since its demotion
         self._update(voters_key(MESH_SYSTEM), "add", self.node)
+
+    def record_several(self) -> None:
+        """Records that the mesh has a candidate besides its voter, so that it never yields to a new node's mesh."""
+        with contextlib.suppress(ReplicationError):  # the chooser repeats it
+            self._replica.bootstrap.record_several(wall_ms=self._wall_ms())
 
     def clear_system_lists(self) -> None:
         """Empties all lists but the mesh's, whose voters vote in every system.

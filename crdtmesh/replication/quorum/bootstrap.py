@@ -172,6 +172,21 @@ class Bootstrap:
         elif not record.first_voter and self.is_sole_voter and not self._recovery.is_new_without_majority:
             self._write_record(LONG_STEP)
 
+    def record_several(self, *, wall_ms: int) -> None:
+        """Records that the mesh of this sole voter has grown, although its list has not, as under `voters_max = 1`.
+
+        The mesh then never dissolves to join another. Does nothing in any other mesh, or if this node cannot write.
+        """
+        kernel = self._kernel
+        if (
+            self.is_sole_voter
+            and self.status().first_voter
+            and not (kernel.read_only_reason or kernel.is_identity_lost)
+        ):
+            kernel.wall_ms = wall_ms
+            self._write_record(SEVERAL, self._read_record().disk_tag)
+            register(self._updates, kernel.node, wall_ms=wall_ms)  # see `_renew_registration`
+
     def _renew_registration(self) -> None:
         """Registers the voter of a single-node mesh again when a second voter appears.
 
