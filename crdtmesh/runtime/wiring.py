@@ -164,7 +164,13 @@ class Parts:
         )
         was_rolled_back = last_lacked(kernel.replica, kernel.placement.node, Ability.RELEASE_0_6)
         self.expiry = InstanceExpiry(
-            kernel, self.instances, self.channels, self.scheduler, self.routes, was_rolled_back=was_rolled_back
+            kernel,
+            self.instances,
+            self.channels,
+            self.scheduler,
+            self.routes,
+            is_active=self.lifecycle.activations.__contains__,
+            was_rolled_back=was_rolled_back,
         )
         self.views = ViewCalls(kernel, self.replies)
         self.scheduler.projections.sources.observers.append(self.views.changed)

@@ -44,6 +44,7 @@ from simulations.scenarios import (
     written_before_it_was_agreed,
     written_by_an_old_library,
     written_under_an_old_ballot,
+    written_while_its_instance_ended,
 )
 
 SCENARIOS: Final[dict[str, Callable[[], list[str]]]] = {
@@ -84,5 +85,6 @@ SCENARIOS: Final[dict[str, Callable[[], list[str]]]] = {
     "written_before_it_was_agreed": written_before_it_was_agreed.run,
     "written_by_an_old_library": written_by_an_old_library.run,
     "written_under_an_old_ballot": written_under_an_old_ballot.run,
+    "written_while_its_instance_ended": written_while_its_instance_ended.run,
 }
 """All of them, by name."""

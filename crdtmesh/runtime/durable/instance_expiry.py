@@ -21,10 +21,14 @@ entries queues a check, which compares them and repairs the difference:
 The last two steps first read the state from a majority, which fetches a state that this node lacks and confirms a
 removal that it has. A write that is concurrent with the end therefore leads to the last row. One voter checks soon, and
 the others later in case it has failed.
+
+If a release has removed the ttl, such a write has no lifetime, and queues no check. The removal of the deadline does so
+instead, at each node that knows the template. The node repeats it while a turn of that instance may still write. It
+removes the deadline of such a state only after a majority has the state, because a partition could hide an end.
 """
 
 import enum
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import islice
 from typing import Final, NamedTuple
@@ -77,6 +81,7 @@ class _Step(enum.Enum):
 
     END = enum.auto()
     RESTORE = enum.auto()
+    KEEP = enum.auto()
 
 
 class _Deadline(NamedTuple):
@@ -97,6 +102,7 @@ class InstanceExpiry:
     """Keeps the records, timers and subscriptions of expiring instances in step with their states.
 
     Args:
+        is_active: returns whether an instance has an activation at this node.
         was_rolled_back: this node last ran a version that does not renew lifetimes.
     """
 
@@ -108,6 +114,7 @@ class InstanceExpiry:
         scheduler: Scheduler,
         routes: PeerCalls,
         *,
+        is_active: Callable[[ActorAddress], bool],
         was_rolled_back: bool,
     ) -> None:
         self._kernel = kernel
@@ -116,9 +123,12 @@ class InstanceExpiry:
         self._channels = channels
         self._scheduler = scheduler
         self._routes = routes
+        self._is_active = is_active
         # An instance stays here only until its check, or while it has no state. Its state's key identifies it.
         self._checks: KeyedHeap[EntryKey] = KeyedHeap()
         self._reading: set[EntryKey] = set()
+        # The instances whose deadline was removed while their template has no ttl. Each stays until its check.
+        self._ended: set[EntryKey] = set()
         # The instances that wait to be dated. A long partition or upgrade leaves many, so they share one timer.
         self._undated: dict[EntryKey, None] = {}
         self._unsearched: Iterator[EntryKey] | None = None
@@ -172,7 +182,10 @@ class InstanceExpiry:
             state = expiring_key(key)
         elif key.key.startswith(DEADLINE_PREFIX) and key.key.count(INSTANCE_SEPARATOR) == 3:
             _, system, name, template = key.key.split(INSTANCE_SEPARATOR)
-            state = self._state_of(ActorAddress(system, name, template))
+            instance = ActorAddress(system, name, template)
+            state = self._state_of(instance)
+            if state is None and (state := self._declared_state(instance, has_ttl=False)) is not None:
+                self._ended.add(state)
         else:
             return
         if state is not None and SEPARATOR not in state.key:
@@ -182,8 +195,11 @@ class InstanceExpiry:
         """Returns the key of an instance's state, if its deadline or its template says which type that has."""
         if (deadline := self._deadline(instance)) is not None:
             return EntryKey(instance.system, state_key(instance), deadline.type_name)
+        return self._declared_state(instance, has_ttl=True)
+
+    def _declared_state(self, instance: ActorAddress, *, has_ttl: bool) -> EntryKey | None:
         for template, ttl_ms in self._replica.lifetimes.ttls.items():
-            if ttl_ms and template.key == instance.parent and template.system == instance.system:
+            if bool(ttl_ms) == has_ttl and template.key == instance.parent and template.system == instance.system:
                 return template._replace(key=state_key(instance))
         return None
 
@@ -244,10 +260,15 @@ class InstanceExpiry:
             return
         step = None if self._date(instance, state) else self._compare(instance, state)
         if step is None:
+            if state in self._ended and self._is_active(instance) and not self._instances.is_recorded(instance):
+                self._queue(state)
+            else:
+                self._ended.discard(state)
             return
         if kernel.gate_0_6.older or (step is _Step.RESTORE and self._instances.kind(declared_as(instance)) is None):
             self._queue(state, FALLBACK_NS)
         elif is_confirmed:
+            self._ended.discard(state)
             self._take(step, instance, state)
         elif kernel.lease.is_current:
             self._reading.add(state)
@@ -295,18 +316,23 @@ class InstanceExpiry:
             return None
         has_lifetime = replica.lifetimes.of(state) is not None
         is_governed = has_lifetime or (expires_ms is not None and bool(replica.lifetimes.ttl_of(state)))
-        if not is_recorded and is_governed and replica.peek(state) is not None:
+        if not is_recorded and (is_governed or state in self._ended) and replica.peek(state) is not None:
             return _Step.RESTORE
         if deadline is None:
             if is_recorded and is_governed and expires_ms is not None:
                 self._store(instance, _Deadline(0, expires_ms, state.type_name))
             return None
-        if expires_ms is not None:
-            return None
-        if has_lifetime or replica.written(state) is not None:
+        return None if expires_ms is not None else self._without_expiry(instance, state, deadline)
+
+    def _without_expiry(self, instance: ActorAddress, state: EntryKey, deadline: _Deadline) -> _Step | None:
+        """Like `_compare`, for an instance that has a deadline, and either no state or one that does not expire."""
+        replica, now_ms = self._replica, self._kernel.agreed_ms
+        if replica.lifetimes.of(state) is not None:
             with suppress(ReplicationError):
                 self.forget(instance)
             return None
+        if replica.written(state) is not None:
+            return _Step.KEEP
         if now_ms < deadline.end_ms:
             self._queue(state, min(deadline.end_ms - now_ms, _WAIT_MS_MAX) * _MS_NS)
             return None
@@ -316,6 +342,9 @@ class InstanceExpiry:
         wall_ms = self._kernel.wall_ms
         # The name of a directly written state may be invalid for an actor, and a topic may be full.
         with suppress(ReplicationError, RuntimeRefusal):
+            if step is _Step.KEEP:
+                self.forget(instance)
+                return
             if step is _Step.RESTORE:
                 self._instances.spawnable([instance])
                 self._instances.remember(instance, wall_ms=wall_ms)

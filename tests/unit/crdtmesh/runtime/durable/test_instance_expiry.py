@@ -556,6 +556,25 @@ def test_write_that_is_concurrent_with_the_end_of_an_instance_restores_its_recor
     assert [WHOLE] * 3 == [parts(node, SET_KEY) for node in cluster.nodes.values()]
 
 
+@pytest.mark.slow
+def test_write_after_a_release_without_the_ttl_restores_the_record_of_an_instance_that_ended_meanwhile():
+    cluster = Cluster(template(SET_KEY, 30))
+    run(cluster, 3)
+    cluster.nodes["a"].runtime.spawn([ANN])
+    run(cluster, 20)
+    for name, node in cluster.nodes.items():
+        node.lose(cluster.hosts[name])
+        node.connect(template(SET_KEY, 0))
+    run(cluster, 5)
+    cluster.cut("ac", "bc")
+    cluster.nodes["c"].update(SET_KEY, "add", "tea")
+    run(cluster, 18)
+    assert set() == parts(cluster.nodes["a"], SET_KEY)
+    cluster.join("ac", "bc")
+    run(cluster, 15)
+    assert [{"state", "record"}] * 3 == [parts(node, SET_KEY) for node in cluster.nodes.values()]
+
+
 @pytest.mark.parametrize(
     ("changes", "cause"),
     [
