@@ -16,6 +16,7 @@ import grpc
 from crdtmesh.common.state_formats import parse_format
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
+from crdtmesh.edge.access import LOCAL, current
 from crdtmesh.edge.adapters import json_arguments
 from crdtmesh.edge.adapters.invocations import has_delay
 from crdtmesh.edge.adapters.registration import DefinitionReader, accepted, definitions_from, refused
@@ -237,7 +238,7 @@ class HostStream:
             else each
             for each in self._read_definitions(first.register)
         ]
-        host = self._host = self._engine.open_host(self, definitions)
+        host = self._host = self._engine.open_host(self, definitions, is_local=current() is LOCAL)
         if first.reports_starts:
             self._engine.runtime.host_reports_starts(host)
         if first.applies_parts:

@@ -16,6 +16,7 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, TypeVar
 
+from crdtmesh.common.networks import is_loopback_peer
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.edge.adapters.turn_messages import BadAnswer, decode_answer, encode_turn
 from crdtmesh.edge.user_functions.addresses import Target
@@ -152,7 +153,8 @@ class HttpHost:
             self._is_away = False
             return
         offered = {**self._definitions, **{definition.address: definition for definition in definitions}}
-        self._id = self._engine.open_host(self, list(offered.values()), keeps_state=False)
+        is_local = all(map(is_loopback_peer, self._target.addresses))
+        self._id = self._engine.open_host(self, list(offered.values()), keeps_state=False, is_local=is_local)
         self._is_away = False
         if self._probing is not None:
             self._probing.cancel()

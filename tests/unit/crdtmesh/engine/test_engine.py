@@ -358,6 +358,19 @@ async def rest() -> None:
         await asyncio.sleep(0)
 
 
+async def test_only_connected_local_hosts_with_actors_are_counted_as_local(bench: Bench) -> None:
+    engine = bench.engine
+    actors = [ActorDefinition(address=ActorAddress("shops", "till"), actions=frozenset({"go"}))]
+    engine.open_host(HandedOut(), actors)
+    engine.open_host(HandedOut(), [], is_local=True)
+    assert 0 == engine.local_hosts
+
+    local = engine.open_host(HandedOut(), actors, is_local=True)
+    assert 1 == engine.local_hosts
+    engine.close_host(local)
+    assert 0 == engine.local_hosts
+
+
 async def test_forwarded_call_starts_without_waiting_for_another_input(bench: Bench) -> None:
     """The reply has nothing to wait for, so it is sent at the end of the iteration. Then a one-node quorum is asked."""
     engine, sink = bench.engine, HandedOut()

@@ -32,7 +32,7 @@ class Engine:
     async def await_delay_start_ms(self) -> int:
         return self.agreed_ms()
 
-    def open_host(self, sink: Any, definitions: Any, *, keeps_state: bool) -> int:
+    def open_host(self, sink: Any, definitions: Any, **options: bool) -> int:
         self.is_offered = True
         return 1
 
@@ -168,11 +168,11 @@ async def test_restored_actors_are_offered_again_after_a_refused_registration() 
     offers: list[Any] = []
 
     class Refusing(Engine):
-        def open_host(self, sink: Any, definitions: Any, *, keeps_state: bool) -> int:
+        def open_host(self, sink: Any, definitions: Any, **options: bool) -> int:
             if invalid in definitions:
                 raise RegistrationRefused("invalid")
             offers.append(definitions)
-            return super().open_host(sink, definitions, keeps_state=keeps_state)
+            return super().open_host(sink, definitions, **options)
 
     function, engine = Function(), Refusing()
     await function.start()
