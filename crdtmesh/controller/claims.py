@@ -6,23 +6,13 @@ then deleted without its pods, and created again. A claim never shrinks and neve
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
-from decimal import Decimal
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-from crdtmesh.controller import names
+from crdtmesh.controller import names, quantities
 from crdtmesh.controller.api import Api, ApiError
 from crdtmesh.controller.fields import Rejected
 from crdtmesh.controller.names import Json
-
-_QUANTITY: Final = re.compile(r"(\+?(?:\d{1,30}\.?\d{0,30}|\.\d{1,30})(?:[eE][-+]?\d{1,2})?)([a-zA-Z]*)")
-_FACTORS: Final = {
-    "": Decimal(1),
-    "m": Decimal("0.001"),
-    **{prefix: Decimal(1000**power) for power, prefix in enumerate("kMGTPE", 1)},
-    **{f"{prefix}i": Decimal(1024**power) for power, prefix in enumerate("KMGTPE", 1)},
-}
 
 
 class Storage(NamedTuple):
@@ -38,11 +28,10 @@ def size_bytes(quantity: str) -> int:
     Raises:
         Rejected: the text is not a quantity.
     """
-    match = _QUANTITY.fullmatch(quantity)
-    if match is None or match[2] not in _FACTORS:
+    thousandths = quantities.thousandths(quantity)
+    if thousandths is None:
         raise Rejected(f"spec.storage.size: expected a size such as 10Gi, got {quantity!r:.64}")
-    number, unit = match.groups()
-    return int(Decimal(number) * _FACTORS[unit])
+    return thousandths // 1000
 
 
 def requested(claim: Json) -> Storage:

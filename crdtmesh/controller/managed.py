@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
-from crdtmesh.controller import names
+from typing import Final
+
+from crdtmesh.controller import names, quantities
 from crdtmesh.controller.api import Api, ApiError
 from crdtmesh.controller.fields import CONFLICT, Rejected
 from crdtmesh.controller.names import Json
 from crdtmesh.controller.objects import content_hash
+
+# Fields that hold quantities. The server stores their canonical form: `500m` for 0.5, and `1Gi` for `1024Mi`.
+_QUANTITY_FIELDS: Final = frozenset({"requests", "limits", "sizeLimit", "divisor", "averageValue"})
 
 
 async def read(api: Api, kind: str, namespace: str, name: str) -> Json | None:
@@ -91,9 +96,14 @@ def _is_managed(found: Json) -> bool:
     return bool(found["metadata"].get("labels", {}).get(names.MANAGER_LABEL) == names.MANAGER)
 
 
-def _is_within(wanted: object, live: object) -> bool:
+def _is_within(wanted: object, live: object, *, is_quantity: bool = False) -> bool:
     if isinstance(wanted, dict) and isinstance(live, dict):
-        return all(_is_within(value, live.get(key)) for key, value in wanted.items())
+        return all(
+            _is_within(value, live.get(key), is_quantity=is_quantity or key in _QUANTITY_FIELDS)
+            for key, value in wanted.items()
+        )
     if isinstance(wanted, list) and isinstance(live, list):
         return len(wanted) == len(live) and all(map(_is_within, wanted, live))
+    if is_quantity and (amount := quantities.thousandths(wanted)) is not None:
+        return amount == quantities.thousandths(live)
     return wanted == live or (live is None and not wanted)  # the server omits empty values
