@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from crdtmesh.controller import claims
+from crdtmesh.controller import claims, names
 from crdtmesh.controller.names import Json
 from crdtmesh.controller.observation import condition_of
 from crdtmesh.controller.scaling import Pod
@@ -56,6 +56,17 @@ def pod_problem(pod: Json, state: Pod, warnings: Sequence[Json]) -> str:
         return f"the node of pod {state.name} is not ready: {'; '.join(state.node.warnings)}"
     cause = latest_warning(pod, warnings) or status.get("message")
     return f"pod {state.name} is not ready: {cause}" if cause else ""
+
+
+def missing_actors(host: str, pods: Sequence[Pod]) -> str:
+    """Names the ready pods whose actors a rollout waits for, or returns an empty string."""
+    waiting = sorted(pod.name for pod in pods if pod.is_ready and pod.lacks_actors and not pod.is_terminating)
+    if not waiting:
+        return ""
+    return (
+        f"waiting for {', '.join(waiting)} to serve actors again. Check the application's log; if this release has no "
+        f"actors, run kubectl annotate actorhost {host} {names.GROUP}/{names.ALLOW_NO_ACTORS}=true"
+    )
 
 
 def _container_problem(container: Json) -> str:

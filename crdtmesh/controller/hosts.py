@@ -11,7 +11,7 @@ from crdtmesh.controller.credentials import Keys
 from crdtmesh.controller.fields import MISSING_CONFIG_MAP, MISSING_SECRET, Rejected
 from crdtmesh.controller.names import Json
 from crdtmesh.controller.observation import is_deleted
-from crdtmesh.controller.resources import REPLICAS_MAX, ActorHost, annotated_system, read_host
+from crdtmesh.controller.resources import REPLICAS_MAX, ActorHost, KeyReference, annotated_system, read_host
 from crdtmesh.controller.scaling import HostSize
 
 
@@ -52,8 +52,15 @@ class Host:
         """The host's wanted and current number of pods, as input for `scaling`."""
         current = 0 if self.stateful_set is None else self.stateful_set["spec"]["replicas"]
         if self.spec is not None:
-            return HostSize(self.name, self.spec.replicas, current)
-        return HostSize(self.name, current if self.is_wanted else 0, current, is_frozen=self.is_wanted)
+            return HostSize(
+                self.name,
+                self.spec.replicas,
+                current,
+                allows_no_actors=self.spec.allows_no_actors,
+                has_default_image=not (self.spec.node_image or self.spec.is_embedded),
+            )
+        wanted = current if self.is_wanted else 0
+        return HostSize(self.name, wanted, current, is_frozen=self.is_wanted, has_default_image=False)
 
 
 class HostWriter:
@@ -63,13 +70,15 @@ class HostWriter:
         node_image: the default image of nodes.
         store: hash of the system's store settings.
         remote: the nodes' setting of that name.
+        database_ca: that of the system.
     """
 
-    def __init__(self, api: Api, *, node_image: str, store: str, remote: str) -> None:
+    def __init__(self, api: Api, *, node_image: str, store: str, remote: str, database_ca: KeyReference | None) -> None:
         self._api = api
         self._node_image = node_image
         self._store = store
         self._remote = remote
+        self._database_ca = database_ca
 
     async def admit(self, host: Host, *, replicas_max: int) -> None:
         """Sets a wanted host's `spec` if all of its objects can be written, and its `rejection` otherwise."""
@@ -102,7 +111,7 @@ class HostWriter:
                     await managed.remove(self._api, kind, host.system, host.name)
             await self._write_stateful_set(host, stateful_set, host.spec.storage_size)
         elif host.stateful_set is None:
-            # The host is gone, but its volumes hold voters. Run their nodes without an application until replaced.
+            # The host is gone, but its volumes hold members. Run their nodes without an application until they leave.
             bare = ActorHost(name=host.name, system=host.system, container={}, is_embedded=True)
             host.stateful_set = await managed.ensure(self._api, self._objects(bare, replicas)[0])
         elif not host.is_wanted and replicas != host.size.current:
@@ -129,7 +138,14 @@ class HostWriter:
             host.stateful_set = await managed.write(self._api, wanted, live)
 
     def _objects(self, spec: ActorHost, replicas: int) -> list[Json]:
-        return objects.host_objects(spec, replicas, node_image=self._node_image, store=self._store, remote=self._remote)
+        return objects.host_objects(
+            spec,
+            replicas,
+            node_image=self._node_image,
+            store=self._store,
+            remote=self._remote,
+            database_ca=self._database_ca,
+        )
 
     async def _write_identity(self, host: Host, replicas: int, keys: Keys, now: dt.datetime) -> None:
         name = names.identity_secret(host.name)

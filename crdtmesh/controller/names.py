@@ -21,6 +21,7 @@ MANAGER_LABEL: Final = "app.kubernetes.io/managed-by"
 SYSTEM_LABEL: Final = f"{GROUP}/actor-system"
 HOST_LABEL: Final = f"{GROUP}/actor-host"
 HASH_ANNOTATION: Final = f"{GROUP}/hash"
+ALLOW_NO_ACTORS: Final = "allow-no-actors"  # an annotation of a host, after the group
 FINALIZER: Final = f"{GROUP}/crdtmesh"
 
 NODE_CONTAINER: Final = "sidecar"

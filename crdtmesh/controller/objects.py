@@ -5,13 +5,14 @@ from __future__ import annotations
 import base64
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from crdtmesh.controller import names
 from crdtmesh.controller.names import Json
 from crdtmesh.controller.pods import pod_template
-from crdtmesh.controller.resources import ActorHost, Autoscaler
+from crdtmesh.controller.resources import ActorHost, Autoscaler, KeyReference
 from crdtmesh.controller.scaling import VoterPlan
+from crdtmesh.controller.upgrades import UpgradePlan
 
 
 def content_hash(value: object) -> str:
@@ -55,7 +56,14 @@ def remote_service(system: str) -> Json:
 
 
 def host_objects(
-    host: ActorHost, replicas: int, *, node_image: str, store: str, remote: str = "", is_managed: bool = True
+    host: ActorHost,
+    replicas: int,
+    *,
+    node_image: str,
+    store: str,
+    remote: str = "",
+    database_ca: KeyReference | None = None,
+    is_managed: bool = True,
 ) -> list[Json]:
     """Returns a host's StatefulSet, then its Service and, if it has one, its autoscaler.
 
@@ -64,6 +72,7 @@ def host_objects(
         node_image: used unless the host names its own.
         store: the result of `store_hash`.
         remote: the nodes' setting of that name.
+        database_ca: that of the system.
         is_managed: False if no controller runs. Kubernetes then replaces the pods and scales the StatefulSet itself.
 
     Raises:
@@ -80,7 +89,7 @@ def host_objects(
         # The controller replaces pods itself, because rolling updates of two hosts could stop two voters at once.
         "updateStrategy": {"type": "OnDelete" if is_managed else "RollingUpdate"},
         "selector": {"matchLabels": pods},
-        "template": pod_template(host, node_image=node_image, store_hash=store, remote=remote),
+        "template": pod_template(host, node_image=node_image, store_hash=store, remote=remote, database_ca=database_ca),
         "volumeClaimTemplates": [{"metadata": {"name": names.DATA_VOLUME}, "spec": claim}],
     }
     found = [
@@ -115,9 +124,20 @@ def autoscaled_replicas(scale: Json | None) -> int | None:
     return None if replicas == (scale or {}).get("status", {}).get("synchronized") else replicas
 
 
-def voters_config(system: str, plan: VoterPlan) -> Json:
-    """Returns the ConfigMap that stores a voter plan (which pods vote)."""
+def voters_config(
+    system: str, plan: VoterPlan, serving: Collection[str] = (), upgrade: UpgradePlan | None = None
+) -> Json:
+    """Returns the ConfigMap that stores a voter plan (which pods vote), and what else a later pass must know.
+
+    Args:
+        serving: the pods that must serve actors.
+    """
     data = {"voters": " ".join(plan.voters), "sole": plan.sole, "retiring": plan.retiring}
+    upgrade = upgrade or UpgradePlan()
+    awaited = [f"{name}={version}" for name, version in upgrade.awaited.items()]
+    for key, words in (("serving", serving), ("awaited", awaited), ("recalled", upgrade.recalled)):
+        if words:
+            data[key] = " ".join(sorted(words))
     return _object("v1", "ConfigMap", names.voters_config(system), system, data=data)
 
 
@@ -125,6 +145,21 @@ def plan_in(config_map: Json | None) -> VoterPlan:
     """Returns the voter plan that `voters_config` stored, or an empty plan."""
     data = (config_map or {}).get("data", {})
     return VoterPlan(tuple(data.get("voters", "").split()), data.get("sole", ""), data.get("retiring", ""))
+
+
+def serving_in(config_map: Json | None) -> list[str]:
+    """Returns the pods that must serve actors, as `voters_config` stored them."""
+    return _words(config_map, "serving")
+
+
+def upgrade_in(config_map: Json | None) -> UpgradePlan:
+    """Returns the plan of an upgrade that `voters_config` stored."""
+    pairs = (word.rpartition("=") for word in _words(config_map, "awaited"))
+    return UpgradePlan({name: version for name, _, version in pairs if name}, frozenset(_words(config_map, "recalled")))
+
+
+def _words(config_map: Json | None, key: str) -> list[str]:
+    return str((config_map or {}).get("data", {}).get(key, "")).split()
 
 
 def secret(name: str, system: str, files: Mapping[str, bytes], host: str = "") -> Json:

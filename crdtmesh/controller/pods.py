@@ -13,7 +13,7 @@ from typing import Final
 from crdtmesh.controller import names
 from crdtmesh.controller.fields import Rejected
 from crdtmesh.controller.names import Json
-from crdtmesh.controller.resources import ActorHost
+from crdtmesh.controller.resources import ActorHost, KeyReference
 
 # The user of the node's image. Applications run as the same user unless they name another.
 USER_ID: Final = 10_001
@@ -26,6 +26,8 @@ NODE_COMMAND: Final = ("tini", "--", "crdtmesh", "controller", "node")
 _IDENTITY_VOLUME: Final = f"{names.VOLUME_PREFIX}identity"
 _REMOTE_VOLUME: Final = f"{names.VOLUME_PREFIX}remote"
 _REMOTE_FOLDER: Final = "/remote"
+_DATABASE_CA_VOLUME: Final = f"{names.VOLUME_PREFIX}database-ca"
+_DATABASE_CA: Final = PurePosixPath("/database-ca/ca.pem")
 _SPAWN_SHARED_FOLDER: Final = str(PurePosixPath(names.PROTOS_PATH).parent)
 _RESTRICTED: Final = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
 _NODE_RESOURCES: Final = {"requests": {"cpu": "100m", "memory": "128Mi"}}
@@ -35,13 +37,16 @@ _APPLICATION_RESOURCES: Final = {"requests": {"cpu": "100m"}}
 _DERIVED_VARIABLES: Final = ("CRDTMESH_VOTES", "CRDTMESH_EXPECTED_NODES")
 
 
-def pod_template(host: ActorHost, *, node_image: str, store_hash: str, remote: str = "") -> Json:
+def pod_template(
+    host: ActorHost, *, node_image: str, store_hash: str, remote: str = "", database_ca: KeyReference | None = None
+) -> Json:
     """Returns the template of a host's StatefulSet.
 
     Args:
         node_image: used unless the host names its own.
         store_hash: changes with the store settings, so that the pods are replaced when these change.
         remote: the nodes' setting of that name; empty if they call no other system.
+        database_ca: mounted as a file, because a bundle such as Amazon's is too large for a variable.
 
     Raises:
         Rejected: the resource sets a label, or a variable of the node, that the controller must control.
@@ -55,6 +60,11 @@ def pod_template(host: ActorHost, *, node_image: str, store_hash: str, remote: s
         ]
         node["env"] = _extended(variables, node["env"], "spec.node.env")
         node["volumeMounts"].append({"name": _REMOTE_VOLUME, "mountPath": _REMOTE_FOLDER, "readOnly": True})
+    if database_ca is not None:
+        variables = [{"name": "PROXY_DATABASE_SSL_CA", "value": str(_DATABASE_CA)}]
+        node["env"] = _extended(variables, node["env"], "spec.node.env")
+        mount = {"name": _DATABASE_CA_VOLUME, "mountPath": str(_DATABASE_CA.parent), "readOnly": True}
+        node["volumeMounts"].append(mount)
     if host.is_embedded:
         containers = {"containers": [_embedded(host, node)]}
     else:
@@ -65,6 +75,7 @@ def pod_template(host: ActorHost, *, node_image: str, store_hash: str, remote: s
         {"name": _IDENTITY_VOLUME, "secret": identity},
         *({"name": mount["name"], "emptyDir": {}} for mount in shared if mount["name"].startswith(names.VOLUME_PREFIX)),
         *host.pod.get("volumes", ()),
+        *([] if database_ca is None else [_database_ca_volume(database_ca)]),
     ]
     if remote:
         # Optional, because the pods of a rejected host may outlive the Secret.
@@ -98,6 +109,13 @@ def pod_template(host: ActorHost, *, node_image: str, store_hash: str, remote: s
             "volumes": volumes,
         },
     }
+
+
+def _database_ca_volume(source: KeyReference) -> Json:
+    items = [{"key": source.key, "path": _DATABASE_CA.name}]
+    if source.kind == "Secret":
+        return {"name": _DATABASE_CA_VOLUME, "secret": {"secretName": source.name, "items": items}}
+    return {"name": _DATABASE_CA_VOLUME, "configMap": {"name": source.name, "items": items}}
 
 
 def _metadata(host: ActorHost, store_hash: str) -> Json:

@@ -208,6 +208,7 @@ def _system(
                 node_image=node_image,
                 store=store,
                 remote=remote,
+                database_ca=system.database_ca,
                 is_managed=False,
             )
         except Rejected as rejection:

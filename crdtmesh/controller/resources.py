@@ -36,6 +36,8 @@ _STORE_TYPES: Final = {
     "mysql": "mariadb",
 }
 
+_STORE: Final = ("type", "credentialsSecretRef", "pool", "ssl", "ssl_verify", "ssl_ca", "encrypted")
+_KEY_REFERENCES: Final = {"configMapKeyRef": "ConfigMap", "secretKeyRef": "Secret"}
 _HOST_SPEC: Final = (
     *("host", "replicas", "autoscaler", "topology", "affinity", "volumes", "terminationGracePeriodSeconds"),
     *("node", "pod", "storage"),
@@ -50,8 +52,16 @@ _HOST: Final = (
 )
 _ANNOTATIONS: Final = (
     *("actor-system", "app-port", "sidecar-image-tag", "sidecar-http-port", "sidecar-logger-level"),
-    *("sidecar-uds-enabled", "sidecar-uds-socket-path", "grpc-include-protos-path"),
+    *("sidecar-uds-enabled", "sidecar-uds-socket-path", "grpc-include-protos-path", names.ALLOW_NO_ACTORS),
 )
+
+
+class KeyReference(NamedTuple):
+    """One entry of a Secret or ConfigMap in a system's namespace."""
+
+    kind: str
+    name: str
+    key: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,6 +71,7 @@ class ActorSystem:
     Attributes:
         store: `native`, `postgres` or `mariadb`.
         credentials: name of the Secret with the database's credentials; empty for `native`.
+        database_ca: the CA of the database's certificate; None for those of the node's image.
         is_encrypted: whether a native store gets a storage key. A database always gets one.
         opt_in: the systems with which it exchanges calls.
         ignored: one message for each field that has no effect.
@@ -71,6 +82,7 @@ class ActorSystem:
     credentials: str = ""
     uses_ssl: bool = False
     verifies_ssl: bool = False
+    database_ca: KeyReference | None = None
     is_encrypted: bool = False
     opt_in: OptIn = field(default_factory=OptIn)
     ignored: tuple[str, ...] = ()
@@ -102,6 +114,7 @@ class ActorHost:
         container: the application's container, as far as the resource describes it.
         is_embedded: whether the application's image runs the node itself, so that the pod has no sidecar.
         replicas: the number of pods: 0, or within the bounds of the autoscaler if there is one.
+        allows_no_actors: whether a rollout may replace pods that serve actors by pods that serve none.
         node_image: empty for the controller's default.
         node: `env` and `resources` of the node's container.
         pod: fields of the pod's spec, such as `volumes` and `affinity`.
@@ -116,6 +129,7 @@ class ActorHost:
     is_embedded: bool = False
     replicas: int = 1
     autoscaler: Autoscaler | None = None
+    allows_no_actors: bool = False
     node_image: str = ""
     node: Json = field(default_factory=dict)
     pod: Json = field(default_factory=dict)
@@ -167,7 +181,7 @@ def read_system(resource: Json) -> ActorSystem:
         ignored.append(
             "spec.externalInvocation.externalConnectorRef (no broker is used; for other clusters, set remotes)"
         )
-    store = spec.section("statestore", ("type", "credentialsSecretRef", "pool", "ssl", "ssl_verify", "encrypted"))
+    store = spec.section("statestore", _STORE)
     kind = _STORE_TYPES.get(store.text("type", "native").lower())
     if kind is None:
         raise Rejected(
@@ -180,16 +194,35 @@ def read_system(resource: Json) -> ActorSystem:
         credentials = object_name(store.text("credentialsSecretRef"), f"{store.path}.credentialsSecretRef")
     elif "credentialsSecretRef" in store:
         ignored.append(f"{store.path}.credentialsSecretRef (a native store has no credentials)")
+    if kind == "native" and "ssl_ca" in store:
+        ignored.append(f"{store.path}.ssl_ca (a native store has no connection)")
+    if kind != "native" and store.flag("ssl_verify") and not store.flag("ssl"):
+        ignored.append(f"{store.path}.ssl_verify (without ssl: true, the database's certificate is not verified)")
     return ActorSystem(
         name=name,
         store=kind,
         credentials=credentials,
         uses_ssl=store.flag("ssl"),
         verifies_ssl=store.flag("ssl_verify"),
+        database_ca=None if kind == "native" else _database_ca(store),
         is_encrypted=store.flag("encrypted"),
         opt_in=read_opt_in(name, spec),
         ignored=(*ignored, *_ignored_namespace(resource, name)),
     )
+
+
+def _database_ca(store: Fields) -> KeyReference | None:
+    if "ssl_ca" not in store:
+        return None
+    source = store.section("ssl_ca", tuple(_KEY_REFERENCES))
+    if len(source.values) != 1:
+        raise Rejected(f"{source.path}: expected either configMapKeyRef or secretKeyRef, with name and key")
+    if not store.flag("ssl"):
+        raise Rejected(f"{source.path}: a CA needs ssl: true")
+    (field_name,) = source.values
+    entry = source.section(field_name, ("name", "key"))
+    name = object_name(entry.text("name"), f"{entry.path}.name")
+    return KeyReference(_KEY_REFERENCES[field_name], name, entry.text("key"))
 
 
 def read_host(resource: Json) -> ActorHost:
@@ -228,6 +261,7 @@ def read_host(resource: Json) -> ActorHost:
         is_embedded=host.flag("embedded"),
         replicas=replicas,
         autoscaler=autoscaler,
+        allows_no_actors=notes.flag(names.ALLOW_NO_ACTORS),
         node_image="" if _SPAWN_PROXY_IMAGE.fullmatch(image) else image,
         node={"env": _variables(node), "resources": node.section("resources").values},
         pod=_pod(spec, host),

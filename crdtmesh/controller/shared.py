@@ -9,10 +9,10 @@ from typing import Final
 from crdtmesh.controller import credentials, managed, names, objects
 from crdtmesh.controller.api import Api
 from crdtmesh.controller.credentials import Files, Keys
-from crdtmesh.controller.fields import CONFLICT, MISSING_SECRET, Rejected
+from crdtmesh.controller.fields import CONFLICT, MISSING_CONFIG_MAP, MISSING_SECRET, Rejected
 from crdtmesh.controller.observation import is_deleted
 from crdtmesh.controller.remotes import Connections
-from crdtmesh.controller.resources import ActorSystem
+from crdtmesh.controller.resources import ActorSystem, KeyReference
 
 # Spawn's operator reads credentials from its own namespace.
 SPAWN_NAMESPACE: Final = "eigr-functions"
@@ -67,12 +67,14 @@ async def ensure_store(api: Api, system: ActorSystem, *, has_data: bool) -> str:
     """Writes the store settings, and returns their hash.
 
     Raises:
-        Rejected: the credentials are missing or unusable, or stored data would become unreadable.
+        Rejected: the credentials or the CA are missing or unusable, or stored data would become unreadable.
     """
     name = names.store_secret(system.name)
     live = await managed.read(api, "Secret", system.name, name)
     if live is None and has_data:
         raise _lost(system.name, name)
+    if system.database_ca is not None:
+        await _check_database_ca(api, system.name, system.database_ca)
     given = await _credentials(api, system) if system.credentials else {}
     variables = credentials.store_variables(system, given, objects.files_in(live), has_data=has_data)
     await managed.write(api, objects.secret(name, system.name, variables), live)
@@ -135,6 +137,17 @@ async def _credentials(api: Api, system: ActorSystem) -> Files:
         f"or {SPAWN_NAMESPACE}",
         MISSING_SECRET,
     )
+
+
+async def _check_database_ca(api: Api, system: str, source: KeyReference) -> None:
+    """Rejects a CA that does not exist, because a new pod would wait for its volume forever."""
+    found = await api.get(source.kind, system, source.name) or {}
+    if not any(source.key in (found.get(part) or ()) for part in ("data", "binaryData")):
+        raise Rejected(
+            f"spec.statestore.ssl_ca: no {source.kind} {source.name} with the entry {source.key!r:.64} "
+            f"in the namespace {system}",
+            MISSING_SECRET if source.kind == "Secret" else MISSING_CONFIG_MAP,
+        )
 
 
 def _lost(system: str, name: str) -> Rejected:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime as dt
+from dataclasses import replace
 from typing import Final
 
 from crdtmesh.controller import (
@@ -22,8 +23,10 @@ from crdtmesh.controller import (
     nodes,
     objects,
     observation,
+    rollouts,
     scaling,
     shared,
+    upgrades,
 )
 from crdtmesh.controller.api import Api, ApiError
 from crdtmesh.controller.conditions import DELETING, Condition, conditions_of, ready
@@ -74,6 +77,7 @@ class SystemPass:
         self._ignored: tuple[str, ...] = ()
         self._rejection: Rejected | None = None
         self._refusal = ""
+        self._upgrade_waiting = ""
         self._connections = Connections()
 
     async def run(self) -> bool:
@@ -152,17 +156,35 @@ class SystemPass:
         writer = await self._admit(has_data=bool(volumes))
 
         await self._observe(keys)
+        return await self._report(await self._advance(volumes, writer, keys))
+
+    async def _advance(self, volumes: set[str], writer: HostWriter, keys: Keys) -> Decision:
+        """Decides, stores the plans, writes the hosts' objects, and takes at most one step."""
+        api, name = self._api, self._name
         stored = await managed.read(api, "ConfigMap", name, names.voters_config(name))
         sizes = [host.size for host in self._hosts.values()]
+        serving = rollouts.expected_to_serve(sizes, self._states, objects.serving_in(stored))
+        self._states = [replace(pod, must_serve_actors=pod.name in serving) for pod in self._states]
         decision = scaling.decide(sizes, self._states, volumes, objects.plan_in(stored))
-        await managed.write(api, objects.voters_config(name, decision.plan), stored)
+        mesh = scaling.Mesh(self._states, decision.plan)
+        upgrade = upgrades.decide(sizes, mesh, volumes, objects.upgrade_in(stored))
+        self._upgrade_waiting = upgrade.waiting
+        decision = decision._replace(
+            replicas=scaling.covering(decision.replicas, upgrade.plan.recalled), step=decision.step or upgrade.step
+        )
+        stored = await managed.write(api, objects.voters_config(name, decision.plan, serving, upgrade.plan), stored)
         for host, replicas in decision.replicas.items():
             if self._rejection is None or self._host(host).stateful_set is not None:
                 await writer.write(self._host(host), replicas, keys, now=self._now)
         # A pod that is deleted before its StatefulSet has seen a new template would return with the old one.
-        if decision.step is not None and (decision.step.action is not Action.RESTART or self._is_observed()):
-            await self._take(decision.step, decision, keys)
-        return await self._report(decision)
+        if decision.step is None or (decision.step.action is Action.RESTART and not self._is_observed()):
+            return decision
+        await self._take(decision.step, decision, keys)
+        if decision.step.action is Action.LEAVE and not self._refusal:
+            # Only this record shows that a non-voter has left, because the kubelet restarts its node as a member.
+            left = upgrade.plan.after_leave(decision.step.pod)
+            await managed.write(api, objects.voters_config(name, decision.plan, serving, left), stored)
+        return decision
 
     async def _remove_finished_hosts(self) -> None:
         for host in list(self._hosts.values()):
@@ -182,17 +204,24 @@ class SystemPass:
 
     async def _admit(self, *, has_data: bool) -> HostWriter:
         """Checks the system and its hosts, and writes the shared objects. A rejected system rejects each host."""
-        store = ""
+        store, database_ca = "", None
         try:
             system = self._read_system()
             store = await shared.ensure_store(self._api, system, has_data=has_data)
+            database_ca = system.database_ca
             self._ignored = system.ignored + self._connections.notes
             for each in objects.system_objects(self._name):
                 await managed.ensure(self._api, each)
             await shared.ensure_remotes(self._api, self._name, self._connections, now=self._now)
         except Rejected as rejection:
             self._rejection = rejection
-        writer = HostWriter(self._api, node_image=self._node_image, store=store, remote=self._connections.setting)
+        writer = HostWriter(
+            self._api,
+            node_image=self._node_image,
+            store=store,
+            remote=self._connections.setting,
+            database_ca=database_ca,
+        )
         for host in self._hosts.values():
             if host.resource is None or not host.is_wanted:
                 continue
@@ -242,10 +271,11 @@ class SystemPass:
             elif step.action is Action.LEAVE:
                 await nodes.leave(self._pods[step.pod], keys.authority)
             else:
-                voter = next(pod.name for pod in self._states if pod.name in decision.voters and pod.node is not None)
+                running = (pod.name for pod in self._states if pod.node is not None)
+                voter = max(running, key=lambda name: name in decision.voters)
                 await nodes.remove_member(self._pods[voter], keys.authority, step.pod)
         except nodes.NodeError as error:
-            self._refusal = f"the voter {step.pod} cannot be retired: {error}"
+            self._refusal = f"the member {step.pod} cannot be retired: {error}"
             return
         host = self._hosts.get(names.split_pod_name(step.pod)[0])
         if subject := (host and host.resource) or self._system:
@@ -273,12 +303,12 @@ class SystemPass:
         return all(results) and voting.is_true and self._rejection is None and decision.step is None
 
     def _voting(self, decision: Decision) -> Condition:
-        """Returns the system's condition `Ready`, which needs the planned voters and a working majority."""
+        """Returns the system's condition `Ready`, which needs the planned voters, a majority and no upgrade left."""
         if self._refusal:
             return ready(self._refusal, "RemovalRefused")
         voters = [pod.node for pod in self._states if pod.node is not None and pod.name in decision.voters]
         if decision.waiting or all(voter.has_majority for voter in voters):
-            return ready(decision.waiting)
+            return ready(decision.waiting or self._upgrade_waiting)
         if min(voter.uptime_s for voter in voters) < diagnosis.SLOW_START_S:
             return ready("waiting for a majority of the voters to catch up")
         causes = sorted({warning for voter in voters for warning in voter.warnings})
@@ -310,12 +340,13 @@ class SystemPass:
             return voting
         wanted = host.size.wanted
         current = sum(
-            pod.is_ready and bool(pod.node) and not pod.is_outdated and not pod.is_terminating for pod in pods
+            pod.is_working and bool(pod.node) and not pod.is_outdated and not pod.is_terminating for pod in pods
         )
         if host.stateful_set is None or not observation.is_observed(host.stateful_set):
             return ready("waiting for the StatefulSet")
         if current < wanted:
-            return ready(f"{current} of {wanted} pods are ready and up to date")
+            progress = f"{current} of {wanted} pods are ready and up to date"
+            return ready("; ".join(filter(None, (progress, voting.message, diagnosis.missing_actors(host.name, pods)))))
         if voting.is_true and (len(pods) > wanted or host.size.current != wanted):
             return ready(f"waiting for the pods beyond {wanted} to end")
         return voting

@@ -43,6 +43,10 @@ spec:
                       description: >-
                         A Secret in the system's namespace or in eigr-functions, with host, username and password, and
                         optionally port, database and encryptionKey.
+                    ssl_ca:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                      description: "The database's CA: configMapKeyRef or secretKeyRef, with name and key. Needs ssl."
                     encrypted: {type: boolean, description: Encrypt a native store with a generated key.}
                 externalInvocation:
                   type: object

@@ -17,9 +17,9 @@ import tempfile
 import traceback
 from pathlib import Path
 
-from tests.kubernetes import bad_days, bed, control_plane, migration, scenarios
+from tests.kubernetes import bad_days, bed, control_plane, migration, releases, scenarios
 
-SCENARIOS = scenarios.SCENARIOS | bad_days.SCENARIOS | migration.SCENARIOS
+SCENARIOS = scenarios.SCENARIOS | bad_days.SCENARIOS | migration.SCENARIOS | releases.SCENARIOS
 
 # Pods cannot write byte code, and would compile every module at each start.
 WARM_UP = "import crdtmesh.cli.node.up, crdtmesh.node.node, crdtmesh.controller.service, crdtmesh.sdk.host.host"

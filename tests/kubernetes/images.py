@@ -30,6 +30,7 @@ IMAGES = {
     "crdtmesh": node_image(),
     "example.com/shop:1": shop_image("1"),
     "example.com/shop:2": shop_image("2"),
+    "example.com/shop:hung": shop_image("hung"),
     "example.com/shop-embedded:3": node_image(
         CRDTMESH_ACTORS="tests.kubernetes.shop:system", PYTHONPATH=str(ROOT), SHOP_VERSION="3"
     ),

@@ -1,11 +1,21 @@
 """The application in the test bed's pods. Its actions are not idempotent."""
 
+import asyncio
+import contextlib
 import os
 from dataclasses import dataclass
 
 from crdtmesh.sdk import Context, PNCounter, System, action
 
-system = System(os.environ.get("PROXY_ACTOR_SYSTEM_NAME", "spawn-system"))
+
+@contextlib.asynccontextmanager
+async def lifespan(system):
+    if os.environ["SHOP_VERSION"] == "hung":  # as with a database that does not respond
+        await asyncio.Event().wait()
+    yield
+
+
+system = System(os.environ.get("PROXY_ACTOR_SYSTEM_NAME", "spawn-system"), lifespan=lifespan)
 
 
 @dataclass

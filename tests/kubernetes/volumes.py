@@ -75,6 +75,8 @@ class Volumes:
             for key, plural, name in (("secret", "secrets", "secretName"), ("configMap", "configmaps", "name")):
                 if key in volume:
                     files = await entries(self._plane, self._namespace, plural, volume[key][name])
+                    if "items" in volume[key]:
+                        files = {item["path"]: files[item["key"]] for item in volume[key]["items"]}
                     self._write(self.paths[volume["name"]], files, volume[key]["defaultMode"])
 
     async def _service_account(self) -> dict[str, bytes]:

@@ -38,6 +38,7 @@ class Server:
 
     kind = ""
     SHARED = ""
+    names = "DNS:localhost"  # in its certificate
 
     def __init__(self, parent=None):
         # Not below pytest's folder, which only its owner may enter.
@@ -56,7 +57,7 @@ class Server:
                 os.chown(self.folder, NOBODY, NOBODY)
             self.run(
                 *("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"),
-                *("-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"),
+                *("-subj", "/CN=localhost", "-addext", f"subjectAltName={self.names}"),
                 *("-out", self.certificate, "-keyout", self.key),
             )
             self._initialize()

@@ -16,6 +16,7 @@ from crdtmesh.controller.render import render
 from crdtmesh.controller.resources import read_host
 from crdtmesh.controller.scaling import VoterPlan
 from crdtmesh.errors import ConfigError
+from tests.unit.crdtmesh.controller import samples
 from tests.unit.crdtmesh.controller.samples import full_host, host
 
 MANIFEST = Path(__file__).parents[4] / "deploy" / "kubernetes" / "controller.yaml"
@@ -29,9 +30,28 @@ def pod_of(resource: dict) -> dict:
     return objects_of(resource)["StatefulSet"]["spec"]["template"]["spec"]
 
 
+def database_system(reference: str) -> dict:
+    authority = {reference: {"name": "rds", "key": "global-bundle.pem"}}
+    store = {"type": "Postgres", "credentialsSecretRef": "database", "ssl": True, "ssl_ca": authority}
+    return samples.resource("ActorSystem", "spawn-system", {"statestore": store})
+
+
+@pytest.mark.parametrize(("reference", "source"), [("secretKeyRef", "secret"), ("configMapKeyRef", "configMap")])
+def test_ca_of_the_database_is_mounted_where_the_node_looks_for_it(reference: str, source: str) -> None:
+    rendered = render([database_system(reference), host()], node_image="crdtmesh").objects
+    pod = next(each for each in rendered if each["kind"] == "StatefulSet")["spec"]["template"]["spec"]
+    (node,) = pod["initContainers"]
+    path = Path(next(each["value"] for each in node["env"] if each["name"] == "PROXY_DATABASE_SSL_CA"))
+    mount = next(each for each in node["volumeMounts"] if each["mountPath"] == str(path.parent))
+    volume = next(each for each in pod["volumes"] if each["name"] == mount["name"])
+
+    assert [{"key": "global-bundle.pem", "path": path.name}] == volume[source]["items"]
+
+
 @pytest.mark.slow
 def test_objects_and_the_controllers_manifest_follow_the_schemas_of_kubernetes(tmp_path: Path) -> None:
     rendered = render([full_host(), host({"embedded": True})], node_image="crdtmesh", secrets=tmp_path).objects
+    rendered += render([database_system("secretKeyRef"), host()], node_image="crdtmesh").objects
     installed = [
         each for each in yaml.safe_load_all(MANIFEST.read_text()) if each["kind"] != "CustomResourceDefinition"
     ]

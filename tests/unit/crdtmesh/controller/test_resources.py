@@ -149,3 +149,27 @@ def test_affinity_is_read_where_spawn_1_has_it():
     affinity = {"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}}
     given = resource("ActorHost", "shop", {"host": {"image": "shop:1", "affinity": affinity}})
     assert affinity == read_host(given).pod["affinity"]
+
+
+DATABASE = {"type": "Postgres", "credentialsSecretRef": "database"}
+BUNDLE = {"name": "rds", "key": "global-bundle.pem"}
+
+
+@pytest.mark.parametrize(
+    ("store", "text"),
+    [
+        ({"ssl_ca": {"configMapKeyRef": BUNDLE}}, "a CA needs ssl: true"),
+        ({"ssl": True, "ssl_ca": {}}, "expected either configMapKeyRef or secretKeyRef"),
+        ({"ssl": True, "ssl_ca": {"secretKeyRef": {"name": "rds"}}}, "secretKeyRef.key: this field is required"),
+        ({"ssl": True, "ssl_ca": "/ca.pem"}, "ssl_ca: expected a mapping"),
+    ],
+)
+def test_unusable_ca_of_a_database_is_rejected(store: dict, text: str) -> None:
+    with pytest.raises(Rejected, match=text):
+        read_system(resource("ActorSystem", "shops", {"statestore": DATABASE | store}))
+
+
+def test_verification_without_tls_is_accepted_and_reported() -> None:
+    (note,) = read_system(resource("ActorSystem", "shops", {"statestore": DATABASE | {"ssl_verify": True}})).ignored
+
+    assert note.startswith("spec.statestore.ssl_verify (without ssl: true")
