@@ -176,7 +176,7 @@ class Parts:
         self.scheduler.projections.sources.observers.append(self.views.changed)
         store = JobStore(kernel, self.scheduler.add_dead_letter)
         kernel.replica.hold_ids(partial(work.jobs_ms, store.index), work.can_run)
-        kernel.replica.lifetimes.hold_values(partial(is_needed, kernel))
+        kernel.replica.lifetimes.hold_values(partial(is_needed, kernel.replica))
         pacing = Pacing(kernel, self.remote_offers, self.requests, self.routes)
         self.jobs = Jobs(
             kernel,
@@ -277,6 +277,8 @@ class Parts:
                 Need.BALLOT: (self.handoffs.begin,),
                 Need.VIEW: (self.views.take,),
                 Need.CREATE: (self.lifecycle.create,),
+                Need.DELETED: (self.expiry.deleted,),
+                Need.END: (self.expiry.deletion_confirmed,),
                 Need.FOLD: (self.lifecycle.activate_to_fold,),
                 Need.ACTIVATED: (self.scheduler.activated, self.channels.activated),
             }

@@ -69,7 +69,7 @@ class ExpiryRemoval:
             expiry.enqueue(key, removal_ms)
         elif not self._polls.allow(key, shard_number(key.key, self._shards), expires_ms + GRACE_MS, wall_ms=wall_ms):
             return  # `Polls` holds the entry and queues it again later
-        elif key.type_name == REGISTER_TYPE and expiry.is_needed(key):
+        elif key.type_name == REGISTER_TYPE and expiry.is_needed(key, wall_ms):
             # The pause grows with the wait, because each of many dead letters may hold a value for a week.
             expiry.enqueue(key, wall_ms + min(max(TAKEOVER_MS, (wall_ms - expires_ms) // 4), OPERATION_ID_MS))
         elif self._is_removable(key) and self._updates.remove_expired(key):

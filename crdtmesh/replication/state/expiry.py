@@ -120,7 +120,7 @@ class Expiry:
         due_ms: neither a queued entry nor a sweep is due before this wall-clock time, which may be NEVER_DUE_MS.
         on_deleted: is called with the system and key of a register that is marked as deleted. `EventWriter` sets it.
         delay_ms: returns how much longer an entry must stay although its time has passed. `Lifetimes` sets it.
-        is_needed: returns whether a hidden register must not be removed yet. `Lifetimes` sets it.
+        is_needed: returns whether a hidden register must still stay at a wall-clock time. `Lifetimes` sets it.
         on_hidden: is called with each entry that becomes hidden. `Lifetimes` sets it.
         on_time_replaced: is called with an entry whose time has changed or gone, and that time. `Lifetimes` sets it.
         is_behind: the last tick left work that is due, as after a long stop or a jump of the clock. An entry may then
@@ -154,7 +154,7 @@ class Expiry:
         self.due_ms = NEVER_DUE_MS
         self.is_behind = False
         self.delay_ms: Callable[[EntryKey], int] = lambda _: 0
-        self.is_needed: Callable[[EntryKey], bool] = lambda _: False
+        self.is_needed: Callable[[EntryKey, int], bool] = lambda _key, _ms: False
         self.on_hidden: Callable[[EntryKey], None] = lambda _: None
         self.on_time_replaced: Callable[[EntryKey, int], None] = lambda _key, _ms: None
         self.on_deleted: Callable[[str, str], None] = lambda _system, _key: None

@@ -75,7 +75,7 @@ class Lifetimes:
         self.ttls = ttls
         self._last_ttls.update(ttls)
 
-    def hold_values(self, is_needed: Callable[[EntryKey], bool]) -> None:
+    def hold_values(self, is_needed: Callable[[EntryKey, int], bool]) -> None:
         """Sets the function that says whether a hidden register must stay, because a retry needs its records."""
         self._expiry.is_needed = is_needed
 

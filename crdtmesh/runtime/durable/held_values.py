@@ -7,20 +7,22 @@ Such a value stays hidden. Calls see an empty state, and their writes carry the 
 """
 
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.state.held_ids import split_held
 from crdtmesh.runtime.state.opaque_state import lineage_in
+from crdtmesh.runtime.turns.deletions import DELETION_ID
 from crdtmesh.runtime.turns.site_work import receipt_owners
 from crdtmesh.runtime.turns.task_pins import pinned_owners
 
 
-def is_needed(kernel: Kernel, state: EntryKey) -> bool:
-    """Whether work that can still run has a pin, a hold or a receipt in a hidden register."""
-    replica = kernel.replica
+def is_needed(replica: Replica, state: EntryKey, wall_ms: int) -> bool:
+    """Whether work that can still run has a pin, a hold or a receipt in a hidden register, or a deletion its id."""
     entry = replica.written(state)
     if entry is None:
         return False
     lineage = lineage_in(entry.store)
+    if lineage.operations and lineage.has_done(DELETION_ID, wall_ms=replica.ids_now_ms(wall_ms)):
+        return True
     held, _ = split_held(lineage.operations)
     owners = [*pinned_owners(lineage.pins), *receipt_owners(lineage.receipts), *([] if held is None else held.owners())]
     return any(map(replica.can_run, owners))

@@ -1,4 +1,4 @@
-"""Ends an instance whose state has expired: removes its record, timers and subscriptions.
+"""Ends an instance whose state has expired, or that has deleted itself: removes its record, timers and subscriptions.
 
 The state expires as an entry (`replication.state.lifetimes`). This module only follows it, and never removes a state.
 An instance that its template's ttl governs has a *deadline* in `_mesh`, which outlives the state and a crash:
@@ -6,8 +6,9 @@ An instance that its template's ttl governs has a *deadline* in `_mesh`, which o
     key          DEADLINE_PREFIX system name template
     MVRegister   [the ttl while undated, else 0; the earliest end in Unix milliseconds; the type of the state]
 
-The earliest end is one ttl after the creation, and matters while the instance has no state. Each change of these
-entries queues a check, which compares them and repairs the difference:
+The earliest end is one ttl after the creation, and matters while the instance has no state. A deletion
+(`turns.deletions`) stores a deadline that has passed, also without a ttl. Each change of these entries queues a check,
+which compares them and repairs the difference:
 
 | State | Record | Deadline | Step |
 |---|---|---|---|
@@ -15,14 +16,14 @@ entries queues a check, which compares them and repairs the difference:
 | obsolete | any | any | lift the lifetime (`Lifetimes.is_obsolete`) |
 | expires | yes | none | store the deadline |
 | does not expire | yes | yes | remove the deadline |
-| none | any | has passed | end the instance |
+| none, or deleted | any | has passed | end the instance |
 | governed by the ttl | none | any | record the instance again, with its timers and subscriptions |
 
 The last two steps first read the state from a majority, which fetches a state that this node lacks and confirms a
 removal that it has. A write that is concurrent with the end therefore leads to the last row. One voter checks soon, and
 the others later in case it has failed.
 
-If a release has removed the ttl, such a write has no lifetime, and queues no check. The removal of the deadline does so
+If the template has no ttl, such a write has no lifetime, and queues no check. The removal of the deadline does so
 instead, at each node that knows the template. The node repeats it while a turn of that instance may still write. It
 removes the deadline of such a state only after a majority has the state, because a partition could hide an end.
 """
@@ -51,9 +52,11 @@ from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
+from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.registry.template_ttls import template_ttls
 from crdtmesh.runtime.routing.peers import PeerCalls
-from crdtmesh.runtime.state.opaque_state import SIBLINGS_TYPE
+from crdtmesh.runtime.state.linearizable_registers import is_nothing
+from crdtmesh.runtime.state.opaque_state import SIBLINGS_TYPE, current
 
 CHECK_NS: Final = 1_000_000_000
 """The delay of a check at the voter that hashing picks. Changes within it share one check."""
@@ -71,6 +74,9 @@ _PAUSE_NS: Final = 10_000_000
 
 _READ_TIMEOUT_NS: Final = 5_000_000_000
 _MS_NS: Final = 1_000_000
+
+# The deadline of a deleted instance, which has passed by any clock.
+_LONG_AGO_MS: Final = 1
 
 # The type of an expiry time, so that one search finds both.
 _DEADLINE_TYPE: Final = EXPIRY_TYPE
@@ -142,6 +148,7 @@ class InstanceExpiry:
             kernel.timers.arm_by(TimedTask.EXPIRE, 0)
         replica.lifetimes.is_supported = lambda: not (kernel.gate_0_6.older or self._has_stale_lifetimes)
         instances.on_recorded = self._created
+        instances.has_ended = self._has_ended
 
     def hosts_changed(self) -> None:
         """Updates the templates' ttls and notices a peer's rollback, because hosts or members have come or gone."""
@@ -171,6 +178,34 @@ class InstanceExpiry:
         """Removes an instance's deadline, if it has one. Raises `ReplicationError` if the node is read-only."""
         if self._deadline(instance) is not None:
             self._replica.update(_key(instance), [Operation("clear")], ticket=None, wall_ms=self._kernel.wall_ms)
+
+    def _has_ended(self, state: EntryKey) -> bool:
+        replica = self._replica
+        entry = replica.written(state)
+        if entry is not None and not entry.is_hidden:
+            return False
+        if replica.lifetimes.of(state) is not None:
+            return entry is not None
+        if entry is None and replica.expires_ms(state) is not None:
+            return False
+        deadline = self._deadline(address_of(state.system, state.key))
+        return deadline is not None and 0 < deadline.end_ms <= self._kernel.agreed_ms
+
+    # --- deletions
+
+    def deleted(self, activation: Activation, now_ns: int) -> None:
+        """Makes an instance end once its removal marker is confirmed, even if this node fails."""
+        self._store(activation.definition.address, _Deadline(0, _LONG_AGO_MS, OPAQUE_TYPE))
+
+    def deletion_confirmed(self, activation: Activation, now_ns: int) -> None:
+        """Ends an instance whose removal marker a majority has confirmed, unless its state was written again."""
+        assert activation.key is not None
+        if self._is_removal_marker(activation.key):
+            self._take(_Step.END, activation.definition.address, activation.key)
+
+    def _is_removal_marker(self, state: EntryKey) -> bool:
+        entry = self._replica.written(state) if state.type_name == OPAQUE_TYPE else None
+        return entry is not None and entry.is_hidden and is_nothing(current(entry.store))
 
     # --- finding the instances to check
 
@@ -309,6 +344,8 @@ class InstanceExpiry:
         deadline, expires_ms = self._deadline(instance), replica.expires_ms(state)
         if deadline is not None and deadline.type_name != state.type_name:
             return None  # another entry has the state's key
+        if deadline is not None and self._is_removal_marker(state):  # `held_values` may keep the marker for long
+            return self._end_at(deadline, state)
         is_recorded = self._instances.is_recorded(instance)
         if is_recorded and deadline is not None and expires_ms is not None:
             if now_ms < expires_ms < deadline.end_ms:  # an explicit ttl is shorter than that of the template
@@ -326,13 +363,16 @@ class InstanceExpiry:
 
     def _without_expiry(self, instance: ActorAddress, state: EntryKey, deadline: _Deadline) -> _Step | None:
         """Like `_compare`, for an instance that has a deadline, and either no state or one that does not expire."""
-        replica, now_ms = self._replica, self._kernel.agreed_ms
+        replica = self._replica
         if replica.lifetimes.of(state) is not None:
             with suppress(ReplicationError):
                 self.forget(instance)
             return None
-        if replica.written(state) is not None:
-            return _Step.KEEP
+        return _Step.KEEP if replica.written(state) is not None else self._end_at(deadline, state)
+
+    def _end_at(self, deadline: _Deadline, state: EntryKey) -> _Step | None:
+        """Returns END if the deadline of an instance without a state has passed. Otherwise queues another check."""
+        now_ms = self._kernel.agreed_ms
         if now_ms < deadline.end_ms:
             self._queue(state, min(deadline.end_ms - now_ms, _WAIT_MS_MAX) * _MS_NS)
             return None
