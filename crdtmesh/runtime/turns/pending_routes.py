@@ -129,22 +129,31 @@ class PendingRoutes:
             # The id includes the receipt, which no other call has, so it counts however old it is.
             operation_id = self._id_after_stateless(turn, call)
             return call._replace(operation_id=operation_id, first_ms=1, doubt_ms=turn.work.doubt_ms)
+        if turn.origin is Origin.NESTED and turn.operation_id:
+            return call._replace(operation_id=self._id_after_nested(turn, call), doubt_ms=turn.work.doubt_ms)
         return call
 
     def _id_after_stateless(self, turn: Turn, call: RouteCall) -> str:
         """Derives a route's id as for a nested call, because a job may resume with another target or argument."""
-        metadata, aliases = turn.metadata, self._instances.aliases
-        target = aliases.actor(call.actor)
+        metadata = turn.metadata
         parts = (
             turn.operation_id,
             metadata.get(SCOPE_METADATA, ""),
             metadata.get(RECEIPT_METADATA, "")[:CALL_CHARS],
             metadata[RAISED_METADATA] if turn.repeats_calls else "",
-            *target,
-            aliases.action(target, call.action),
-            blake2b(call.payload).hexdigest(),
+            self._identity(call),
         )
         return ROUTE_ID_PREFIXES[IdSource.TASK] + turn_name(turn.actor, "\0".join(parts))
+
+    def _id_after_nested(self, turn: Turn, call: RouteCall) -> str:
+        """Derives a route's id from that of a nested call, which the caller's retry makes again with the same id."""
+        return route_id(turn, f"\0{self._identity(call)}")
+
+    def _identity(self, call: RouteCall) -> str:
+        """Returns a route's target, its action and the hash of its argument. Names are those before any renaming."""
+        aliases = self._instances.aliases
+        target = aliases.actor(call.actor)
+        return "\0".join((*target, aliases.action(target, call.action), blake2b(call.payload).hexdigest()))
 
     def to_store(self, turn: Turn, route: Route, type_url: str, payload: bytes) -> Answer:
         """Returns what to store with the operation id of a turn that has a route and this result."""
