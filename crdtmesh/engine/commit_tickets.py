@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TypeAlias
 
@@ -20,9 +20,13 @@ class CommitTickets:
 
     A task passes a *ticket* (a unique id) with its request, and the replica later emits an event with that ticket. The
     runtime and the watches manage their own tickets.
+
+    Args:
+        absence_note: returns the text that names the missing voters in an error.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, absence_note: Callable[[], str] = str) -> None:
+        self._absence_note = absence_note
         self._loop = asyncio.get_running_loop()
         self._last = 0
         self._waiting: dict[Hashable, asyncio.Future[Answer]] = {}
@@ -81,7 +85,8 @@ class CommitTickets:
         elif isinstance(event, Committed):
             future.set_result(None)
         elif isinstance(event, LevelTimeout):
-            future.set_exception(LevelUnreached(event.acks, event.needed, is_preempted=event.is_preempted))
+            note = self._absence_note()
+            future.set_exception(LevelUnreached(event.acks, event.needed, is_preempted=event.is_preempted, note=note))
         else:
             future.set_exception(CommitLost(event.reason))
         return True

@@ -117,7 +117,7 @@ class Engine:
         self.runtime = runtime
         self._clock_ns = clock_ns
         self._wall_ms = wall_ms
-        self._tickets = CommitTickets()
+        self._tickets = CommitTickets(replica.lease.absence_note)
         # A single thread, so that a peer's large messages are processed in order.
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="long")
         self.requests = ReplicaRequests(

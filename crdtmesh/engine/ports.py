@@ -17,14 +17,18 @@ class CommitLost(Exception):
 class LevelUnreached(Exception):
     """A read or write did not get responses from as many voters as its level requires.
 
+    Args:
+        note: the end of the message, from `Lease.absence_note`.
+
     Attributes:
         acks: how many voters were counted.
         needed: how many voters the level requires.
         is_preempted: whether the request was preempted, for example by a higher ballot, instead of timing out.
     """
 
-    def __init__(self, acks: int, needed: int, *, is_preempted: bool = False) -> None:
-        super().__init__(f"{acks} of {needed} required voters responded in time; use a lower level or retry later")
+    def __init__(self, acks: int, needed: int, *, is_preempted: bool = False, note: str = "") -> None:
+        message = f"{acks} of {needed} required voters responded in time; use a lower level or retry later"
+        super().__init__(message + note)
         self.acks = acks
         self.needed = needed
         self.is_preempted = is_preempted

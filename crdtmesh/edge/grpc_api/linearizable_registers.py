@@ -96,7 +96,7 @@ async def written_again(
         raise error
     reply = await pending.update(Update(key, (), timeout_ms=timeout_ms))
     if isinstance(reply, CallFailure):
-        raise LevelUnreached(error.acks, error.needed) from None
+        raise LevelUnreached(error.acks, error.needed, note=engine.replica.lease.absence_note()) from None
     await engine.requests.read_at(key, MAJORITY, timeout_ns=timeout_ms * _MS_NS)
     return reply[1]
 

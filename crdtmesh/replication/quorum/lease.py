@@ -210,6 +210,16 @@ class Lease:
         """Whether a voter has answered a renewal that was sent within `FRESH_NS`."""
         return voter in self._answered and self._kernel.now_ns < self._answered[voter] + FRESH_NS
 
+    def absence_note(self) -> str:
+        """Returns an ending for an error message that names the missing voters; empty if the others are a majority."""
+        kernel = self._kernel
+        has_asked = self._is_wanted(kernel.now_ns) and self.waking_until_ns <= kernel.now_ns
+        present = [peer for peer in kernel.outbox.peers if self.has_answered(peer) or not has_asked]
+        missing = sorted(self.voters - {kernel.node, *present})
+        if len(self.voters) - len(missing) >= self.majority:
+            return ""
+        return f" (no majority; missing: {', '.join(missing):.200})" if missing else " (no majority)"
+
     def linked_peers(self) -> list[str]:
         """Returns the peers to which this node has a link."""
         return list(self._kernel.outbox.peers)

@@ -298,6 +298,7 @@ class Replies:
 
         `ticket` identifies the request to the replica. Requests of other components are ignored.
         """
+        note = self._replica.lease.absence_note()
         for turn in self._held.pop(ticket, ()):
             if is_preempted:
                 # A multi-entry update may have been queued at an activation that needs no majority, and never reloads.
@@ -310,12 +311,12 @@ class Replies:
                     self.in_doubt.append(turn)
             elif turn.kind is TurnKind.READ or turn.failure is not None or turn.is_read_only_call:
                 message = f"{needed} voters expected, {acks} answered in time; read at a lower level, or later"
-                self.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
+                self.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message + note)
             else:
                 message = (
                     f"{acks} of {needed} voters have the update so far; it is stored, and the others will get it later"
                 )
-                self.report_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
+                self.report_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message + note)
                 if turn.stamp:
                     self.in_doubt.append(turn)
                 else:
