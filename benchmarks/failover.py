@@ -1,11 +1,14 @@
-"""How long work pauses when one of three nodes crashes or falls silent, beside etcd.
+"""How long work pauses when one of three nodes crashes, freezes or is partitioned, beside etcd.
 
-A crash is SIGKILL for the node and its host, so their ports refuse connections. Silence is SIGSTOP: as in a partition,
-the connections stay open and nothing responds. Each round has a new cluster, and measures from the signal.
+A crash is SIGKILL for the node and its host, so their ports refuse connections. Silence is SIGSTOP: the process is
+frozen, but its kernel responds. In a partition (`lan`) no packet arrives. Each round has a new cluster, and measures
+from the fault.
 
 | Case | Node that fails | The pause ends when |
 |---|---|---|
 | `writer_crash`, `writer_silence` | the one with the most actors; etcd's leader | 24 actors or keys were all written |
+| `writer_partition` | the same | the same |
+| `writer_partition_fast` | the same, with `fast_failover` on all nodes | the same |
 | `job_crash` | the one that runs a job | the job has started on another node |
 | `client_silence` | the first of a client's three addresses | an increment is acknowledged |
 """
@@ -15,6 +18,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import shlex
 import signal
 import statistics
 import time
@@ -24,13 +28,13 @@ from typing import Final, NamedTuple, TypeVar
 
 import psutil  # type: ignore[import-untyped]
 
-from benchmarks import peers
+from benchmarks import lan, offline, peers
 from benchmarks.failover_actors import SYSTEM_NAME
 from benchmarks.harness import Options, progress
 from benchmarks.load import run_loop, verify
 from benchmarks.measures import Line, Ratio, Sample, median_of
 from benchmarks.nodes import start_cluster
-from benchmarks.processes import Children, Server
+from benchmarks.processes import Children, Machine, Server
 from benchmarks.systems.base import NODES
 from benchmarks.systems.etcd_servers import start_etcd
 from crdtmesh.sdk import CallError, Client
@@ -48,11 +52,15 @@ _TIMEOUT_S: Final = 40.0
 
 
 class Trial(NamedTuple):
-    """One round of one system: its servers, the signal for the one that fails, and an empty folder."""
+    """One round of one system: its servers, the signal for the one that fails, and an empty folder.
+
+    Without a signal, the server's machine is partitioned from the others.
+    """
 
     servers: Sequence[Server]
-    fault: signal.Signals
+    fault: signal.Signals | None
     folder: Path
+    machines: Sequence[Machine]
 
     def client(self, *numbers: int) -> Client:
         """Returns a client with the addresses of some crdtmesh nodes."""
@@ -65,7 +73,12 @@ class Trial(NamedTuple):
 
     async def pause_s(self, victim: int, recovery: Callable[[], Awaitable[object]]) -> float:
         """Makes a server fail, and returns the time that `recovery` then takes."""
-        _signal(self.servers[victim], self.fault)
+        server = self.servers[victim]
+        if self.fault is None:
+            host = str(server.ready.get("links") or server.address).rpartition(":")[0]
+            lan.disconnect(next(machine for machine in self.machines if machine.host == host))
+        else:
+            _signal(server, self.fault)
         began_s = time.perf_counter()
         await recovery()
         return time.perf_counter() - began_s
@@ -133,16 +146,19 @@ async def _client_pause_s(trial: Trial) -> float:
 
 
 class Case(NamedTuple):
-    """A fault, and the scenarios of both systems. `etcd` is None if etcd has no such feature."""
+    """A fault as in `Trial`, the scenarios of both systems, and our settings. `etcd` is None if it has no such case."""
 
-    fault: signal.Signals
+    fault: signal.Signals | None
     ours: Scenario
     etcd: Scenario | None = None
+    arguments: tuple[str, ...] = ()
 
 
 _CASES: Final = {
     "writer_crash": Case(signal.SIGKILL, _actor_pause_s, _etcd_pause_s),
     "writer_silence": Case(signal.SIGSTOP, _actor_pause_s, _etcd_pause_s),
+    "writer_partition": Case(None, _actor_pause_s, _etcd_pause_s),
+    "writer_partition_fast": Case(None, _actor_pause_s, _etcd_pause_s, ("--fast-failover",)),
     "job_crash": Case(signal.SIGKILL, _job_pause_s),
     "client_silence": Case(signal.SIGSTOP, _client_pause_s),
 }
@@ -153,6 +169,10 @@ def run(_children: Children, options: Options) -> Iterator[Line]:
     """Yields the median pauses of each case, in seconds."""
     for name in filter(options.wants, CASES):
         case = _CASES[name]
+        if case.fault is None and not offline.is_offline():
+            progress(f"{name} is left out, because it creates a network; start with: {shlex.join(offline.PREFIX)}")
+            continue
+        start_mesh = functools.partial(_start_mesh, arguments=case.arguments)
         peer = case.etcd if case.etcd and peers.are_installed(peers.ETCD, "etcd") else None
         ours, theirs = [], []
         for number in range(1, options.pairs + 1):
@@ -160,7 +180,7 @@ def run(_children: Children, options: Options) -> Iterator[Line]:
             if peer:
                 theirs.append(_round(start_etcd, peer, case.fault, options))
                 progress(f"{label}: etcd {theirs[-1].rate:.2f} s")
-            ours.append(_round(_start_mesh, case.ours, case.fault, options))
+            ours.append(_round(start_mesh, case.ours, case.fault, options))
             progress(f"{label}: crdtmesh {ours[-1].rate:.2f} s")
         yield Line(
             bench="failover",
@@ -178,17 +198,21 @@ def run(_children: Children, options: Options) -> Iterator[Line]:
         )
 
 
-def _start_mesh(children: Children, nodes: int) -> list[Server]:
-    servers = start_cluster(children, nodes, actors="benchmarks.failover_actors:system")
+def _start_mesh(
+    children: Children, nodes: int, *, machines: Sequence[Machine], arguments: Sequence[str]
+) -> list[Server]:
+    actors = "benchmarks.failover_actors:system"
+    servers = start_cluster(children, nodes, actors=actors, arguments=arguments, machines=machines)
     time.sleep(_SETTLE_S)
     return servers
 
 
 def _round(
-    start: Callable[[Children, int], list[Server]], scenario: Scenario, fault: signal.Signals, options: Options
+    start: Callable[..., list[Server]], scenario: Scenario, fault: signal.Signals | None, options: Options
 ) -> Sample:
-    with Children(options.scratch_parent) as children:
-        trial = Trial(start(children, NODES), fault, children.folder("attempts"))
+    network = lan.machines(NODES) if fault is None else contextlib.nullcontext(list[Machine]())
+    with network as machines, Children(options.scratch_parent) as children:
+        trial = Trial(start(children, NODES, machines=machines), fault, children.folder("attempts"), machines)
         try:
             return Sample(rate=run_loop(asyncio.wait_for(scenario(trial), _TIMEOUT_S)))
         finally:

@@ -101,6 +101,7 @@ class Side:
         case: selects the client's work; see `Job.case`.
         concurrency: the number of operations in flight on this side; None to use the comparison's number.
         with_fixed_rate: whether the side runs once more after the rounds, at FIXED_RATE.
+        distant: those of `servers` that stand for other machines. They run on the CPUs that the others do not use.
     """
 
     command: Sequence[str]
@@ -109,6 +110,7 @@ class Side:
     case: str = ""
     concurrency: int | None = None
     with_fixed_rate: bool = False
+    distant: Sequence[Server] = ()
 
 
 def compare_sides(
@@ -125,8 +127,10 @@ def compare_sides(
     """Alternates the subject and all baselines with the same CPU affinity, and yields one line per baseline."""
     cpus = cpus_for(concurrency)
     sides = {**bases, subject[0]: subject[1]}
+    other_cpus = sorted(os.sched_getaffinity(0).difference(cpus)) or cpus
     for side in sides.values():
         place([server.pid for server in side.servers], cpus)
+        place([server.pid for server in side.distant], other_cpus)
 
     def job_of(side: Side) -> Job:
         address = side.address or (side.servers[0].address if side.servers else "")

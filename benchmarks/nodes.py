@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 
-from benchmarks.processes import READY_TIMEOUT_S, ChildFailed, Children, Server
+from benchmarks.processes import LOCAL, READY_TIMEOUT_S, ChildFailed, Children, Machine, Server
 from crdtmesh.sdk.sync import Client
 
 
@@ -21,6 +22,7 @@ def start_node(
     arguments: Sequence[str] = (),
     module: str = "crdtmesh.cli",
     timeout_s: float = READY_TIMEOUT_S,
+    machine: Machine = LOCAL,
 ) -> Server:
     """Starts a node and, optionally, its host.
 
@@ -32,28 +34,41 @@ def start_node(
         arguments: further arguments of `up`.
         module: the module that provides the command line.
         timeout_s: the time to become ready, in which an empty node fetches the state.
+        machine: where it runs. Clients reach a node on another machine by its Unix socket.
 
     Returns:
         The server; `ready` has its addresses under `grpc`, `http`, `gossip` and `links`.
     """
     folder = children.folder(name)
     command = [module, "up", "--format", "json", "--name", name, "--cluster", "benchmarks"]
-    command += ["--data-dir", str(folder / "data"), "--bind", "127.0.0.1", "--discovery", "static" if join else "none"]
+    command += ["--data-dir", str(folder / "data"), "--bind", machine.host, "--discovery", "static" if join else "none"]
     for port in ("gossip", "link", "grpc", "http"):
         command += [f"--{port}-port", "0"]
     for address in join:
         command += ["--join", address]
     if actors is not None:
         command += ["--actors", actors]
-    return children.server(name, [*command, *arguments], timeout_s=timeout_s)
+    if machine == LOCAL:
+        return children.server(name, [*command, *arguments], timeout_s=timeout_s)
+    server = children.server(name, [*command, "--insecure", *arguments], timeout_s=timeout_s, machine=machine)
+    return replace(server, ready=server.ready | {"grpc": f"unix:{server.ready['uds']}"})
 
 
-def start_cluster(children: Children, nodes: int, *, actors: str | None = None) -> list[Server]:
+def start_cluster(
+    children: Children,
+    nodes: int,
+    *,
+    actors: str | None = None,
+    arguments: Sequence[str] = (),
+    machines: Sequence[Machine] = (),
+) -> list[Server]:
     """Starts the nodes `mesh-0`, `mesh-1` and so on, and waits until each knows that all are reachable voters."""
     servers: list[Server] = []
-    for number in range(nodes):
+    for number, machine in enumerate(machines or [LOCAL] * nodes):
         join = [str(server.ready["gossip"]) for server in servers]
-        servers.append(start_node(children, f"mesh-{number}", actors=actors, join=join))
+        servers.append(
+            start_node(children, f"mesh-{number}", actors=actors, join=join, arguments=arguments, machine=machine)
+        )
     deadline_s = time.monotonic() + READY_TIMEOUT_S
     for server in servers:
         with Client(str(server.ready["grpc"])) as client:

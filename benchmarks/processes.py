@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
-from typing import IO, Any, Final, Self
+from typing import IO, Any, Final, NamedTuple, Self
 
 import psutil  # type: ignore[import-untyped]
 
@@ -38,6 +38,16 @@ STOP_TIMEOUT_S: Final = 10.0
 
 class ChildFailed(Exception):
     """A benchmark process exited or timed out, so the benchmark has no result."""
+
+
+class Machine(NamedTuple):
+    """Where a server runs: its address, and the command that enters its network namespace."""
+
+    host: str
+    prefix: tuple[str, ...] = ()
+
+
+LOCAL: Final = Machine("127.0.0.1")
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +101,9 @@ class Children:
         path.mkdir()
         return path
 
-    def server(self, name: str, command: Sequence[str], *, timeout_s: float = READY_TIMEOUT_S) -> Server:
+    def server(
+        self, name: str, command: Sequence[str], *, timeout_s: float = READY_TIMEOUT_S, machine: Machine = LOCAL
+    ) -> Server:
         """Starts `python -m COMMAND` and waits for its ready line.
 
         Raises:
@@ -99,7 +111,7 @@ class Children:
         """
         log = self.folder(name) / "log"
         with log.open("w") as errors:
-            process = self._start(command, stderr=errors)
+            process = self._start(command, stderr=errors, machine=machine)
         lines: queue.Queue[str | None] = queue.Queue()
         threading.Thread(target=_read, args=(process.stdout, lines), daemon=True).start()
         deadline_s = time.monotonic() + timeout_s
@@ -140,9 +152,11 @@ class Children:
         for process in list(self._running):
             self._stop(process)
 
-    def _start(self, command: Sequence[str], *, stderr: IO[str] | None) -> subprocess.Popen[str]:
+    def _start(
+        self, command: Sequence[str], *, stderr: IO[str] | None, machine: Machine = LOCAL
+    ) -> subprocess.Popen[str]:
         process = subprocess.Popen(
-            [sys.executable, "-m", *command],
+            [*machine.prefix, sys.executable, "-m", *command],
             cwd=ROOT,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

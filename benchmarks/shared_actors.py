@@ -122,6 +122,10 @@ class Rotation:
         """Calls an action at the next node."""
         return await next(self._rotation)(name, action_name, *argument)
 
+    def stay_at_first(self) -> None:
+        """Ends the rotation, like a client on the first node's machine."""
+        self._rotation = itertools.cycle(self._calls[:1])
+
     async def converged(self, name: str, action_name: str, *argument: object) -> Any:
         """Repeats a read until all nodes return the same result, and returns that."""
         async with asyncio.timeout(_TIMEOUT_S):

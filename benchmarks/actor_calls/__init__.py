@@ -12,6 +12,9 @@ differ in what they store before they reply:
 In the `shared` cases, crdtmesh has three nodes that all write and store the same CRDT states: 256 counters, or one map
 of 10,000 products. Ray and Restate keep their single node, so they do not pay for replication.
 
+In the `own_node` cases, the client stays at one node, and the other two run on another core, as if on other machines.
+Both sides sync each call, or neither does. Ray's sync is one `fdatasync` in the actor.
+
 `workloads` has the work and its checks. Each of the other modules has `start`, which returns the servers of its system
 and the address to call, and is also that system's client.
 """
@@ -22,6 +25,7 @@ import functools
 import importlib
 import shlex
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from benchmarks import offline, peers
@@ -30,16 +34,22 @@ from benchmarks.measures import Line
 from benchmarks.processes import Children
 
 OURS: Final = "crdtmesh"
+OWN_NODE: Final = "own_node"
+SYNCED_RAY: Final = "ray_synced"
 PEERS: Final = {"ray": peers.RAY, "restate": peers.RESTATE}
 
 
 class Case(NamedTuple):
-    """A comparison: the work, the load, whether the latency at a fixed rate is measured too, and our side's module."""
+    """A comparison: the work, the load, whether the latency at a fixed rate is measured too, our side's module.
+
+    `peers` are the systems that can do the work.
+    """
 
     work: str
     in_flight: int
     with_fixed_rate: bool = False
     module: str = OURS
+    peers: tuple[str, ...] = tuple(PEERS)
 
 
 COMPARISONS: Final = {
@@ -50,6 +60,8 @@ COMPARISONS: Final = {
     "shared_map_calls": Case("put", 64, module="three_nodes"),
     "shared_counter_calls": Case("increment", 64, module="three_nodes"),
     "single_shared_map_call": Case("put", 1, module="three_nodes"),
+    "own_node_synced_call": Case("synced_put", 1, module=OWN_NODE),
+    "own_node_unsynced_call": Case("put", 1, module=OWN_NODE, peers=("ray",)),
 }
 CASES: Final = tuple(COMPARISONS)
 
@@ -72,12 +84,16 @@ def run(children: Children, options: Options) -> Iterator[Line]:
             system: side(command=(f"{__name__}.{system}",), servers=servers, address=address)
             for system, (servers, address) in started.items()
         }
+        ours = sides[case.module]
+        bases = {peer: sides[peer] for peer in installed if peer in case.peers}
+        if case.work == "synced_put":
+            bases = {SYNCED_RAY if peer == "ray" else peer: base for peer, base in bases.items()}
         yield from compare_sides(
             children,
             options,
             bench="actor_calls",
             case=name,
-            bases={peer: sides[peer] for peer in installed},
-            subject=(OURS, sides[case.module]),
+            bases=bases,
+            subject=(OURS, replace(ours, distant=ours.servers[1:]) if case.module == OWN_NODE else ours),
             concurrency=case.in_flight,
         )

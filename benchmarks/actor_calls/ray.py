@@ -5,11 +5,13 @@ With the argument `serve` this module runs the Ray node, and otherwise it is a c
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import sys
 import tempfile
 from collections import Counter
+from pathlib import Path
 from typing import Any, Final
 from unittest import mock
 
@@ -24,12 +26,17 @@ _OFFLINE: Final = {"RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CL
 _OPTIONS: Final = {"_node_ip_address": "127.0.0.1", "namespace": "benchmarks", "log_to_driver": False}
 _ACTOR: Final = "accounts"
 _OBJECT_STORE_BYTES: Final = 100 * 2**20
+_RECORD_BYTES: Final = 64
 
 
 class Accounts:
     """The actor."""
 
-    def __init__(self) -> None:
+    def __init__(self, folder: str) -> None:
+        # Preallocated, so that a sync writes no metadata.
+        self._file = os.open(Path(folder, "products"), os.O_WRONLY | os.O_CREAT)
+        os.write(self._file, bytes(workloads.PRODUCTS * _RECORD_BYTES))
+        os.fsync(self._file)
         self._counts: Counter[str] = Counter()
         self._products: dict[str, dict[str, object]] = {}
         for number in range(workloads.PRODUCTS):
@@ -38,6 +45,13 @@ class Accounts:
     def put(self, key: str, cents: int) -> int:
         """Replaces a product and returns its price."""
         self._products[key] = {"name": key, "cents": cents}
+        return cents
+
+    def synced_put(self, key: str, cents: int) -> int:
+        """Like `put`, with the least work that makes the change durable: one write and one sync."""
+        self.put(key, cents)
+        os.pwrite(self._file, json.dumps(self._products[key]).encode(), cents % workloads.PRODUCTS * _RECORD_BYTES)
+        os.fdatasync(self._file)
         return cents
 
     def increment(self, name: str) -> int:
@@ -52,7 +66,7 @@ class Accounts:
 
 def start(children: Children) -> tuple[list[Server], str]:
     """Starts the node with its actor, and returns it with its address."""
-    server = children.server("ray", [__name__, "serve"], timeout_s=90)
+    server = children.server("ray", [__name__, "serve", str(children.folder("ray-data"))], timeout_s=90)
     return [server], server.address
 
 
@@ -63,7 +77,7 @@ def _import_ray() -> Any:
     return ray
 
 
-def serve() -> None:
+def serve(data_folder: str) -> None:
     """Runs a node and the actor until SIGTERM, which Ray turns into `SystemExit`."""
     ray = _import_ray()
     # Ray's API server queries the cloud providers' metadata addresses, even with usage statistics off. Calls do not
@@ -81,7 +95,7 @@ def serve() -> None:
                 _temp_dir=folder,
                 **_OPTIONS,
             )
-            actor = ray.remote(Accounts).options(name=_ACTOR).remote()
+            actor = ray.remote(Accounts).options(name=_ACTOR).remote(data_folder)
             ray.get(actor.echo.remote("", ""))
             announce(address=node.address_info["gcs_address"])
             while True:
@@ -95,13 +109,13 @@ async def client(job: Job) -> Sample:
     ray = _import_ray()
     with ray.init(address=job.address, **_OPTIONS):
         actor = ray.get_actor(_ACTOR)
-        if job.case == "put":
-            return await workloads.price_changes(actor.put.remote, job)
+        if job.case in workloads.PUTS:
+            return await workloads.price_changes(getattr(actor, job.case).remote, job)
         return await workloads.measure(job, echo=actor.echo.remote, increment=actor.increment.remote)
 
 
 if __name__ == "__main__":
     if sys.argv[1] == "serve":
-        serve()
+        serve(sys.argv[2])
     else:
         run_client(client)

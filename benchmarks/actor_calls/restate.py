@@ -106,7 +106,7 @@ async def client(job: Job) -> Sample:
             async with session.post(f"/product/{key}/put", json=cents) as response:
                 return int(await response.json())
 
-        if job.case == "put":
+        if job.case in workloads.PUTS:
             return await workloads.price_changes(put, job)
         return await workloads.measure(job, echo=echo, increment=increment)
 

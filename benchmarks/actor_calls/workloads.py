@@ -11,6 +11,9 @@ from benchmarks.measures import Sample
 
 PRODUCTS: Final = 10_000
 
+PUTS: Final = ("put", "synced_put")
+"""The kinds of work that change prices. A system that can skip its sync must not do so for the second."""
+
 # A prime, so that consecutive calls change keys that are far apart, and all keys are reached.
 _STRIDE: Final = 7_919
 

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from benchmarks import shared_state
+from benchmarks import actor_calls, key_value, shared_state
 from benchmarks.figures.plan import COMPILED, PLAIN
 from benchmarks.figures.results import Fields, Run
 from benchmarks.harness import FIXED_RATE
@@ -57,6 +57,10 @@ TABLES: Final = {
             "single_shared_map_call": "Price changes, one in flight on one core",
         },
     ),
+    "own_node": Table(
+        (LATENCY, CPU),
+        {"own_node_synced_call": "Both sync before the reply", "own_node_unsynced_call": "Neither syncs before it"},
+    ),
     "actors": Table(
         (RATE, CPU, FIXED_RATE_P99), {"actor_increments": "Single-writer increments", "actor_echoes": "Echoes"}
     ),
@@ -67,6 +71,7 @@ TABLES: Final = {
         (RATE, CPU, FIXED_RATE_P99),
         {
             "increments": "Increments",
+            "batch_increments": "Increments in batches of 64",
             "reads": "Reads",
             "majority_increments": "Increments on a majority",
             "compare_and_set": "Compare-and-set",
@@ -79,24 +84,28 @@ TABLES: Final = {
         (PAUSE,),
         {
             "writer_crash": "Single-writer actors, after a crash",
-            "writer_silence": "Single-writer actors, after a node falls silent",
+            "writer_silence": "Single-writer actors, after a process freezes",
+            "writer_partition": "Single-writer actors, after a partition",
+            "writer_partition_fast": "The same with `fast_failover`",
             "job_crash": "A running job, until it restarts after a crash",
-            "client_silence": "A client, after its own node falls silent",
+            "client_silence": "A client, after its own node freezes",
         },
     ),
 }
 # Chosen by what users compare, and not by who is ahead. Each row shows the peer or client with the best figure.
 HEADLINES: Final = (
-    (
-        "Latency of a lone call that changes a CRDT map of 10,000 products",
-        "single_shared_map_call",
-        LATENCY,
-    ),
-    ("The same calls with 64 in flight", "shared_map_calls", RATE),
+    ("Latency of a lone call that changes a CRDT map of 10,000 products", "own_node_synced_call", LATENCY),
+    ("The same without a sync before the reply", "own_node_unsynced_call", LATENCY),
+    ("Such calls with 64 in flight, and with a sync", "shared_map_calls", RATE),
     ("Increments with 64 in flight", "increments", RATE),
+    ("Increments in batches of 64", "batch_increments", RATE),
     ("Jobs with 64 in flight", "dramatiq_jobs", RATE),
-    ("Pause of single-writer actors after a node falls silent", "writer_silence", PAUSE),
+    ("Pause of single-writer actors after a partition", "writer_partition", PAUSE),
+    ("The same with `fast_failover`", "writer_partition_fast", PAUSE),
+    ("Their pause after a process freezes", "writer_silence", PAUSE),
 )
+# Cases and peers that do unlike work. They are in the tables, but are no headline.
+_UNLIKE: Final = {("increments", key_value.PIPELINED)}
 _HEADLINE_KEYS: Final = "50,000 keys"
 
 _LEVEL_BELOW: Final = 1.1
@@ -106,6 +115,7 @@ _PEER_NAMES: Final = {
     "dramatiq": "Dramatiq",
     "nats": "NATS JetStream",
     "ray": "Ray, which stores nothing",
+    actor_calls.SYNCED_RAY: "Ray with one `fdatasync`",
     "restate": "Restate",
     None: "none",
 }
@@ -226,7 +236,8 @@ def _large_states(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
 
 def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
     for title, case, measure in HEADLINES:
-        best = [min(lines, key=partial(_advantage, measure=measure)) for lines in _lines_by_run(runs, case)]
+        alike = [[line for line in lines if (case, line["base"]) not in _UNLIKE] for lines in _lines_by_run(runs, case)]
+        best = [min(lines, key=partial(_advantage, measure=measure)) for lines in alike]
         if not best:
             yield title, ABSENT, "", "", ""
             continue

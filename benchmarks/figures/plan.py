@@ -1,4 +1,4 @@
-"""The benchmarks that `make figures` runs, in order. Together they take about 40 minutes on two cores."""
+"""The benchmarks that `make figures` runs, in order. Together they take about 55 minutes on two cores."""
 
 from __future__ import annotations
 
@@ -62,19 +62,27 @@ def _failover(case: str, needs: tuple[peers.Peer, ...] = ()) -> Step:
     return Step(case, "failover", (case,), needs)
 
 
+def _partition(case: str) -> Step:
+    return Step(case, "failover", (case,), (*peers.ETCD, *peers.OFFLINE), is_offline=True)
+
+
 def _headline(step: Step) -> Step:
     return replace(step, runs=HEADLINE_RUNS)
 
 
 # The most important come first, because a run with a budget may not reach the last steps.
 STEPS: Final = (
+    _headline(_actor_calls("own_node", actor_calls.OWN_NODE)),
     _headline(_actor_calls("shared_actors", "three_nodes")),
     _actor_calls("actors", actor_calls.OURS),
     _headline(_key_value("increments", (COMPILED, PLAIN))),
+    _headline(_key_value("batch_increments")),
     _key_value("reads"),
     _key_value("compare_and_set"),
     _headline(Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ)),
     _failover("writer_crash", peers.ETCD),
+    _headline(_partition("writer_partition_fast")),
+    _headline(_partition("writer_partition")),
     _headline(_failover("writer_silence", peers.ETCD)),
     _headline(Step("small_memory", "scale", ("node_memory_bytes",), keys=50_000)),
     Step("memory", "scale", ("node_memory_bytes",), keys=500_000),

@@ -3,6 +3,8 @@
 With Python clients, a rate depends as much on the client as on the server. So each peer is called through its usual
 client, and through one with a native core. The peers' clients connect directly to the primary or the leader.
 
+`batch_increments` compares a pipeline with `update_together`, which is also atomic.
+
 `workloads` has the work and its checks, which are the same for all sides. Each of the other modules is the client
 process of one library.
 """
@@ -48,6 +50,7 @@ class Case(NamedTuple):
 
 COMPARISONS: Final = {
     "increments": Case(peers.REDIS, (REDIS_PY, GLIDE, PIPELINED)),
+    "batch_increments": Case(peers.REDIS, (PIPELINED,)),
     "reads": Case(peers.REDIS, (REDIS_PY, GLIDE, PIPELINED)),
     "single_increment": Case(peers.REDIS, (REDIS_PY,), in_flight=1),
     "blocking_read": Case(peers.REDIS, (REDIS_PY,), in_flight=1),
@@ -75,7 +78,9 @@ def _compare(children: Children, options: Options, name: str, case: Case) -> Ite
     start_peer = start_etcd if case.needs is peers.ETCD else start_redis
     servers = start_peer(children, NODES)
     nodes = start_cluster(children, NODES, actors=case.actors)
-    side = functools.partial(Side, case=name, with_fixed_rate=case.in_flight == IN_FLIGHT)
+    side = functools.partial(
+        Side, case=name, with_fixed_rate=case.in_flight == IN_FLIGHT and case.clients != (PIPELINED,)
+    )
     bases = {client: side(command=(f"{__name__}.{_MODULES[client]}",), servers=servers) for client in case.clients}
     if PIPELINED in bases:  # at a fixed rate, it would send whole batches
         bases[PIPELINED] = dataclasses.replace(bases[PIPELINED], with_fixed_rate=False)

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import functools
 from contextlib import AsyncExitStack
+from typing import cast
 
 from benchmarks.actors import SYSTEM_NAME
 from benchmarks.key_value import workloads
-from benchmarks.load import Job, run_client
+from benchmarks.load import Job, run_client, verify
 from benchmarks.local_call import host_ready
 from benchmarks.measures import Sample
-from crdtmesh.sdk import Client, sync
+from crdtmesh.sdk import Client, EntryUpdate, Operation, sync
 
 
 async def client(job: Job) -> Sample:
@@ -23,6 +24,8 @@ async def client(job: Job) -> Sample:
     async with Client(job.address) as mesh:
         if job.case == "compare_and_set":
             return await _compare_and_set(mesh, job)
+        if job.case == "batch_increments":
+            return await _batch_increments(mesh, job)
         if job.case == "majority_increments":
             return await _majority_increments(mesh, job)
         counters = {key: mesh.counter(SYSTEM_NAME, key) for key in workloads.KEYS}
@@ -35,6 +38,23 @@ def _blocking_reads(job: Job) -> Sample:
     with sync.Client(job.address) as mesh:
         counters = {key: mesh.counter(SYSTEM_NAME, key) for key in workloads.KEYS}
         return workloads.blocking_reads(lambda key: counters[key].increment(), lambda key: counters[key].get(), job)
+
+
+async def _batch_increments(mesh: Client, job: Job) -> Sample:
+    size, step = job.concurrency, Operation("increment", (1,))
+    # The part in braces puts the keys of a batch into one shard.
+    batches = [
+        [EntryUpdate(f"{{{first}}}{key}", "PNCounter", step) for key in workloads.KEYS[first : first + size]]
+        for first in range(0, len(workloads.KEYS), size)
+    ]
+    counts = [(await mesh.state.update_together(SYSTEM_NAME, batch))[1][0] for batch in batches]
+
+    async def call(number: int) -> None:
+        at = number % len(batches)
+        counts[at] = cast("int", counts[at]) + 1
+        verify((True, (counts[at],) * size), await mesh.state.update_together(SYSTEM_NAME, batches[at]))
+
+    return await workloads.in_batches(call, job)
 
 
 async def _majority_increments(mesh: Client, job: Job) -> Sample:

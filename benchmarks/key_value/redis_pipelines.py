@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import dataclasses
-
 import redis.asyncio
 
 from benchmarks.key_value import workloads
-from benchmarks.load import Job, drive, run_client, verify
+from benchmarks.load import Job, run_client, verify
 from benchmarks.measures import Sample
 
 
 async def client(job: Job) -> Sample:
-    """Increments or reads in batches. The rate and the CPU time are for a command, and the latencies for a batch."""
+    """Increments or reads in batches."""
     size = job.concurrency
     command, step = ("GET", 0) if job.case == "reads" else ("INCR", 1)
     async with redis.asyncio.from_url(f"redis://{job.address}") as primary:
@@ -28,9 +26,7 @@ async def client(job: Job) -> Sample:
                 counts[key] += step
                 verify(counts[key], int(count))
 
-        batches = await drive(call, dataclasses.replace(job, concurrency=1))
-    assert batches.cpu_us is not None
-    return dataclasses.replace(batches, rate=batches.rate * size, cpu_us=batches.cpu_us / size)
+        return await workloads.in_batches(call, job)
 
 
 if __name__ == "__main__":

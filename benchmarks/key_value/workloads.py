@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
@@ -37,6 +38,13 @@ async def increments(increment: Callable[[str], Awaitable[int]], job: Job) -> Sa
     sample = await drive(call, job)
     verify(before + done + len(KEYS), sum(await _for_each_key(increment)))
     return sample
+
+
+async def in_batches(call: Callable[[int], Awaitable[None]], job: Job) -> Sample:
+    """Sends one batch of `job.concurrency` at a time. Rate and CPU time are per operation, and latencies per batch."""
+    batches, size = await drive(call, dataclasses.replace(job, concurrency=1)), job.concurrency
+    assert batches.cpu_us is not None
+    return dataclasses.replace(batches, rate=batches.rate * size, cpu_us=batches.cpu_us / size)
 
 
 async def reads(

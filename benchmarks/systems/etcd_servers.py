@@ -6,23 +6,26 @@ import contextlib
 import http.client
 import json
 import time
+from collections.abc import Sequence
 
-from benchmarks.processes import READY_TIMEOUT_S, ChildFailed, Children, Server
+from benchmarks.processes import LOCAL, READY_TIMEOUT_S, ChildFailed, Children, Machine, Server
 from crdtmesh.trial.local_node import free_ports
 
 
-def start_etcd(children: Children, nodes: int) -> list[Server]:
+def start_etcd(children: Children, nodes: int, *, machines: Sequence[Machine] = ()) -> list[Server]:
     """Starts the members and waits for a leader, which is first in the result."""
     ports = free_ports(2 * nodes)
-    peer_urls = {f"etcd-{number}": f"http://127.0.0.1:{port}" for number, port in enumerate(ports[nodes:])}
+    machines = machines or [LOCAL] * nodes
+    peer_urls = {f"etcd-{at}": f"http://{machines[at].host}:{port}" for at, port in enumerate(ports[nodes:])}
     members = ",".join(f"{name}={url}" for name, url in peer_urls.items())
     servers = []
-    for (name, peer_url), port in zip(peer_urls.items(), ports[:nodes], strict=True):
-        url = f"http://127.0.0.1:{port}"
+    for (name, peer_url), port, machine in zip(peer_urls.items(), ports[:nodes], machines, strict=True):
+        address = f"{machine.host}:{port}"
+        url = f"http://{address}"
         command = ["etcd", "--name", name, "--data-dir", str(children.folder(name) / "data")]
         command += ["--listen-client-urls", url, "--advertise-client-urls", url, "--initial-cluster", members]
         command += ["--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url]
-        servers.append(children.server(name, ["benchmarks.systems.program", str(port), *command]))
+        servers.append(children.server(name, ["benchmarks.systems.program", address, *command], machine=machine))
     deadline_s = time.monotonic() + READY_TIMEOUT_S
     while time.monotonic() < deadline_s:
         followers = [server for server in servers if not _is_leader(server)]

@@ -1,4 +1,4 @@
-"""`python -m benchmarks.systems.program PORT COMMAND...`: runs another system's server for a benchmark.
+"""`python -m benchmarks.systems.program [HOST:]PORT COMMAND...`: runs another system's server for a benchmark.
 
 It reports ready once the port accepts connections, and exits when the server does. Killing its session ends both.
 """
@@ -17,17 +17,19 @@ from benchmarks.load import announce
 _POLL_S: Final = 0.02
 
 
-def main(port: str, *command: str) -> int:
+def main(address: str, *command: str) -> int:
     """Runs the program; returns its exit status."""
+    host, _, port = address.rpartition(":")
+    host = host or "127.0.0.1"
     with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr) as program:
         signal.signal(signal.SIGTERM, lambda _number, _frame: program.terminate())
         while program.poll() is None:
             try:
-                socket.create_connection(("127.0.0.1", int(port)), timeout=1).close()
+                socket.create_connection((host, int(port)), timeout=1).close()
             except OSError:
                 time.sleep(_POLL_S)
             else:
-                announce(address=f"127.0.0.1:{port}")
+                announce(address=f"{host}:{port}")
                 break
         return program.wait()
 

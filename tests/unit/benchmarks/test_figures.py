@@ -9,6 +9,7 @@ import pytest
 from benchmarks.figures import __main__ as figures
 from benchmarks.figures import pages, results
 from benchmarks.figures.plan import STEPS, Step
+from benchmarks.key_value import PIPELINED
 from benchmarks.measures import Sample, compare
 from benchmarks.peers import Missing, Peer
 from benchmarks.processes import ROOT
@@ -67,6 +68,13 @@ def test_headline_gives_the_range_of_its_runs_and_is_level_if_they_disagree(rate
     runs = [dataclasses.replace(run, number=number) for number, run in enumerate(runs, 1)]
 
     assert cells in block("headlines", runs)
+
+
+def test_headline_does_not_compare_concurrent_requests_with_a_batch():
+    run = run_of("increments", {"base": "single", "base_rate": 100}, {"base": PIPELINED, "base_rate": 9000})
+
+    assert "| 12,300/s | single: 100/s |" in block("headlines", [run])
+    assert f"| {PIPELINED} | 12,300 vs 9,000" in block("throughput", [run])
 
 
 def test_headline_ignores_repeats_of_other_code():
