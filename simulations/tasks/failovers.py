@@ -12,7 +12,8 @@ from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.runtime.durable.handoffs import MOVING_NS
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.refs import ActorRef
-from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import PathShape
 from simulations.blackbox.clients import Invocation
 from simulations.blackbox.simulated import SimulatedMesh
 from simulations.flows.job_stories import job_verdict, open_job_story
@@ -82,6 +83,18 @@ def owner_pauses_for_a_second(seed: int, *, fast_failover: int = 0) -> list[str]
 def owner_pauses_with_fast_failover(seed: int) -> list[str]:
     """Like `owner_pauses_for_a_second`. The owner's machine accepts the probes, so the actor stays."""
     return owner_pauses_for_a_second(seed, fast_failover=3)
+
+
+def distant_owner_pauses_with_fast_failover(seed: int) -> list[str]:
+    """A round trip takes longer than all probes together. They wait for it, so the actor stays."""
+    far = PathShape(delay_ns_min=250 * MILLISECOND_NS, delay_ns_max=260 * MILLISECOND_NS)
+    with open_story(seed, VAULT, fast_failover=3) as story:
+        story.cluster.links.shape = far
+        for pair in story.cluster.links.pairs():
+            story.cluster.links.reset_between(*pair)  # a new link measures its round trip again
+        story.advance(12)
+        story.cluster.pause(story.owner, SECOND_NS)
+        return _check_stays(story, 3)
 
 
 def firewall_rejects_one_peer(seed: int) -> list[str]:

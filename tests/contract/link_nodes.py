@@ -3,33 +3,72 @@
 from __future__ import annotations
 
 import asyncio
+import datetime as dt
 import random
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any
 
+from crdtmesh.common.silence import Silence
+from crdtmesh.identity.authority import Authority, new_request
+from crdtmesh.identity.names import Name, Role
 from crdtmesh.links.errors import CloseReason
 from crdtmesh.links.frames import Channel, FrameEncoder
 from crdtmesh.links.manager import LinkManager
 from crdtmesh.links.options import LinkIdentity, LinkOptions, PeerAddress
 from crdtmesh.links.security import LinkSecurity
 from crdtmesh.links.session import LinkSession
+from crdtmesh.links.tls import TlsLinks
 
 PATIENCE_S = 20.0
 NOBODY = 1  # a port on loopback where nothing listens
+NOW = dt.datetime.now(dt.UTC)
+
+
+class Office:
+    """A certificate authority and the files of the nodes that it signed."""
+
+    def __init__(self, folder: Path, *, cluster: str = "c") -> None:
+        folder.mkdir(exist_ok=True)
+        self.folder = folder
+        self.cluster = cluster
+        self.authority = Authority.new(cluster, now=NOW)
+        self.trusted = folder / "authority.pem"
+        self.trusted.write_bytes(self.authority.certificate)
+
+    def file(
+        self, name: str, *, role: Role = "node", cluster: str = "", now: dt.datetime = NOW, days: int = 10
+    ) -> Path:
+        request = new_request(name)
+        holder = Name(cluster or self.cluster, role, name)
+        path = self.folder / f"{name}.pem"
+        path.write_bytes(request.bundle(self.authority.sign(request.signing_request, holder, now=now, days=days)))
+        return path
+
+    def security(self, name: str) -> TlsLinks:
+        return TlsLinks(Name(self.cluster, "node", name), authority=self.trusted, certificate=self.file(name))
 
 
 class Node:
     """A link manager and the callbacks that it made."""
 
     def __init__(
-        self, name: str, *, start: int = 0, cluster: str = "c", security: LinkSecurity | None = None, **options: Any
+        self,
+        name: str,
+        *,
+        start: int = 0,
+        cluster: str = "c",
+        security: LinkSecurity | None = None,
+        is_probing: bool = False,
+        **options: Any,
     ) -> None:
         self.name = name
         self.identity = LinkIdentity(cluster=cluster, node=name, start_id=f"{name}-{start}".encode())
         self.ups: list[tuple[str, bytes]] = []
         self.downs: list[tuple[str, CloseReason]] = []
         self.messages: list[tuple[str, Channel, bytes]] = []
+        self.silences: list[Silence | None] = []
         self.fails_on: bytes | None = None
         self._changed = asyncio.Event()
         self.manager = LinkManager(
@@ -39,6 +78,8 @@ class Node:
             on_up=self._up,
             on_down=self._down,
             on_message=self._message,
+            on_silence=lambda _, silence: self.silences.append(silence),
+            is_probing=(lambda: True) if is_probing else None,
             security=security,
         )
         self.address = PeerAddress("", 0, b"")

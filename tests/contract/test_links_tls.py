@@ -12,41 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.identity.authority import Authority, new_request
+from crdtmesh.identity.authority import Authority
 from crdtmesh.identity.errors import IdentityError
-from crdtmesh.identity.names import Name, Role
+from crdtmesh.identity.names import Name
 from crdtmesh.links.errors import CloseReason
 from crdtmesh.links.frames import Channel
 from crdtmesh.links.options import LinkIdentity, LinkOptions
 from crdtmesh.links.session import LinkSession
 from crdtmesh.links.tls import TlsLinks
-from tests.contract.link_nodes import PATIENCE_S, Node, eventually, hostile_streams, running
-
-NOW = dt.datetime.now(dt.UTC)
-
-
-class Office:
-    """A certificate authority and the files of the nodes that it signed."""
-
-    def __init__(self, folder: Path, *, cluster: str = "c") -> None:
-        folder.mkdir(exist_ok=True)
-        self.folder = folder
-        self.cluster = cluster
-        self.authority = Authority.new(cluster, now=NOW)
-        self.trusted = folder / "authority.pem"
-        self.trusted.write_bytes(self.authority.certificate)
-
-    def file(
-        self, name: str, *, role: Role = "node", cluster: str = "", now: dt.datetime = NOW, days: int = 10
-    ) -> Path:
-        request = new_request(name)
-        holder = Name(cluster or self.cluster, role, name)
-        path = self.folder / f"{name}.pem"
-        path.write_bytes(request.bundle(self.authority.sign(request.signing_request, holder, now=now, days=days)))
-        return path
-
-    def security(self, name: str) -> TlsLinks:
-        return TlsLinks(Name(self.cluster, "node", name), authority=self.trusted, certificate=self.file(name))
+from tests.contract.link_nodes import NOW, PATIENCE_S, Node, Office, eventually, hostile_streams, running
 
 
 class Impostor(TlsLinks):

@@ -11,7 +11,7 @@ import pytest
 from crdtmesh.links.frames import Channel
 from crdtmesh.links.manager import LinkManager
 from crdtmesh.links.options import LinkIdentity, LinkOptions, PeerAddress
-from tests.contract.test_links_tls import Office
+from tests.contract.link_nodes import Office
 
 ITEMS = 1_000_000
 ITEM = bytes(92)
