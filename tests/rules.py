@@ -30,7 +30,7 @@ ROWS: Final = (
     ),
     Row(
         "What makes a write durable before its reply?",
-        "The commit barrier holds every reply and message until the disk has all that they could have seen.",
+        "The commit barrier holds every reply until the disk has all that it could have seen.",
         "crdtmesh/replication/log/commit_barrier.py",
         "tests/unit/crdtmesh/engine/test_engine.py::test_a_reply_waits_for_the_disk",
     ),

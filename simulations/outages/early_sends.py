@@ -6,17 +6,20 @@
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Any, Final, Literal
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
+from crdtmesh.testing.cluster.world.shapes import PathShape
 from simulations.blackbox.actors import TALLY
 from simulations.blackbox.clients import Invocation
 from simulations.blackbox.simulated import SimulatedMesh
 from simulations.clients.workload import SYSTEM
-from simulations.runs.plan import BlackBoxPlan, RunPlan, WorkloadPlan
+from simulations.runs.plan import BlackBoxPlan, FaultPlan, RunPlan, WorkloadPlan
 from simulations.runs.run import Run
 from simulations.runs.stories import play
 from simulations.world.partitions import around, between
@@ -150,3 +153,10 @@ def _read(node: str, key: str, type_name: str, level: str) -> Callable[[Simulate
         return None if entry is None else entry.value
 
     return read
+
+
+def with_lost_sends(plan: RunPlan) -> RunPlan:
+    """Returns a plan with few other faults, so that many writes are sent early and then lost."""
+    faults = FaultPlan(lost_sends=8, partitions=1, partition_ns_max=3 * SECOND_NS, link_resets=2)
+    replication = replace(plan.replication, push_interval_ns=0)
+    return replace(plan, faults=faults, replication=replication, segments=PathShape(), datagrams=PathShape())
