@@ -56,7 +56,7 @@ async def crash_before_the_sync(writer, disks):
     """Holds the writer's syncs, then kills it and discards its unsynced data, as a power cut does."""
     data, image = writer.folder / writer.name, writer.folder / "image"
     with frozen([writer]):
-        shutil.copytree(data, image, ignore=shutil.ignore_patterns("*.sock"))
+        shutil.copytree(data, image, ignore=shutil.ignore_patterns("*.sock*"))
     disks.delay(HANGS_MS, writer)
     yield
     await writer.kill()
