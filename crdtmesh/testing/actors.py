@@ -27,7 +27,7 @@ from typing import Any, NamedTuple, Self, TypeVar, overload
 from crdtmesh.common.call_metadata import EVENT_METADATA, WAITING_METADATA, inherited, init_action_in
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure, not_applied
 from crdtmesh.runtime.messaging.route_runner import HOPS_MAX
 from crdtmesh.runtime.refusals import for_caller, within_limits
@@ -515,7 +515,8 @@ class ActorTestKit:
             for failed in batch.failures:
                 if (answer := self._close_turn(failed.turn)[1]) is not None:
                     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
-                    failure = not_applied(code, failed.message)._replace(refusal=failed.refusal)
+                    outcome = Outcome.UNKNOWN if failed.is_outcome_unknown else Outcome.NOT_APPLIED
+                    failure = CallFailure(failed.turn, code, outcome, failed.message, failed.refusal)
                     answer.set_exception(_error_of(within_limits(failure)))
 
     def _delete(self, instance: ActorRef) -> None:
@@ -569,4 +570,9 @@ def _id(actor: ActorRef) -> actor_pb2.ActorId:
 def _error_of(failure: CallFailure) -> CallError:
     """Returns the error that the caller of a failed turn gets."""
     failure = for_caller(failure)
-    return error_for(failure.code.name.lower(), failure.message, "not_applied", failure.refusal)
+    return error_for(
+        failure.code.name.lower(),
+        failure.message,
+        "unknown" if failure.outcome is Outcome.UNKNOWN else "not_applied",
+        failure.refusal,
+    )

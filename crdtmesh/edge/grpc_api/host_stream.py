@@ -34,7 +34,7 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import tracing
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
+from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.messages import (
     CallExtra,
     CallFailure,
@@ -490,7 +490,11 @@ def _failure(failed: actors_pb2.TurnFailure) -> CallFailure:
     if failed.is_returned:
         return turn_failure(failed.turn, "given back before it started", ErrorCode.NO_HOST)
     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
-    return turn_failure(failed.turn, failed.message, code)._replace(
+    return CallFailure(
+        failed.turn,
+        code,
+        Outcome.UNKNOWN if failed.is_outcome_unknown else Outcome.NOT_APPLIED,
+        failed.message,
         refusal=failed.refusal,
         is_invalid_argument=failed.is_invalid_argument,
         is_final=failed.is_final,

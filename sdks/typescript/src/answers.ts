@@ -89,6 +89,12 @@ export class Answers {
     failure.isInvalidArgument = isArgument
   }
 
+  /** Marks the failure that was queued last as caused by a call that may have taken effect. */
+  markOutcomeUnknown(): void {
+    const failure = this.#batches.at(-1)?.failures.at(-1)
+    if (failure) failure.isOutcomeUnknown = true
+  }
+
   /** Adds a stack trace to the failure that was queued last. */
   trace(stack: string): void {
     const failure = this.#batches.at(-1)?.failures.at(-1)

@@ -6,7 +6,7 @@ import { argumentOf, deferInvalid, type Input, UnreadableArgument } from './argu
 import { BLOCKED_MS, catchUp } from './blocked.js'
 import { codeNamesOf } from './code-names.js'
 import { LWWMap } from './collections.js'
-import { Refused } from './errors.js'
+import { MeshError, Refused } from './errors.js'
 import { logFailure, NotStarted } from './failure-log.js'
 import type { ActorName } from './handles.js'
 import { warnOfInitWrite } from './init-action.js'
@@ -218,9 +218,16 @@ export class Cell {
       this.answers.fail(task.turn, describe(reason), false, '', isFinal)
     }
     if (reason instanceof Unreadable) this.answers.markUnreadable(reason instanceof UnreadableArgument)
+    if (hasUnknownOutcome(reason)) this.answers.markOutcomeUnknown()
     if (task.progress) this.answers.trace(stackOf(reason))
     this.onFailure(task.context, reason)
   }
+}
+
+/** Whether a handler has thrown the error of a call that may have taken effect. `Promise.any` throws several. */
+function hasUnknownOutcome(reason: unknown): boolean {
+  if (reason instanceof AggregateError) return reason.errors.some(hasUnknownOutcome)
+  return reason instanceof MeshError && reason.outcome === 'unknown'
 }
 
 function warnOfLostEdit(state: Replicated, turn: Turn): void {
