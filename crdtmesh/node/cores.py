@@ -9,6 +9,7 @@ from typing import Final
 
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.edge.adapters.raised_statuses import STATUS_CODEC
 from crdtmesh.engine.engine import wall_clock_ms
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSH_BATCH_NS, ReplicationOptions
 from crdtmesh.replication.replica import Replica
@@ -60,5 +61,6 @@ def make_runtime(config: NodeConfig, replica: Replica, *, placement_key: bytes, 
         placement=Placement(config.name, placement_key),
         replica=replica,
         encode_state=encode_state,
+        statuses=STATUS_CODEC,
         now_ns=time.monotonic_ns(),
     )

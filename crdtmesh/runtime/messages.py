@@ -145,6 +145,7 @@ class CallFailure(NamedTuple):
         is_invalid_argument: the argument of a client's call does not fit the action that the client has called.
         is_final: stored work must not be retried.
         is_unreadable: the host cannot read the state or the argument, so stored work waits for another host.
+        status: the `StreamItem` of a contract's error status that a handler has raised; see `StatusCodec`.
 
     At most one of `refusal`, `is_final` and `is_unreadable` is set.
     """
@@ -157,6 +158,29 @@ class CallFailure(NamedTuple):
     is_invalid_argument: bool = False
     is_final: bool = False
     is_unreadable: bool = False
+    status: bytes = b""
+
+
+STREAM_ITEM: Final = "type.googleapis.com/crdtmesh.v1.StreamItem"
+
+
+class StatusCodec(NamedTuple):
+    """Converts between a failure that has a `status` and the `STREAM_ITEM` result in which it travels.
+
+    Hosts, peers and clients exchange a raised status as a result, because only that can carry headers and trailers.
+    The runtime does not parse protobuf, so it is given these functions.
+
+    Attributes:
+        decode: returns the failure for a result's payload; None if it is not a raised status.
+        encode: returns the payload for such a failure, with the failure's outcome.
+    """
+
+    decode: Callable[[bytes], CallFailure | None]
+    encode: Callable[[CallFailure], bytes]
+
+
+NO_STATUSES: Final = StatusCodec(decode=lambda _: None, encode=lambda failure: failure.status)
+"""The codec of a runtime whose mesh serves no contracts, as in a benchmark."""
 
 
 def not_applied(code: ErrorCode, message: str) -> CallFailure:
@@ -176,7 +200,6 @@ class TurnEffects(NamedTuple):
         beginning: the actor's state after an earlier event of its history. It replaces the events up to that event.
         deletes_instance: the turn deletes its instance, and `state` is ignored (`turns.deletions`).
         is_rewrite: `state` is the unchanged state in the host's format, so it creates no event and no row.
-        is_rolled_back: the handler raised a contract's error status, which arrives as the turn's result.
     """
 
     operations: Sequence[Operation] | InvalidOperation = ()
@@ -187,7 +210,6 @@ class TurnEffects(NamedTuple):
     beginning: BaseSnapshot | None = None
     is_rewrite: bool = False
     deletes_instance: bool = False
-    is_rolled_back: bool = False
 
 
 Operations: TypeAlias = Sequence[Operation] | InvalidOperation | TurnEffects

@@ -31,6 +31,7 @@ from crdtmesh.runtime.durable.task import ScheduledCall
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
 from crdtmesh.runtime.messages import (
+    NO_STATUSES,
     CallerId,
     CallFailure,
     ChannelMessage,
@@ -39,6 +40,7 @@ from crdtmesh.runtime.messages import (
     Operations,
     Outgoing,
     ReplyColumns,
+    StatusCodec,
     ToPeer,
 )
 from crdtmesh.runtime.messaging.channels import InstanceTopic
@@ -81,6 +83,7 @@ class Runtime:
             handles the replica's other inputs and its outputs.
         encode_state: encodes `(type name, plain value)` as a `crdtmesh.v1.Value`, for replies that the node makes
             itself.
+        statuses: converts the error statuses that the handlers of contracts raise.
 
     Attributes:
         node_name: the name of this node.
@@ -109,9 +112,10 @@ class Runtime:
         placement: Placement,
         replica: Replica,
         encode_state: StateEncoder,
+        statuses: StatusCodec = NO_STATUSES,
         now_ns: int,
     ) -> None:
-        self._kernel = Kernel(options, placement=placement, replica=replica, now_ns=now_ns)
+        self._kernel = Kernel(options, placement=placement, replica=replica, statuses=statuses, now_ns=now_ns)
         parts = Parts(self._kernel, encode_state)
         self.node_name = placement.node
         self.gate = self._kernel.gate

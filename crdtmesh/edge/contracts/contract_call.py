@@ -13,11 +13,10 @@ import grpc
 
 from crdtmesh.common.call_metadata import TRACEPARENT, trace_in_headers
 from crdtmesh.common.levels import OPERATION_METADATA
-from crdtmesh.edge.adapters.rollbacks import STREAM_ITEM
 from crdtmesh.edge.grpc_api.errors import STATUS
 from crdtmesh.edge.idempotency_keys import KEY_HEADER, key_in
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.messages import STREAM_ITEM, CallFailure
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
 from crdtmesh.wire.response_fields import check_field
 

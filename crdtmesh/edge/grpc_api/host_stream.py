@@ -19,8 +19,8 @@ from crdtmesh.crdts.errors import CrdtError, InvalidOperation
 from crdtmesh.edge.access import LOCAL, current
 from crdtmesh.edge.adapters import json_arguments
 from crdtmesh.edge.adapters.invocations import has_delay
+from crdtmesh.edge.adapters.raised_statuses import raised_statuses
 from crdtmesh.edge.adapters.registration import DefinitionReader, accepted, definitions_from, refused
-from crdtmesh.edge.adapters.rollbacks import STREAM_ITEM, HostResult, with_rollback
 from crdtmesh.edge.adapters.turn_messages import BadAnswer, workflow_from
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.context import Context
@@ -36,6 +36,7 @@ from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.messages import (
+    STREAM_ITEM,
     CallExtra,
     CallFailure,
     HostId,
@@ -271,16 +272,17 @@ class HostStream:
             self._spans.end(turns)
             self._spans.fail((failed.turn, "handler_error") for failed in batch.failures)
         type_urls = bound(self._names.type_urls, batch.type_url, "type_url")
-        answers: Iterable[HostResult] = zip(
+        answers: Iterable[tuple[int, str, bytes, Operations]] = zip(
             turns,
             column(type_urls, count, "", "type_url"),
             column(batch.payload, count, b"", "payload"),
             _done(batch, column(batch.mutations, count, b"", "mutations"), self._engine.agreed_ms, delay_start_ms or 0),
             strict=False,
         )
-        if STREAM_ITEM in type_urls:
-            answers = map(with_rollback, answers)
         failures = list(map(_failure, batch.failures))
+        if STREAM_ITEM in type_urls and (raised := raised_statuses(batch, type_urls)):
+            answers = (answer for answer in answers if answer[0] not in raised)
+            failures += raised.values()
         if batch.mutations:
             is_much = max(map(len, batch.mutations)) > OFFLOAD_BYTES_MIN
             found = answers if is_much else [*answers]

@@ -12,7 +12,7 @@ from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
 from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, Answer
 from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallExtra, CallFailure
+from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, STREAM_ITEM, CallExtra, CallFailure
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Caller, Turn
@@ -124,9 +124,10 @@ class RouteRunner:
 
     def failed(self, failure: CallFailure) -> None:
         """Passes a route's failure on to the first caller. Ignores the failures of other calls."""
-        route = self._end(failure.id, None)
+        route = self._in_flight.get(failure.id)
         if route is None:
             return
+        self._end(failure.id, self._final_status(route, failure))
         if route.is_stored and failure.outcome is Outcome.NOT_APPLIED and not route.call.doubt_ms:
             self._pending.not_applied(route.turn)
         code = failure.code
@@ -148,6 +149,12 @@ class RouteRunner:
         elif route.turn.origin is Origin.EVENT:  # too large to be stored, and projections do not log transient errors
             code = ErrorCode.HANDLER_ERROR
         self._replies.fail_with(route.turn, failure._replace(code=code, outcome=Outcome.UNKNOWN))
+
+    def _final_status(self, route: _InFlight, failure: CallFailure) -> Answer | None:
+        """Returns a raised status as the result to store, if no retry may repeat the route. The retry then gets it."""
+        if not failure.status or is_of_task(route.turn) or self._pending.has_state(route.call.actor):
+            return None
+        return Answer(STREAM_ITEM, self._kernel.statuses.encode(failure._replace(outcome=Outcome.UNKNOWN)))
 
     def _wait_for(self, route: _InFlight, failure: CallFailure) -> Wait | None:
         """Returns why the route of stored work must wait for its target; None if the attempt has failed."""

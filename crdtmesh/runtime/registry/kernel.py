@@ -15,6 +15,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.abilities import Ability, FeatureGate
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.events import Event
+from crdtmesh.runtime.messages import StatusCodec
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.crash_blame import CrashBlame
 from crdtmesh.runtime.registry.diverged_calls import DivergedCalls
@@ -73,6 +74,7 @@ class Kernel:
     Args:
         placement: where actors run, as this node sees it.
         replica: the replicated state.
+        statuses: converts the error statuses that the handlers of contracts raise.
 
     Attributes:
         now_ns, wall_ms: monotonic and wall-clock time, as last reported by the node's engine.
@@ -99,10 +101,13 @@ class Kernel:
         earlier_runs: the replica ids under which this node wrote before.
     """
 
-    def __init__(self, options: RuntimeOptions, *, placement: Placement, replica: Replica, now_ns: int) -> None:
+    def __init__(
+        self, options: RuntimeOptions, *, placement: Placement, replica: Replica, statuses: StatusCodec, now_ns: int
+    ) -> None:
         self.options: Final = options
         self.placement: Final = placement
         self.replica: Final = replica
+        self.statuses: Final = statuses
         self.now_ns, self.wall_ms = now_ns, 0
         self.live: Final[dict[int, Turn]] = {}
         self.timers: Final[Timers[TimedTask]] = Timers()

@@ -102,7 +102,6 @@ class Turn:
         is_existing_only: it is refused if its instance does not exist.
         is_void: the host's result will be discarded, because the turn saw the changes of an earlier turn that the node
             rejected.
-        is_rolled_back: its result is an error status that the handler raised.
         predecessor: for a chained event, the turn that must succeed before it may start (`turns.event_pipeline`).
         projection_pass: for a dispatched event, the name of its projection's pass (`history.generations`).
         is_recalled: its host or peer was asked to give it back (`durable.recalls`).
@@ -147,7 +146,6 @@ class Turn:
     is_one_way = False
     is_existing_only = False
     is_void = False
-    is_rolled_back = False
     predecessor: "Turn | None" = None
     projection_pass = 0
     is_recalled = False
@@ -235,7 +233,7 @@ class Turn:
     @property
     def is_query(self) -> bool:
         """Whether the call stores neither its instance nor its operation id, unless it changes something."""
-        return self.is_rolled_back or QUERY_METADATA in self.metadata
+        return QUERY_METADATA in self.metadata
 
     @property
     def is_clients_own(self) -> bool:

@@ -15,7 +15,7 @@ from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import STATE_REPEATED, CallerId, CallFailure, ReplyColumns
+from crdtmesh.runtime.messages import STATE_REPEATED, STREAM_ITEM, CallerId, CallFailure, ReplyColumns
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
@@ -128,7 +128,12 @@ class Replies:
         if turn.operation_id:
             repeat, type_url = split_repeat(type_url)
             turn.is_repeat = turn.is_waiting_call and (bool(repeat) or type_url == STATE_REPEATED)
-        self.reply(turn, type_url, payload)
+        # Any other caller gets a raised status as a result anyway, so the items of its streams are not parsed.
+        is_ours = type_url == STREAM_ITEM and turn.caller is not None and turn.caller.is_node
+        if is_ours and (failure := self._kernel.statuses.decode(payload)) is not None:
+            self.fail_with(turn, failure)
+        else:
+            self.reply(turn, type_url, payload)
 
     def blamed(self, turn: Turn, failure: CallFailure) -> CallFailure:
         """Returns a turn's failure, in which `is_invalid_argument` stays only if that is a client's own mistake."""
@@ -161,10 +166,17 @@ class Replies:
             failure = pause_refusal(self._kernel.pauses, turn) or failure  # the pause may have recalled the call
         self.action_stats.failed(turn, failure.code, self._kernel.now_ns)
         caller = turn.caller
-        if caller is not None:
-            turn.caller = None
-            del caller.calls[turn.id]
-            self.columns(caller).failures.append(with_policy(turn, failure)._replace(id=turn.id))
+        if caller is None:
+            return
+        turn.caller = None
+        del caller.calls[turn.id]
+        out = self.columns(caller)
+        if failure.status and not caller.is_node:
+            out.ids.append(turn.id)
+            out.type_urls.append(STREAM_ITEM)
+            out.payloads.append(self._kernel.statuses.encode(failure))
+        else:
+            out.failures.append(with_policy(turn, failure)._replace(id=turn.id))
 
     def refuse(self, caller: Caller, call_id: int, code: ErrorCode, message: str) -> None:
         """Fails a call that was rejected on arrival, before it got a `Turn`; nothing was applied."""

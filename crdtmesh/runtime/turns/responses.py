@@ -67,7 +67,7 @@ class Responses:
             if turn is None or activation is None or activation.host is not host:
                 self._ignore(host, number)
                 continue
-            operations = _without_rollback(turn, changes) if isinstance(changes, TurnEffects) else changes
+            operations = changes
             if isinstance(operations, TurnEffects) and operations.deletes_instance:
                 problem = deletion_refusal(self._kernel, activation, turn)
                 operations = operations if problem is None else InvalidOperation(problem)
@@ -217,7 +217,7 @@ class Responses:
                 self._results.refuse_with(activation, turn, failure)
             elif is_expired:  # the host skipped the turn
                 message = failure.message + self._turns.advice.for_timeout(turn)
-                self._replies.fail_with(turn, failure._replace(code=ErrorCode.TIMEOUT, message=message))
+                self._replies.fail_with(turn, failure._replace(code=ErrorCode.TIMEOUT, message=message, status=b""))
             elif activation.key is None:
                 self._replies.fail_with(turn, failure._replace(code=ErrorCode.HANDLER_ERROR))
             elif activation.is_preempted:
@@ -315,11 +315,3 @@ class Responses:
             activation.mailbox.appendleft(turn)
         else:
             self._state_access.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
-
-
-def _without_rollback(turn: Turn, effects: TurnEffects) -> Operations:
-    """Returns a turn's changes. If its host has rolled it back, records that in the turn and returns no changes."""
-    if not effects.is_rolled_back:
-        return effects
-    turn.is_rolled_back = True
-    return ()

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any, Final
 
 from crdtmesh.edge.access import Access
+from crdtmesh.edge.adapters.raised_statuses import STATUS_CODEC
 from crdtmesh.edge.grpc_api.actors import ActorsServicer
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.host_stream import HostStream
@@ -77,7 +78,12 @@ class MemoryNode:
         replica = Replica(ReplicationOptions(), node=_NAME, replica_id=_ID, rng=rng, now_ns=0, wall_ms=clock.wall_ms())
         replica.load(())
         runtime = Runtime(
-            RuntimeOptions(), placement=Placement(_NAME, _ID), replica=replica, encode_state=encode_state, now_ns=0
+            RuntimeOptions(),
+            placement=Placement(_NAME, _ID),
+            replica=replica,
+            encode_state=encode_state,
+            statuses=STATUS_CODEC,
+            now_ns=0,
         )
         self.engine = engine = Engine(
             replica, runtime, write=self._commit, send=lambda *_: False, clock_ns=clock.now_ns, wall_ms=clock.wall_ms

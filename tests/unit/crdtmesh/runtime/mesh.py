@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.edge.adapters.raised_statuses import STATUS_CODEC
 from crdtmesh.persistence.base import FORMAT_FIRST, format_with
 from crdtmesh.replication.levels import Level, voters_key
 from crdtmesh.replication.options import ReplicationOptions
@@ -121,6 +122,7 @@ class Node:
             placement=Placement(name, b"key"),
             replica=self.replica,
             encode_state=lambda type_name, value: json.dumps([type_name, value], default=repr).encode(),
+            statuses=STATUS_CODEC,
             now_ns=self.now_ns,
         )
         self.is_disk_held = False

@@ -13,7 +13,7 @@ from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState, from_plain
 from crdtmesh.runtime.workflow import Broadcast, Workflow
 from tests.unit.crdtmesh.runtime.cluster import Cluster, answer
-from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node, definition
+from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node, definition, raised
 
 TEMPLATE = ActorAddress(SYSTEM, "order")
 ORDER = ActorAddress(SYSTEM, "42", "order")
@@ -223,7 +223,7 @@ def test_raised_status_stores_neither_the_instance_nor_the_operation_id(state):
     node, host = shop(**state)
     before, extra = stored(node), CallExtra({OPERATION_METADATA: "pay-1"}, None)
     call = node.call(ORDER, "echo", extra=extra)
-    succeed(host, TurnEffects(is_rolled_back=True))
+    host.answer([], [(host.take()[0].number, raised("try again", status=b"item"), ErrorCode.HANDLER_ERROR)])
     assert node.reply(call)
     assert before == stored(node)
     node.call(ORDER, "echo", extra=extra)
