@@ -18,6 +18,9 @@ NOT_STORED: Final = "not-stored:"
 DIVERGED: Final = "diverged:"
 """The call has written, and an earlier attempt wrote with another argument in its place."""
 
+WRITTEN: Final = "written:"
+"""The call has written. Only the node of another mesh asks for this mark, and it removes the mark for its host."""
+
 RESULT_BYTES_MAX: Final = 8 * 1024
 """The largest result that is stored for a retry."""
 
@@ -37,6 +40,7 @@ class NestedCall(NamedTuple):
         position: in a retry, how many calls of this action the attempt has made, including this one; otherwise 0.
         is_command: the action returns nothing, so the call is not a read, even if it changes nothing.
         is_of_job: a job makes the call, directly or through other calls, so its id must last until the job has ended.
+        asks_if_written: the reply must have the mark `WRITTEN` if the call writes.
     """
 
     operation_id: str
@@ -44,10 +48,12 @@ class NestedCall(NamedTuple):
     position: int = 0
     is_command: bool = False
     is_of_job: bool = False
+    asks_if_written: bool = False
 
     def encoded(self) -> str:
         """Returns the value of `NESTED_METADATA`."""
-        return f"{self.operation_id},{self.earlier_id},{self.position},{int(self.is_command)},{int(self.is_of_job)}"
+        text = f"{self.operation_id},{self.earlier_id},{self.position},{int(self.is_command)},{int(self.is_of_job)}"
+        return f"{text},1" if self.asks_if_written else text
 
 
 def parse_nested(text: str, operation_id: str) -> NestedCall | None:
@@ -58,7 +64,7 @@ def parse_nested(text: str, operation_id: str) -> NestedCall | None:
     own_id, earlier_id, position, is_command = fields[:4]
     if not own_id or own_id != operation_id or not position.isdecimal() or len(position) > 9:
         return None
-    return NestedCall(own_id, earlier_id, int(position), is_command == "1", fields[4:5] == ["1"])
+    return NestedCall(own_id, earlier_id, int(position), is_command == "1", fields[4:5] == ["1"], fields[5:] == ["1"])
 
 
 def split_mark(type_url: str) -> tuple[str, str]:

@@ -27,6 +27,7 @@ from crdtmesh.runtime.events import (
     PeerLost,
     RateIgnored,
     RemoteCallsQueued,
+    RemoteWriteNested,
     StateConflict,
     TurnAbandoned,
 )
@@ -108,7 +109,7 @@ class Reports:
             fields = call_fields(event.actor, event.action, event.metadata)
             if self._may_log_call(fields, "abandoned"):
                 logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message, **fields)
-        elif isinstance(event, CallsQueued | RateIgnored):
+        elif isinstance(event, CallsQueued | RateIgnored | RemoteWriteNested):
             _log_advice(event)
         elif isinstance(event, PeerLost):
             if self._limit():
@@ -126,9 +127,11 @@ class Reports:
                 logs.event(_LOG, logging.WARNING, "invocation.rejected", peer=event.peer, reason=event.reason)
 
 
-def _log_advice(event: CallsQueued | RateIgnored) -> None:
+def _log_advice(event: CallsQueued | RateIgnored | RemoteWriteNested) -> None:
     if isinstance(event, CallsQueued):
         logs.event(_LOG, logging.WARNING, "actor.calls_queued", actor=str(event.actor), detail=event.message)
+    elif isinstance(event, RemoteWriteNested):
+        logs.event(_LOG, logging.WARNING, "actor.nested_remote_write", actor=str(event.actor), detail=event.message)
     else:
         logs.event(_LOG, logging.WARNING, "actor.rate_ignored", actor=str(event.actor), detail=event.message)
 

@@ -292,6 +292,10 @@ actor.rate_ignored
     An action with a rate limit runs as a call, a message or a schedule. A rate limits only jobs.
   > Submit the action as a job, or remove its rate.
 
+actor.nested_remote_write
+    A durable call, message or job wrote to another cluster through `ctx.actor`. A late retry would write again.
+  > Use a durable call, as in `ctx.effect(..., keep=True)`.
+
 actor.given_up
     A handler hung: it did not end long after its deadline. Its turn was abandoned and the actor starts again. This is
     not about dead letters.

@@ -91,6 +91,13 @@ class RateIgnored(NamedTuple):
     message: str
 
 
+class RemoteWriteNested(NamedTuple):
+    """Stored work of `actor` has written to another mesh by a nested call, which a late retry would apply again."""
+
+    actor: ActorAddress
+    message: str
+
+
 class OneWayCallFailed(NamedTuple):
     """A call that has no waiting caller has failed: a side effect, a topic's message, a timer or a delayed call."""
 
@@ -114,6 +121,7 @@ Event = (
     | TurnAbandoned
     | CallsQueued
     | RateIgnored
+    | RemoteWriteNested
     | PeerRejected
     | PeerLost
     | StateConflict

@@ -9,7 +9,7 @@ import re
 from typing import Final
 
 from crdtmesh.common.levels import OPERATION_METADATA
-from crdtmesh.common.nested_calls import DIVERGED, FAMILY_CHARS, NOT_STORED, REPLAYED, RESULT_BYTES_MAX
+from crdtmesh.common.nested_calls import DIVERGED, FAMILY_CHARS, NOT_STORED, REPLAYED, RESULT_BYTES_MAX, WRITTEN
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import (
@@ -86,11 +86,16 @@ def replayed(turn: Turn, answer: Answer) -> tuple[str, bytes]:
 
 
 def mark_of(replica: Replica, turn: Turn, key: EntryKey) -> str:
-    """Returns `DIVERGED` if a task has written through this action more often than this attempt has called it."""
+    """Returns the mark for the reply to a turn that has run; empty for none.
+
+    It is `DIVERGED` if a task has written through this action more often than this attempt has called it.
+    """
     nested = turn.nested
-    if nested is None or not nested.position or not turn.has_written:
+    if nested is None or not turn.has_written:
         return ""
     if turn.workflow is not None and turn.workflow.route is not None:  # the result goes to another actor
         return ""
-    count = count_with_prefix(replica.read(ids_key(key)), turn.operation_id[:FAMILY_CHARS])
-    return DIVERGED if count > nested.position else ""
+    family = turn.operation_id[:FAMILY_CHARS]
+    if nested.position and count_with_prefix(replica.read(ids_key(key)), family) > nested.position:
+        return DIVERGED
+    return WRITTEN if nested.asks_if_written else ""

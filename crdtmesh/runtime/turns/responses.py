@@ -7,6 +7,7 @@ results of an actor are applied in the order in which its host sent them, becaus
 from collections.abc import Iterable
 from typing import Final
 
+from crdtmesh.common.nested_calls import DIVERGED
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.errors import ErrorCode
@@ -137,7 +138,7 @@ class Responses:
     def _mark(self, turn: Turn, key: EntryKey, now_ns: int) -> str:
         """Returns the mark for a turn's reply, and records a nested write that has diverged."""
         mark = replays.mark_of(self._kernel.replica, turn, key)
-        if mark:
+        if mark == DIVERGED:
             self._kernel.diverged.add(turn, now_ns)
         return mark
 
