@@ -130,6 +130,7 @@ class HostStream:
                     node_name=self._engine.runtime.node_name,
                     knows_renames=True,
                     knows_concurrent=True,
+                    knows_deletion=True,
                     aliases=aliases,
                 )
             )
