@@ -8,6 +8,7 @@ import json
 import re
 import shlex
 from collections import Counter
+from functools import partial
 from pathlib import Path
 
 import aiohttp
@@ -20,6 +21,7 @@ from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.services import methods_of
 from crdtmesh.edge.contracts.transcoding import Transcoding
 from crdtmesh.edge.http_api.contracts import HTTP_STATUS
+from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted, linked
@@ -31,6 +33,7 @@ SECTION = GUIDE.read_text().partition("## A service with instances")[2].partitio
 PROTOCOLS = ("grpc", "rest", "connect")
 NAMES = [f"note-{number}" for number in range(6)]
 UPDATES = 9
+LIVES = 8
 # A node that is gone, or that has lost the actor's owner. 599 stands for a failed connection.
 TRANSIENT = {409, 503, 504, 599}
 
@@ -42,7 +45,9 @@ def command(start: str) -> str:
 class Api:
     """Calls the contract by any protocol. A response is an HTTP status and a JSON document."""
 
-    def __init__(self, protos: Path, http: aiohttp.ClientSession) -> None:
+    def __init__(self, protos: Path, http: aiohttp.ClientSession, cluster: list[LocalNode]) -> None:
+        self.statuses = Counter()
+        self._routes = itertools.cycle(itertools.product(PROTOCOLS, cluster))
         self._transcoding = Transcoding(read_protos(protos))
         self._paths = {method.name: (path, method) for path, method in methods_of(self._transcoding.services).items()}
         self._http = http
@@ -57,6 +62,17 @@ class Api:
                 return response.status, await response.json()
         except aiohttp.ClientError:
             return 599, {}
+
+    async def until_done(self, name: str, request: dict, key: str = "", *, expected: int = 200) -> dict:
+        """Sends a request by the next protocol and node, and retries it by the following ones."""
+        for protocol, node in self._routes:
+            code, reply = await self.send(node, protocol, name, request, key)
+            self.statuses[code] += 1
+            if code not in TRANSIENT:
+                break
+            await asyncio.sleep(0.05)
+        assert expected == code, (protocol, name, reply)
+        return reply
 
     async def _by_grpc(self, node: LocalNode, name: str, request: dict, key: str) -> tuple[int, dict]:
         path, method = self._paths[name]
@@ -73,8 +89,8 @@ class Api:
 def _rest(name: str, request: dict) -> tuple[str, str, dict | None]:
     if name == "Update":
         return "PATCH", f"/v1/notes/{request['note']['name']}", {"text": request["note"]["text"]}
-    if name == "Get":
-        return "GET", f"/v1/notes/{request['name']}", None
+    if name in ("Get", "Delete"):
+        return name.upper(), f"/v1/notes/{request['name']}", None
     return ("POST", "/v1/notes", request) if name == "Create" else ("GET", "/v1/notes", None)
 
 
@@ -91,33 +107,26 @@ async def start_cluster(nodes: Nodes) -> list[LocalNode]:
     return cluster
 
 
-async def test_retried_requests_are_applied_once_while_a_node_is_killed(
-    nodes: Nodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+async def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
+    """The guide's files and generated classes, in the current directory."""
     project = Machine.make(tmp_path / "project", cluster="notes")
     (project.folder / "protos").mkdir()
     for name, text in re.findall(r"`([\w/.]+)`:\n\n```\w+\n(.*?)^```$", SECTION, re.MULTILINE | re.DOTALL):
         (project.folder / name).write_text(text)
     await project.run(command("crdtmesh classes"))
     monkeypatch.chdir(project.folder)
+    return project
+
+
+async def test_retried_requests_are_applied_once_while_a_node_is_killed(nodes: Nodes, project: Machine) -> None:
     cluster = await start_cluster(nodes)
     victim, *survivors = cluster
-    routes = itertools.cycle(itertools.product(PROTOCOLS, cluster))
-    statuses = Counter()
     halfway = asyncio.Event()
 
     async with aiohttp.ClientSession() as http:
-        api = Api(project.folder / "protos", http)
-
-        async def until_done(name: str, request: dict, key: str = "") -> dict:
-            for protocol, node in routes:
-                code, reply = await api.send(node, protocol, name, request, key)
-                statuses[code] += 1
-                if code not in TRANSIENT:
-                    break
-                await asyncio.sleep(0.05)
-            assert 200 == code, (protocol, name, reply)
-            return reply
+        api = Api(project.folder / "protos", http, cluster)
+        until_done = api.until_done
 
         async def edit(name: str) -> None:
             for revision in range(1, UPDATES + 2):
@@ -136,7 +145,7 @@ async def test_retried_requests_are_applied_once_while_a_node_is_killed(
         code, plan = await api.send(victim, "rest", "Create", json.loads(body), header.partition(": ")[2])
         assert (200, {**json.loads(body), "revision": 1}) == (code, plan)
         await asyncio.gather(kill(), *map(edit, NAMES))
-        assert statuses.keys() & TRANSIENT
+        assert api.statuses.keys() & TRANSIENT
 
         await victim.start()
         for protocol, node in itertools.product(PROTOCOLS, cluster):
@@ -157,3 +166,44 @@ async def test_retried_requests_are_applied_once_while_a_node_is_killed(
 
         assert await eventually(lists_all)
     assert [] == [node.name for node in cluster if "contract." in node.log_path.read_text()]
+
+
+async def test_retried_deletion_spares_each_successor_while_a_node_is_killed(nodes: Nodes, project: Machine) -> None:
+    cluster = await start_cluster(nodes)
+    victim = cluster[0]
+    halfway = asyncio.Event()
+
+    async with aiohttp.ClientSession() as http:
+        api = Api(project.folder / "protos", http, cluster)
+
+        async def recreate(name: str) -> None:
+            """Deletes and creates one note in a loop. Each life also retries the deletions of the earlier ones."""
+            notes = [{"name": name, "text": f"life {life}", "revision": 1} for life in range(LIVES)]
+            for life, note in enumerate(notes):
+                assert note == await api.until_done("Create", note, f"create-{life}")
+                for earlier in range(max(0, life - 2), life):
+                    assert notes[earlier] == await api.until_done("Delete", {"name": name}, f"delete-{earlier}")
+                if life == LIVES // 2:
+                    halfway.set()
+                for _ in range(2):  # the second time as a client that has missed the reply
+                    assert note == await api.until_done("Delete", {"name": name}, f"delete-{life}")
+                await api.until_done("Delete", {"name": name}, f"missing-{life}", expected=404)
+
+        async def kill() -> None:
+            await halfway.wait()
+            await victim.kill()
+
+        # With several notes, the killed node runs some of them.
+        await asyncio.gather(kill(), *map(recreate, NAMES))
+        assert api.statuses.keys() & TRANSIENT
+        await victim.start()
+        await api.until_done("Create", {"name": NAMES[0]}, "last")
+        await api.until_done("Delete", {"name": NAMES[0]}, "delete-0")
+
+        async def lists_only_the_last(node: LocalNode) -> bool:
+            async with Client(node.grpc) as client:
+                recorded = [each.name for each in await client.instances("notes", parent="Notes")]
+            return recorded == NAMES[:1] and (200, {"names": NAMES[:1]}) == await api.send(node, "rest", "List", {})
+
+        for node in cluster:
+            assert await eventually(partial(lists_only_the_last, node))
