@@ -94,6 +94,7 @@ class HostProcess:
         # The socket to a child that waits for `release`.
         self._held: sockets.socket | None = None
         self._is_released = False
+        self._is_announced = False
         self._is_tried = asyncio.Event()
 
     def start(self) -> None:
@@ -113,6 +114,7 @@ class HostProcess:
 
     def announced(self) -> None:
         """Allows the child to use standard output. Called after the node has printed that it is ready."""
+        self._is_announced = True
         if self._held is not None:
             with contextlib.suppress(OSError):
                 self._held.shutdown(sockets.SHUT_WR)
@@ -171,6 +173,11 @@ class HostProcess:
                 theirs.close()
         self._close_held()
         self._held = held
+        # The node's start went on while the child was spawned, and this socket has missed its signals.
+        if self._is_released:
+            self.release()
+        if self._is_announced:
+            self.announced()
         return child
 
     async def _spawn(self, command: Sequence[str], passed: Sequence[int]) -> asyncio.subprocess.Process:
