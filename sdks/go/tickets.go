@@ -13,7 +13,7 @@ type TicketTerms struct {
 	Keys []string
 	// Call, Read and Write allow calling these actors, and reading and writing their states.
 	Call, Read, Write bool
-	// TTL is the ticket's lifetime: five minutes if 0, and at most an hour because it cannot be revoked.
+	// TTL is the ticket's lifetime: five minutes if 0, and at most an hour because it cannot be revoked singly.
 	TTL time.Duration
 }
 

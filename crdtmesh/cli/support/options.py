@@ -68,7 +68,7 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "user_function_port": "Port at which the node calls Spawn applications.",
     "protos": "Directory of .proto files whose services the node serves by gRPC and HTTP.",
     "strict_contracts": (
-        "Hold requests and responses to the .proto files, and obey Idempotency-Key. Recommended for new services."
+        "Hold responses and enum names to the .proto files, and obey Idempotency-Key. Recommended for new services."
     ),
     "callback_allow": "Allow Spawn applications on this network, such as 10.0.0.0/8:8090-8099; may be repeated.",
     "origin_allow": "Origin of web pages that may call with a ticket, such as https://shop.example; may be repeated.",

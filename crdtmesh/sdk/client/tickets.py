@@ -19,7 +19,7 @@ class TicketTerms(TypedDict, total=False):
         call: whether its holder may call the actors that the patterns name.
         read: whether it may read their states.
         write: whether it may write them.
-        ttl: its lifetime in seconds: 300 by default, and at most an hour because it cannot be revoked.
+        ttl: its lifetime in seconds: 300 by default, and at most an hour because it cannot be revoked singly.
     """
 
     call: bool

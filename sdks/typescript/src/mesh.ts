@@ -113,7 +113,7 @@ export interface TicketTerms {
   read?: boolean
   /** Lets it write their states. */
   write?: boolean
-  /** The lifetime in seconds: 300 by default, and at most an hour because a ticket cannot be revoked. */
+  /** The lifetime in seconds: 300 by default, and at most an hour because it cannot be revoked singly. */
   ttl?: number
 }
 
