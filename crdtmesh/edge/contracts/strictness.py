@@ -126,7 +126,11 @@ class Strictness:
         if is_json(answer.type_url) and has_enums(kind) and not self.has_warned(method, _RESULT_ENUM):
             for path, enum_type, value in unknown_names(kind, decode(answer.type_url, answer.value)):
                 if enum_type is not None and self._is_first(method, _RESULT_ENUM):
-                    fields = {"field": path, "value": value[:_NAME_CHARS_MAX], "enum": enum_type.full_name}
+                    fields: dict[str, Any] = {
+                        "field": path,
+                        "value": value[:_NAME_CHARS_MAX],
+                        "enum": enum_type.full_name,
+                    }
                     logs.event(_LOG, logging.WARNING, "contract.unknown_enum", method=method.full_name, **fields)
         return result
 
