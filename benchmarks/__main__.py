@@ -54,6 +54,7 @@ BENCHMARKS: Final = (
     "concurrent_calls",
     "idle_cluster",
     "large_mesh",
+    "simulated_cluster",
     "actor_calls",
     "key_value",
     "failover",

@@ -64,6 +64,7 @@ _INSTANCES: Final = {
     "Job": "job",
     "Lock": "lock",
     "Session": "session",
+    "SimulatedCluster": "cluster",
     "StateClient": "client.state",
     "System": "@system",
 }

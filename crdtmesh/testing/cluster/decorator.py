@@ -79,8 +79,9 @@ def simulated(
 
             _search(replay, numbers, functools.partial(_shared_state, test, systems, fixtures))
 
-        vars(run_seeds)["__signature__"] = outer
-        del vars(run_seeds)["__wrapped__"]  # plugins must not take the test for a coroutine function
+        # The function is `scenario` and not `__wrapped__`, or plugins could take the test for a coroutine function.
+        del vars(run_seeds)["__wrapped__"]
+        vars(run_seeds).update(__signature__=outer, scenario=test)
         return run_seeds
 
     return decorate
@@ -116,10 +117,11 @@ def _report(run: Run, replay: Callable[..., Run], changed: Callable[[], list[str
     if second.digest != run.digest:
         return _counterexample(run, _why_it_differs(run, second, changed()))
     shrunk = shrink(functools.partial(replay, run.seed), run)
-    if not shrunk.faults:
-        needs = "It needs none of the seed's faults. " if run.wants_faults else ""
-    else:
-        needs = f"The story has {len(shrunk.faults)} of the seed's {len(run.faults)} faults. "
+    needs = ""
+    if run.wants_faults and not shrunk.faults:
+        needs = "It fails without any fault of the seed. "
+    elif shrunk is not run:
+        needs = f"It needs only {len(shrunk.faults)} of the seed's {len(run.faults)} faults. "
     return _counterexample(shrunk, needs + _how_to_replay(run.seed))
 
 
@@ -149,7 +151,7 @@ def _why_it_differs(first: Run, second: Run, changed: Sequence[str]) -> str:
     if changed:
         lines.append(f"The likely cause is state that outlives a run. These have changed: {', '.join(changed[:5])}.")
     else:
-        lines.append("The likely cause is a global or a cache, a file, or a library with its own threads or entropy.")
+        lines.append("The likely cause is a global, a file, a late import, or a library with its own entropy.")
     lines.append("All hosts and seeds share globals and fixtures, so create fakes and caches inside the test.")
     return "\n".join(lines)
 

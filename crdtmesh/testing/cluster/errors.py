@@ -9,7 +9,8 @@ from typing import Any, Final
 import crdtmesh
 
 _OWN_FOLDER: Final = os.path.dirname(crdtmesh.__file__) + os.sep
-_LIBRARY_FOLDERS: Final = (_OWN_FOLDER, *(sysconfig.get_path(name) for name in ("stdlib", "purelib")))
+_PACKAGES_FOLDER: Final = sysconfig.get_path("purelib")
+_STANDARD_FOLDER: Final = sysconfig.get_path("stdlib")
 
 
 class Killed(BaseException):
@@ -25,13 +26,20 @@ class Endless(AssertionError):
 
 
 def location(frames: Iterable[FrameType]) -> str:
-    """Names the first frame that belongs to the application, or else the first frame. Pass the innermost first."""
-    found = list(frames)
-    own = [frame for frame in found if not frame.f_code.co_filename.startswith(_LIBRARY_FOLDERS)]
-    if not found:
+    """Names the innermost frame that is nearest to the application. Pass the innermost first."""
+    frame = min(frames, key=_distance, default=None)
+    if frame is None:
         return "an unknown place"
-    frame = (own or found)[0]
     return f"{frame.f_code.co_qualname} ({frame.f_code.co_filename}:{frame.f_lineno})"
+
+
+def _distance(frame: FrameType) -> int:
+    path = frame.f_code.co_filename
+    if path.startswith(_OWN_FOLDER):
+        return 2
+    if path.startswith(_PACKAGES_FOLDER):  # a library, or an installed application
+        return 1
+    return 3 if path.startswith((_STANDARD_FOLDER, "<")) else 0
 
 
 def stack_of(frame: FrameType | None) -> Iterator[FrameType]:

@@ -17,7 +17,7 @@ from crdtmesh.testing.cluster.simulation import CALM_NS, TEST, Moment, Simulatio
 from crdtmesh.testing.cluster.world.network import Path
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 
-_WEIGHTS: Final = {"crash": 3, "crash_host": 3, "stop": 1, "partition": 2, "pause": 3, "disconnect": 3, "skew": 1}
+_WEIGHTS: Final = {"crash": 3, "crash_host": 3, "stop": 1, "partition": 2, "pause": 4, "disconnect": 3, "skew": 1}
 """How often a seed chooses each kind. An orderly stop and a wrong clock seldom expose a mistake."""
 KINDS: Final = tuple(_WEIGHTS)
 
@@ -25,7 +25,7 @@ KINDS: Final = tuple(_WEIGHTS)
 KINDS_MAX: Final = 3
 FAULTS_MAX: Final = 5
 
-_RATES: Final = (0.15, 0.3, 0.6)
+_RATES: Final = (0.2, 0.4, 0.7)
 """The probabilities that the first moment has a fault. Each seed uses one."""
 _DECAY: Final = 0.25
 """How fast that probability falls with the moments, so that a long test does not get all its faults at its start."""
@@ -37,6 +37,8 @@ _ELSEWHERE: Final = 0.15
 """The share of faults that hit any node, because the actor's owner or a voter may be on another machine."""
 _DURATIONS_S: Final = (0.5, 3, 12, 25)
 """Shorter than any timeout, a few seconds, longer than a call's timeout, and longer than all failure detectors."""
+_PAUSES_S: Final = (3, 12, 12, 25)
+"""A pause does harm only if a lease or a deadline ends meanwhile."""
 _SKEWS_S: Final = (-300, -5, 5, 300)
 
 
@@ -168,7 +170,7 @@ class SeededFaults:
         simulation, lines = self._simulation, len(self._simulation.story.lines)
         rng = simulation.streams.stream("kind of fault", number)
         kind = rng.choice(self._kinds)
-        duration_s = rng.choice(_DURATIONS_S[1:] if kind == "pause" else _DURATIONS_S)
+        duration_s = rng.choice(_PAUSES_S if kind == "pause" else _DURATIONS_S)
         process, node = moment.process, moment.node
         if rng.random() < _ELSEWHERE or node == TEST:
             node = rng.choice(simulation.names)

@@ -79,7 +79,9 @@ async def _serve(
     result = failure = None
     try:
         result = await request()
-    except Exception as error:
+    except (Killed, KeyboardInterrupt):
+        raise
+    except BaseException as error:
         failure = error
     ending = f"-> {shown(result)}" if failure is None else raised(failure)
     _respond(caller, name, f"{text} {ending}", is_awaited=not response.done())

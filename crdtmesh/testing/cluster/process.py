@@ -83,12 +83,13 @@ class _Future(asyncio.Future[Any]):
 
 
 class Timer(NamedTuple):
-    """A timer that the application waits for, with the task that has set it."""
+    """A timer that the application waits for, with the task or else the thread that has set it."""
 
     when: float
     number: int
     due: asyncio.TimerHandle
     task: asyncio.Task[Any] | None
+    thread: int
 
 
 class Process(VirtualLoop):
@@ -237,7 +238,8 @@ class Process(VirtualLoop):
             return Due(callback, args, context, when)
         due = super().call_at(when, callback, *args, context=context)
         if not (self.is_node or IS_POLLING.get()):
-            heappush(self._timers, Timer(when, next(self.numbers), due, asyncio.current_task(self)))
+            timer = Timer(when, next(self.numbers), due, asyncio.current_task(self), threading.get_ident())
+            heappush(self._timers, timer)
         return due
 
     def create_future(self) -> asyncio.Future[Any]:
@@ -245,6 +247,9 @@ class Process(VirtualLoop):
         future = _Future(loop=self)
         future.number = next(self.numbers)
         return future
+
+    def get_task_factory(self) -> None:
+        """Returns None. anyio asks before it starts a task."""
 
     def run_in_executor(  # type: ignore[override]
         self, executor: Any, func: Callable[..., Any], *args: Any
@@ -257,7 +262,7 @@ class Process(VirtualLoop):
         def work() -> None:
             try:
                 resolve(done, func(*args))
-            except Exception as error:
+            except BaseException as error:  # as an executor does
                 resolve(done, error=error)
 
         threading.Thread(target=work, name="crdtmesh executor").start()

@@ -7,13 +7,16 @@ which they handle. Links and gossip use a clock that leaves the jump out, becaus
 
 import asyncio
 import math
+import sys
+import threading
 from collections import Counter
-from typing import Any, Final
+from typing import Any, Final, cast
 
-from crdtmesh.testing.cluster.errors import Endless, awaited_by, location
-from crdtmesh.testing.cluster.process import Process
+from crdtmesh.testing.cluster.errors import Endless, awaited_by, location, stack_of
+from crdtmesh.testing.cluster.process import Process, Timer
 from crdtmesh.testing.cluster.simulation import QUIET_NS, Simulation
 from crdtmesh.testing.cluster.story import FAULT
+from crdtmesh.testing.cluster.world.loop import Due
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 _SKIP_NS_MIN: Final = 2 * SECOND_NS
@@ -93,7 +96,7 @@ def _next_work_ns(simulation: Simulation, process: Process) -> float:
 def _too_busy(simulation: Simulation, task: asyncio.Task[Any], reason: str) -> Endless:
     """Returns an error that says where the test waits, and what keeps the cluster busy."""
     causes = [
-        f"{process.label} has a timer in {_owner(timer.task, timer.due)}"
+        f"{process.label} has a timer in {_owner(timer)}"
         for process in simulation.processes.values()
         for timer in process.timers()
         if not timer.due.cancelled() and 0 <= timer.when - process.time() < 10
@@ -112,7 +115,10 @@ def _waiting(task: asyncio.Task[Any]) -> str:
     return f"the test is still waiting in {location(awaited_by(task.get_coro()))}"
 
 
-def _owner(task: asyncio.Task[Any] | None, due: Any) -> str:
-    if task is not None and not task.done():
-        return location(awaited_by(task.get_coro()))
-    return str(getattr(due.callback, "__qualname__", due.callback))
+def _owner(timer: Timer) -> str:
+    if timer.thread != threading.get_ident():
+        return location(stack_of(sys._current_frames().get(timer.thread)))
+    if timer.task is not None and not timer.task.done():
+        return location(awaited_by(timer.task.get_coro()))
+    callback = cast("Due", timer.due).callback
+    return str(getattr(callback, "__qualname__", callback))

@@ -21,7 +21,10 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from time import monotonic
 
+import httpx
 import pytest
+from fastapi import FastAPI
+from fastapi.responses import StreamingResponse
 
 from crdtmesh.sdk import Client, sync
 from crdtmesh.testing.cluster import skipping, watchdog
@@ -88,6 +91,22 @@ def test_threads_wait_in_virtual_time() -> None:
         assert pytest.approx(800, abs=1) == await submitted.result()
 
     passes(test, running(job))
+
+
+def test_web_framework_runs_with_its_threads_and_task_groups() -> None:
+    app = FastAPI()
+
+    @app.get("/slow")
+    def slow() -> StreamingResponse:
+        time.sleep(60)
+        return StreamingResponse(iter([str(round(time.monotonic()))]))
+
+    async def test(cluster) -> None:
+        async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://app") as http:
+            assert pytest.approx(monotonic() + 60, abs=1) == int((await http.get("/slow")).text)
+        await cluster.advance("1h")
+
+    passes(test)
 
 
 def test_calls_of_a_concurrent_actor_overlap() -> None:
@@ -262,13 +281,19 @@ def test_timer_that_prevents_skipping_fails_the_run_with_its_name(monkeypatch) -
         while True:  # noqa: ASYNC110 - this is what the test is about
             await asyncio.sleep(1)
 
+    def poll_in_a_thread(ctx) -> None:
+        while True:
+            time.sleep(1)
+
     async def test(cluster) -> None:
         cluster.run("poller", poll_the_mailbox, on="n1")
+        await cluster.client().submit("app", "worker", "work")
         await cluster.advance("1d")
 
-    error = play(test, [], 0, count=1).error
+    error = play(test, [running(poll_in_a_thread)], 0, count=1).error
 
     assert isinstance(error, Endless)
+    assert "poll_in_a_thread" in str(error)
     assert "poller has a timer in" in str(error)
     assert "poll_the_mailbox" in str(error)
 

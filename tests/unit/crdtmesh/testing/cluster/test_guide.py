@@ -1,0 +1,57 @@
+"""The guide's mistake fails with a story, and its cure passes, beside the plugins that users have."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+GUIDE = Path(__file__).parents[5] / "docs" / "guides" / "simulation.md"
+FILE = re.compile(r"Save this as `(?P<name>\w+\.py)`:\n\n```python\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
+
+# Tests of other plugins, which run in the same process after the simulated one.
+NEIGHBOURS = """
+import time
+
+import pytest
+
+BEGAN_S = time.time()
+
+async def check_real_time():
+    await asyncio.sleep(0.01)
+    assert 0 < time.time() - BEGAN_S < 600
+
+@pytest.mark.asyncio
+async def test_with_pytest_asyncio():
+    await check_real_time()
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_with_anyio(anyio_backend):
+    await check_real_time()
+"""
+
+
+def run_pytest(folder: Path, *arguments: str) -> str:
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=600).stdout
+
+
+@pytest.mark.slow
+def test_mistake_of_the_guide_fails_and_its_cure_passes_that_seed(tmp_path: Path) -> None:
+    files = {match["name"]: match["text"] for match in FILE.finditer(GUIDE.read_text())}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+
+    report = run_pytest(tmp_path)
+
+    assert "Counterexample: seed" in report
+    assert "attempt 2" in report
+    (seeds,) = set(re.findall(r"pass (seeds=\[\d+\]) to @simulated", report))
+
+    (tmp_path / "billing.py").write_text(files["billing.py"].replace("uuid.uuid4().hex[:8]", "order"))
+    test = files["test_billing.py"].replace("billing.system)", f"billing.system, {seeds})")
+    (tmp_path / "test_billing.py").write_text(test + NEIGHBOURS)
+
+    assert "3 passed" in run_pytest(tmp_path, "-n", "1")
