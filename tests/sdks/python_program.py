@@ -122,6 +122,13 @@ class Notes:
     def long(self, ctx: Context[Lines], count: int) -> str:
         return "x" * count
 
+    @action
+    def close(self, ctx: Context[Lines], fails: bool) -> list[str]:
+        ctx.delete()
+        if fails:
+            raise RuntimeError("spoiled")
+        return ctx.state.lines
+
 
 @system.actor("diary", state=Lines, unnamed=True)
 class Diary(Notes):

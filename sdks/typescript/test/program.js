@@ -80,6 +80,11 @@ const notes = actor(
       throw new Error('spoiled')
     },
     long: (_, count) => 'x'.repeat(count),
+    close(state, fails, turn) {
+      turn.delete()
+      if (fails) throw new Error('spoiled')
+      return state.value.lines
+    },
   },
 )
 

@@ -76,6 +76,13 @@ func notes(name string) *crdtmesh.ActorType[*crdtmesh.Opaque[lines]] {
 	actor.Handle("long", func(_ context.Context, _ *crdtmesh.Opaque[lines], count int) (string, error) {
 		return strings.Repeat("x", count), nil
 	})
+	actor.Handle("close", func(ctx context.Context, s *crdtmesh.Opaque[lines], fails bool) ([]string, error) {
+		crdtmesh.TurnOf(ctx).Delete()
+		if fails {
+			return nil, errors.New("spoiled")
+		}
+		return s.Value.Lines, nil
+	})
 	return actor
 }
 
