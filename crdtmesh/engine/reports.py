@@ -22,6 +22,7 @@ from crdtmesh.runtime.events import (
     CallsQueued,
     DefinitionsConflict,
     Event,
+    ExpiryStopped,
     OffersChanged,
     OneWayCallFailed,
     PeerLost,
@@ -109,7 +110,7 @@ class Reports:
             fields = call_fields(event.actor, event.action, event.metadata)
             if self._may_log_call(fields, "abandoned"):
                 logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message, **fields)
-        elif isinstance(event, CallsQueued | RateIgnored | RemoteWriteNested):
+        elif isinstance(event, CallsQueued | RateIgnored | RemoteWriteNested | ExpiryStopped):
             _log_advice(event)
         elif isinstance(event, PeerLost):
             if self._limit():
@@ -127,8 +128,11 @@ class Reports:
                 logs.event(_LOG, logging.WARNING, "invocation.rejected", peer=event.peer, reason=event.reason)
 
 
-def _log_advice(event: CallsQueued | RateIgnored | RemoteWriteNested) -> None:
-    if isinstance(event, CallsQueued):
+def _log_advice(event: CallsQueued | RateIgnored | RemoteWriteNested | ExpiryStopped) -> None:
+    if isinstance(event, ExpiryStopped):
+        detail = "a host without the ttl has stopped the expiry; each instance expires again from its next change"
+        logs.event(_LOG, logging.WARNING, "actor.expiry_stopped", actor=str(event.template), detail=detail)
+    elif isinstance(event, CallsQueued):
         logs.event(_LOG, logging.WARNING, "actor.calls_queued", actor=str(event.actor), detail=event.message)
     elif isinstance(event, RemoteWriteNested):
         logs.event(_LOG, logging.WARNING, "actor.nested_remote_write", actor=str(event.actor), detail=event.message)

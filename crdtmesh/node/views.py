@@ -188,6 +188,7 @@ def warnings_of(
         if hours or messages > COUNT_MAX // 2:  # longer than a restart takes, or approaching the limit
             yield Condition.LISTENER_AWAY.says(actor=str(actor), messages=messages, hours=hours)
     yield from _actor_warnings(engine)
+    yield from (Condition.EXPIRY_STOPPED.says(template=str(each)) for each in engine.runtime.stopped_expiries())
     yield from _init_warnings(engine, bootstrapper)
     yield from security.warnings()
     yield from membership.warnings(voters.everyone(), linked={link.peer for link in manager.links()})

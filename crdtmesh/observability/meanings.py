@@ -296,6 +296,11 @@ actor.nested_remote_write
     A durable call, message or job wrote to another cluster through `ctx.actor`. A late retry would write again.
   > Use a durable call, as in `ctx.effect(..., keep=True)`.
 
+actor.expiry_stopped
+    A host has declared a template without its ttl, which stops the [expiry of its
+    instances](reference/instance-expiry.md#releases).
+  > If that was a mistake, give all hosts the ttl. Each instance then expires again from its next change.
+
 actor.given_up
     A handler hung: it did not end long after its deadline. Its turn was abandoned and the actor starts again. This is
     not about dead letters.

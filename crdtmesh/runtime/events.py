@@ -79,6 +79,12 @@ class CallsQueued(NamedTuple):
     message: str
 
 
+class ExpiryStopped(NamedTuple):
+    """A host without the ttl has stopped the expiry of a template's instances."""
+
+    template: ActorAddress
+
+
 class RateIgnored(NamedTuple):
     """An action with a rate limit runs as a call or message, to which the limit does not apply.
 
@@ -121,6 +127,7 @@ Event = (
     | TurnAbandoned
     | CallsQueued
     | RateIgnored
+    | ExpiryStopped
     | RemoteWriteNested
     | PeerRejected
     | PeerLost

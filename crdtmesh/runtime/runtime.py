@@ -241,6 +241,10 @@ class Runtime:
         """Returns how many of this node's pipes and forwards wait for each target that no host has declared."""
         return self._outbox.pending_routes.waiting.undeclared_targets()
 
+    def stopped_expiries(self) -> list[ActorAddress]:
+        """Returns the templates whose expiry a host without the ttl has recently stopped."""
+        return self._expiry.stopped.recent()
+
     def unreadable_work(self) -> list[Unreadable]:
         """Returns an example for each action whose queued work waits because a local host cannot read it."""
         return self._kernel.unreadable.recent(self._kernel.now_ns)

@@ -7,10 +7,12 @@ import time
 from collections.abc import AsyncIterator
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.sdk import Context, Host, ORSet, System, action
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, linked
+from tests.e2e.watch import status
 
 
 async def test_entry_expires_on_every_node_unless_it_is_touched(nodes: Nodes) -> None:
@@ -68,6 +70,33 @@ async def test_a_watch_says_that_an_entry_has_expired(nodes: Nodes) -> None:
         await client.state.update("test", "gone", "ORSet", Operation("add", ("milk",)), ttl=2)
         event = await asyncio.wait_for(watching, timeout=30)
     assert (True, ["milk"]) == (event.is_expired, list(event.old_value))
+
+
+async def test_status_and_log_say_that_a_host_without_the_ttl_has_stopped_the_expiry(nodes: Nodes) -> None:
+    node = await nodes.start("a")
+
+    class Cart:
+        @action
+        def put(self, ctx: Context[ORSet], item: str) -> None:
+            ctx.state.add(item)
+
+    async with Client(node.grpc) as client:
+        for ttl in ("1h", None):
+            system = System("shop")
+            system.actor("cart", unnamed=True, state=ORSet, ttl=ttl)(Cart)
+            host = Host(system, node.grpc)
+            serving = asyncio.create_task(host.run())
+            await host.registered.wait()
+            await client.invoke("shop", str(ttl), "put", "milk", parent="cart")
+            host.stop()
+            await serving
+
+    async def warnings() -> list[str]:
+        return [each for each in (await status(node)).warnings if "stopped the expiry of shop/cart" in each]
+
+    (warning,) = await eventually(warnings)
+    assert "each instance expires again from its next change" in warning
+    assert "actor.expiry_stopped" in node.log_path.read_text()
 
 
 async def _until_deleted(events: AsyncIterator[WatchEvent]) -> WatchEvent:

@@ -182,6 +182,10 @@ class Condition(Enum):
         "attempt, so both writes were applied (cases: {cases}). If only a timestamp or a random id differed, correct "
         "the state, and name the call with ctx.actor(..., operation_id=...). Shown for a week, or until a restart",
     )
+    EXPIRY_STOPPED = _Row(
+        "a host without the ttl has stopped the expiry of {template:.200}. If that was a mistake, give all hosts the "
+        "ttl: each instance expires again from its next change. Shown for up to a week, or until a restart",
+    )
     INIT_FAILED = _Row("the init action of {actor:.200} failed, and is retried before a later call: {reason:.300}")
     INIT_NOT_RETRIED = _Row(
         "the init action of {actor:.200} failed, and is not retried because the state has changed since: "

@@ -49,11 +49,13 @@ from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import RuntimeRefusal
 from crdtmesh.runtime.messaging.channels import Channels
+from crdtmesh.runtime.registry.hosts import longest_ttl_ms
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Activation
-from crdtmesh.runtime.registry.template_ttls import template_ttls
+from crdtmesh.runtime.registry.stopped_expiries import StoppedExpiries
+from crdtmesh.runtime.registry.template_ttls import declared_ttls
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import SIBLINGS_TYPE, current
@@ -110,6 +112,9 @@ class InstanceExpiry:
     Args:
         is_active: returns whether an instance has an activation at this node.
         was_rolled_back: this node last ran a version that does not renew lifetimes.
+
+    Attributes:
+        stopped: the templates whose expiry a host without the ttl has stopped.
     """
 
     def __init__(
@@ -129,6 +134,7 @@ class InstanceExpiry:
         self._channels = channels
         self._scheduler = scheduler
         self._routes = routes
+        self.stopped = StoppedExpiries(kernel)
         self._is_active = is_active
         # An instance stays here only until its check, or while it has no state. Its state's key identifies it.
         self._checks: KeyedHeap[EntryKey] = KeyedHeap()
@@ -153,7 +159,9 @@ class InstanceExpiry:
     def hosts_changed(self) -> None:
         """Updates the templates' ttls and notices a peer's rollback, because hosts or members have come or gone."""
         lifetimes = self._replica.lifetimes
-        ttls = template_ttls(self._instances.hosts, self._instances.remote_offers)
+        declared = declared_ttls(self._instances.hosts, self._instances.remote_offers)
+        self.stopped.declared(declared)
+        ttls = {template: longest_ttl_ms(each) for template, each in declared.items()}
         if any(ttl_ms == 0 and lifetimes.ttls.get(template) != 0 for template, ttl_ms in ttls.items()):
             self._begin_review()
         lifetimes.declare(ttls)
@@ -410,11 +418,14 @@ class InstanceExpiry:
         Version 0.5.0 changes states without renewing their lifetimes, so these begin again when that version is gone.
         A lifetime that is embedded in a state needs no such care, because that version drops it when it writes.
         """
+        lifetimes = self._replica.lifetimes
         for state in filter(None, map(expiring_key, companions)):
             if self._has_stale_lifetimes:
                 self._drop_time(state, keeps_ttl=True)
-            elif self._replica.lifetimes.is_obsolete(state):
-                self._queue(state)
+            elif lifetimes.ttl_of(state) == 0 and (lifetime := lifetimes.of(state)) is not None and lifetime.ttl_ms:
+                self.stopped.affected(declared_as(address_of(state.system, state.key)))
+                if lifetimes.is_obsolete(state):
+                    self._queue(state)
         if len(companions) < _SLICE:
             self._unreviewed = None
             self._has_stale_lifetimes = False

@@ -2,12 +2,12 @@
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.definition import OPAQUE_TYPE, STATE_TYPE_PREFIX, StateKind
-from crdtmesh.runtime.registry.hosts import Hosts, longest_ttl_ms
+from crdtmesh.runtime.registry.hosts import Hosts
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 
 
-def template_ttls(hosts: Hosts, remote_offers: RemoteOffers) -> dict[EntryKey, int]:
-    """Returns the value of `Lifetimes.ttls`. Complexity: O(templates and their hosts)."""
+def declared_ttls(hosts: Hosts, remote_offers: RemoteOffers) -> dict[EntryKey, list[int]]:
+    """Returns the ttls of each template's hosts, with 0 for none. Complexity: O(templates and their hosts)."""
     declared: dict[EntryKey, list[int]] = {}
     for template in sorted(hosts.templates | remote_offers.templates):
         key = EntryKey(template.system, template.name, OPAQUE_TYPE)
@@ -20,4 +20,4 @@ def template_ttls(hosts: Hosts, remote_offers: RemoteOffers) -> dict[EntryKey, i
             elif offer.state is StateKind.MERGED:
                 type_name = offer.state_type.removeprefix(STATE_TYPE_PREFIX)
                 declared.setdefault(key._replace(type_name=type_name), []).append(offer.ttl_ms)
-    return {key: longest_ttl_ms(ttls) for key, ttls in declared.items()}
+    return declared

@@ -14,6 +14,8 @@ from crdtmesh.runtime import announcements
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import Follow, Kind
 from crdtmesh.runtime.errors import RegistrationRefused
+from crdtmesh.runtime.events import ExpiryStopped
+from crdtmesh.runtime.registry.stopped_expiries import SHOWN_NS
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.state.history.rows import RowLog
@@ -139,6 +141,47 @@ def test_release_without_the_ttl_lifts_the_time_of_a_crdt_state_for_good():
     restart(shop.node, now_ns=shop.node.now_ns)  # no host says now that the ttl is gone
     shop.run(20)
     assert {"state", "record"} == parts(shop.node, SET_KEY)
+
+
+def stops_in_log(node):
+    return [event.template for event in node.events if isinstance(event, ExpiryStopped)]
+
+
+@KEYS
+def test_host_without_the_ttl_is_logged_once_and_shown_for_a_week_after_it_has_left(key):
+    shop = Shop(key, 60)
+    shop.change()
+    shop.release(0)
+    shop.run(2)
+    shop.release(60)
+    assert [CART] == stops_in_log(shop.node)
+    assert [CART] == shop.node.runtime.stopped_expiries()
+    shop.node.advance(SHOWN_NS // 1_000_000)
+    assert [] == shop.node.runtime.stopped_expiries()
+
+
+def test_release_that_adds_the_ttl_is_shown_only_while_the_hosts_differ():
+    shop = Shop(SET_KEY, 0)
+    shop.change()
+    assert [] == stops_in_log(shop.node)
+    shop.node.runtime.remote_offers_changed({"b": Shop(SET_KEY, 60).node.runtime.offers()})
+    assert [CART] == shop.node.runtime.stopped_expiries()
+    shop.release(60)
+    shop.run(2)
+    assert [] == shop.node.runtime.stopped_expiries()
+
+
+@KEYS
+def test_change_under_a_clock_that_is_ahead_keeps_an_instance_for_that_much_longer(key):
+    # A trade: if a later change could lower the time, correcting a slow clock would delete instances in use.
+    shop = Shop(key, 60)
+    shop.node.wall_ms += 86_400_000
+    shop.change()
+    far_ms = shop.node.replica.expires_ms(key)
+    shop.node.wall_ms -= 86_400_000
+    shop.run(3)
+    shop.change()
+    assert far_ms == shop.node.replica.expires_ms(key)
 
 
 def test_call_continues_a_hidden_state_whose_time_is_about_to_be_lifted():
