@@ -69,7 +69,8 @@ async def crash_before_the_sync(writer, disks):
 async def failed_sync(writer, _disks):
     with full_disk(writer):
         yield
-        await writer.kill()
+        writer.signal(signal.SIGSTOP)  # or it would repeat the commit once the disk has room
+    await writer.kill()
 
 
 @contextlib.contextmanager
