@@ -4,8 +4,9 @@ A call that is still queued is removed and never runs. If a host has the call, t
 still applied. `registry.phases` lists the outcome of a timeout in each phase.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
+from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
@@ -19,7 +20,11 @@ from crdtmesh.runtime.turns.replies import Replies
 
 
 class CallCancellation:
-    """Times out and cancels the calls of one node."""
+    """Times out and cancels the calls of one node.
+
+    Args:
+        absence_note: returns the text that names the missing voters, if an actor waits for them.
+    """
 
     def __init__(
         self,
@@ -30,6 +35,7 @@ class CallCancellation:
         lifecycle: Lifecycle,
         *,
         remote_calls: RemoteCalls,
+        absence_note: Callable[[ActorAddress], str],
     ) -> None:
         self._kernel = kernel
         self._live = kernel.live
@@ -39,6 +45,7 @@ class CallCancellation:
         self._routes = routes
         self._remote_calls = remote_calls
         self._lifecycle = lifecycle
+        self._absence_note = absence_note
         self._unblocked: list[Activation] = []
 
     def expire(self, *, now_ns: int) -> None:
@@ -50,7 +57,8 @@ class CallCancellation:
                 if turn.is_void:  # its caller has already got `undone`, but the host may still hang on it
                     self._abandon(turn)
                 continue
-            self._end(turn, ErrorCode.TIMEOUT, self._timeout_message(turn) + self._turns.advice.for_timeout(turn))
+            message = self._timeout_message(turn) + self._turns.advice.for_timeout(turn)
+            self._end(turn, ErrorCode.TIMEOUT, message + self._absence_note(turn.actor))
         self._resume_unblocked()
 
     def fail_waiting(self, message: str) -> None:

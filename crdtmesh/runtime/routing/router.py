@@ -28,7 +28,7 @@ from crdtmesh.common.sites import scoped_id
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.address import ActorAddress, address_of, state_key
+from crdtmesh.runtime.address import ActorAddress, address_of, declared_as, state_key
 from crdtmesh.runtime.definition import (
     MESH_SYSTEM,
     OPAQUE_TYPE,
@@ -107,7 +107,9 @@ class Router:
         self._lifecycle = lifecycle
         self.validator = Validator(kernel, replies, turns.state_access, instances)
         self.remote_calls = RemoteCalls(kernel, replies, routes, self._unplaced, turns.deadlines)
-        self.cancellation = CallCancellation(kernel, replies, turns, routes, lifecycle, remote_calls=self.remote_calls)
+        self.cancellation = CallCancellation(
+            kernel, replies, turns, routes, lifecycle, remote_calls=self.remote_calls, absence_note=self._absence_note
+        )
         self.is_draining = False
         self.store_refusal = ""
         self.is_aside = False
@@ -527,12 +529,19 @@ class Router:
             self._turns.state_access.read(turn, EntryKey(address.system, state_key(address), type_name), now_ns=now_ns)
             return
         if owner:
-            message = f"actor {address} runs on node {owner}, which is unreachable"
+            message = f"actor {address} runs on node {owner}, which is unreachable{self._absence_note(address)}"
         else:
             nodes = ", ".join(self._remote_offers.nodes(address)[:8])
             where_else = f"; offered by {nodes} (unreachable)" if nodes else ""
             message = f"no host of actor {address} is connected to node {self._placement.node}{where_else}"
         self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
+
+    def _absence_note(self, address: ActorAddress) -> str:
+        """Returns `Lease.absence_note` for a single-writer actor, and nothing for one that needs no majority."""
+        declared = self._instances.described(declared_as(address))
+        if declared is None or declared.state is not StateKind.OPAQUE or declared.is_available:
+            return ""
+        return self._kernel.replica.lease.absence_note()
 
     def place_again(self, turns: Iterable[Turn], *, now_ns: int) -> None:
         """Routes turns again whose host or peer became unavailable before they were dispatched."""

@@ -31,6 +31,19 @@ def test_call_at_a_partitioned_node_names_the_missing_voters(is_link_up):
 
 
 @pytest.mark.slow
+def test_call_whose_deadline_passes_first_names_the_missing_voters():
+    cluster = Cluster()
+    cluster.cut("ab", "ac")
+    run(cluster, 5)
+    node = cluster.nodes["a"]
+
+    call = node.call(TILL, "add", timeout_ms=500)
+    run(cluster, 2)
+
+    assert node.failure(call).message.endswith("(no majority; missing: b, c)")
+
+
+@pytest.mark.slow
 def test_one_missing_voter_of_three_is_no_missing_majority():
     cluster = Cluster()
     cluster.cut("ab")
