@@ -1,4 +1,4 @@
-"""Actors of a trial cluster: a shared note, and the tills, orders and price that the load uses."""
+"""Actors of a trial cluster: a shared note, a single seat, and the tills, orders and price that the load uses."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ import os
 from typing import Final
 
 from crdtmesh.examples.shops import Price, ShoppingList
-from crdtmesh.sdk import Context, GCounter, LWWRegister, ORSet, System, Text, action
+from crdtmesh.sdk import Context, GCounter, LWWRegister, ORSet, Refused, System, Text, action
 from crdtmesh.trial.cluster import NAMES, PRESENT
 from crdtmesh.trial.edits import edit_between, rebased
 
 SYSTEM: Final = "trial"
 ACTORS: Final = "crdtmesh.trial.application:system"
 NOTE: Final = "note"
+SEAT: Final = "seat"
 TILL: Final = "till-"
 """Name prefix of the per-node tills."""
 TILL_OF_ALL: Final = "till"
@@ -36,6 +37,25 @@ class Note:
             note.delete(edit.start, edit.removed)
             note.insert(edit.start, edit.inserted)
         return note.value
+
+
+@system.actor(SEAT, state=dict)
+class Seat:
+    """One seat that every node offers. Its state is single-writer, so it is never booked twice."""
+
+    @action
+    def book(self, ctx: Context[dict[str, str]], node: str) -> None:
+        """Books the seat for a visitor at a node, unless it is taken."""
+        if "holder" in ctx.state:
+            raise Refused("taken", f"the seat was booked at {ctx.state['holder']}")
+        ctx.state["holder"] = node
+
+    @action
+    def free(self, ctx: Context[dict[str, str]], node: str) -> None:
+        """Frees the seat, if it was booked at this node."""
+        if ctx.state.get("holder") != node:
+            raise Refused("not_yours", f"the seat is not booked at {node}")
+        del ctx.state["holder"]
 
 
 @system.actor(TILL_OF_ALL, *(f"{TILL}{name}" for name in os.environ.get(PRESENT, "").split() or NAMES), state=GCounter)

@@ -56,6 +56,47 @@ test("what is typed on both sides of a partition differs, and is merged when it 
   assert.deepEqual(page.faults, []);
 });
 
+const seat = (page, node) => page.getByRole("group", { name: `The seat, as ${node} has it` });
+const pressSeat = (page, label, node) => page.getByRole("button", { name: `${label} the seat at ${node}`, disabled: false }).click();
+
+test("the seat is booked once, and not at a node without a majority", async (t) => {
+  const page = await open(t, browser, address);
+  await pressSeat(page, "Book", "north");
+  await seat(page, "south").getByText("booked at north").waitFor();
+  await pressSeat(page, "Book", "west");
+  await seat(page, "west").getByText(/Refused:.*booked at north/).waitFor();
+  await pressSeat(page, "Free", "north");
+  await seat(page, "south").getByText("free", { exact: true }).waitFor();
+
+  await page.getByRole("button", { name: "Disconnect south" }).click();
+  await seat(page, "south").getByText("no majority", { exact: true }).waitFor();
+  await pressSeat(page, "Book", "south");
+  await seat(page, "south").getByText("Not applied: no majority.").waitFor();
+  await page.getByRole("button", { name: "Heal everything" }).click();
+  await seat(page, "south").getByText("no majority", { exact: true }).waitFor({ state: "detached" });
+  await page.getByText("one mesh").waitFor();
+  assert.deepEqual(page.faults, []);
+});
+
+test("a booking whose reply is lost is shown as unknown, and its retry is no second booking", async (t) => {
+  const page = await open(t, browser, address);
+  const keys = [];
+  let mayRetry;
+  const isShown = new Promise((resolve) => (mayRetry = resolve));
+  await page.route("**/seat/book?*", async (route) => {
+    if (keys.push(route.request().headers()["idempotency-key"]) > 1) return isShown.then(() => route.continue());
+    await route.fetch();
+    return route.abort();
+  });
+  await pressSeat(page, "Book", "north");
+  await seat(page, "north").getByText("Outcome unknown. Retrying with the same id").waitFor();
+  mayRetry();
+  await seat(page, "north").getByText("The retry has confirmed it.").waitFor();
+  assert.equal(new Set(keys).size, 1);
+  await pressSeat(page, "Free", "north");
+  await seat(page, "west").getByText("free", { exact: true }).waitFor();
+});
+
 test("editors at two nodes write one document, and each goes on while the cable is cut", async (t) => {
   const page = await open(t, browser, `${address}#editor`);
   const paper = (node) => page.getByRole("textbox", { name: `The document at ${node}` });

@@ -135,8 +135,8 @@ export function pathOf({ system, key, type }) {
 }
 
 /** Asks for JSON; throws an error with the node's own words. */
-export async function ask(path, body, method = body === undefined ? "GET" : "POST") {
-  const options = { method, headers: { "Content-Type": "application/json" } };
+export async function ask(path, body, method = body === undefined ? "GET" : "POST", headers = {}) {
+  const options = { method, headers: { "Content-Type": "application/json", ...headers } };
   if (body !== undefined) options.body = stringify(body);
   const response = await fetch(`/mesh/v1/${path}`, options);
   const told = parse(await response.text());

@@ -1,8 +1,9 @@
-// The trial cluster: a card for each node with its text box and its buttons, and the load with its counter.
+// The trial cluster: a card for each node with its text box, its seat and its buttons, and the load with its counter.
 
 import { html } from "./vendor/preact.js";
 import { conditionOf, Graph, hueOf, unseenLag } from "./graph.js";
 import { Note } from "./note.js";
+import { Seat } from "./seat.js";
 import { press, store } from "./store.js";
 
 const WORDS = {
@@ -46,6 +47,11 @@ function NoteOf({ name }) {
   return html`<${Note} node=${name} text=${store.entries[name]?.get("trial/note\nText")?.value} isUp=${isUp} isRunning=${isUp && condition !== "paused"} />`;
 }
 
+function SeatOf({ name }) {
+  const holder = store.entries[name]?.get("trial/seat\nLWWRegister")?.value?.value?.holder;
+  return html`<${Seat} node=${name} holder=${holder} isUp=${isUpAt(conditionOf(name))} />`;
+}
+
 function Load() {
   const { load } = store.trial;
   const number = (value) => value.toLocaleString("en");
@@ -64,8 +70,8 @@ function Load() {
 export function Trial() {
   if (!store.trial) return html`<p class="wait">Loading…</p>`;
   const names = Object.keys(store.trial.nodes);
-  return html`<section class="card about" aria-label="What to do"><p><b>${names.length} nodes, one note.</b> Disconnect a node, type on both sides, and reconnect it: the texts merge.</p></section><div class="trial">
+  return html`<section class="card about" aria-label="What to do"><p><b>${names.length} nodes, one note, one seat.</b> Disconnect a node. Both sides can type, but only a majority can book the seat.</p></section><div class="trial">
     <div class="stage"><section class="card" aria-label="The mesh"><${Graph} /></section><${Load} /></div>
-    <div class=${names.length > 4 ? "cards many" : "cards"}>${names.map((name) => html`<${Card} key=${name} name=${name}><${NoteOf} name=${name} /></${Card}>`)}</div>
+    <div class=${names.length > 4 ? "cards many" : "cards"}>${names.map((name) => html`<${Card} key=${name} name=${name}><${NoteOf} name=${name} /><${SeatOf} name=${name} /></${Card}>`)}</div>
   </div>`;
 }
