@@ -86,6 +86,21 @@ async def test_commands_print_what_the_page_says(machine: Machine) -> None:
         assert agree(expected, printed), (line, expected, printed)
 
 
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("rice.csv", "\ufeffdelivery,item,count\r\nd1,rice,2\r\n\r\nd2,rice,3\r\n"),
+        ("salt.jsonl", '{"delivery": "d1", "item": "salt", "count": 5}\n\n'),
+    ],
+)
+async def test_file_that_is_imported_twice_is_booked_once(machine: Machine, name: str, text: str) -> None:
+    (machine.folder / name).write_bytes(text.encode())
+    for _ in range(2):
+        await machine.run(runnable(f"python load.py {name}"))
+    booked = await machine.run(f"crdtmesh state get --parent stock orders/{Path(name).stem}")
+    assert 5 == sum(json.loads(booked)["value"].values())
+
+
 async def test_silent_user_is_not_shown_as_online(machine: Machine) -> None:
     async with running(machine, "python online.py bob") as bob:
         async with running(machine, "python online.py ada"):
