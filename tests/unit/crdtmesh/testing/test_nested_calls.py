@@ -72,8 +72,8 @@ class Shop:
             def place(self, ctx: Context, item: str):
                 return ctx.forward("orders", "place")
 
-    def running(self, timeout=120):
-        return ActorTestKit.running(self.system, timeout=timeout)
+    def running(self):
+        return ActorTestKit.running(self.system, timeout=120)
 
 
 async def begin(kit, kind, item, actor="orders"):
@@ -136,10 +136,12 @@ async def test_finished_jobs_do_not_displace_the_id_of_an_open_job(state, actor,
     assert 1 == shop.taken["piano"]
 
 
-async def check_long_job(state, count):
-    shop = Shop(state=state)
+@pytest.mark.parametrize("state", [dict, LWWMap])
+async def test_long_job_resumes_and_displaces_no_other_work(state, small_limits, monkeypatch):
+    monkeypatch.setattr(operation_ids, "JOB_HOLDS_MAX", WINDOW)
+    shop, count = Shop(state=state), 200
     shop.declined |= {"piano", "harp", "import"}
-    async with shop.running(timeout=3_600) as kit:
+    async with shop.running() as kit:
         await begin(kit, "call", "piano")
         await begin(kit, "job", "harp")
         await kit.advance("1h")
@@ -152,17 +154,6 @@ async def check_long_job(state, count):
         assert {} == await reasons(kit)
     assert count + 2 == len(shop.taken)
     assert {1} == set(shop.taken.values())
-
-
-@pytest.mark.parametrize("state", [dict, LWWMap])
-async def test_long_job_resumes_and_displaces_no_other_work(state, small_limits, monkeypatch):
-    monkeypatch.setattr(operation_ids, "JOB_HOLDS_MAX", WINDOW)
-    await check_long_job(state, 200)
-
-
-@pytest.mark.long
-async def test_job_resumes_after_100000_nested_calls():
-    await check_long_job(dict, 100_100)
 
 
 async def test_routed_job_may_call_its_own_actor():

@@ -14,10 +14,12 @@ from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.expiry import GRACE_MS
 from crdtmesh.replication.state.operation_ids import (
+    NO_JOBS_MS,
     OPERATION_ID_CHARS_MAX,
     OPERATION_ID_MS,
     OPERATION_IDS_PER_KEY_MAX,
     PRUNE_EVERY,
+    IdSource,
     ids_key,
 )
 from crdtmesh.replication.update import Update, UpdateResult
@@ -247,3 +249,33 @@ def test_update_without_effect_leaves_no_entry_behind() -> None:
     mesh["a"].replica.apply(Update(LIST, [remove("milk")], operation_id="x"), wall_ms=mesh.wall_ms)
     mesh["a"].sync()
     assert LIST[1:] not in [tuple(name) for name, _ in mesh.shard("a", LIST).entries.names()]
+
+
+@pytest.mark.slow
+def test_long_job_keeps_its_latest_ids_in_bounded_room_and_displaces_no_hold(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, limit in (
+        ("OPERATION_IDS_PER_KEY_MAX", 32),
+        ("JOB_HOLDS_MAX", 32),
+        ("HOLDS_MAX", 48),
+        ("PRUNE_EVERY", 4),
+    ):
+        monkeypatch.setattr(operation_ids, name, limit)
+    mesh = Mesh("a")
+    replica = mesh["a"].replica
+    replica.hold_ids(lambda: 1, lambda _: True)
+
+    def apply(name: str, owner: bytes, source: IdSource, after_ms: int) -> None:
+        update = Update(STOCK, [increment()], operation_id=name, id_source=source, owner=owner)
+        replica.apply(update, wall_ms=mesh.wall_ms + after_ms)
+
+    apply("piano", b"call----", IdSource.NESTED, 0)
+    apply("harp", b"job-1---", IdSource.JOB, 0)
+    for row in range(1, 301):
+        apply(f"row {row}", b"job-2---", IdSource.JOB, 10 * row)
+
+    ids = replica.read(ids_key(STOCK))
+    assert len(ids.value()) <= 2 * (32 + 2 + 2 * 4)
+    assert all(operation_ids.is_repeated(ids, f"row {row}", wall_ms=0) for row in range(269, 301))
+    for name, owner in (("piano", b"call----"), ("harp", b"job-1---")):
+        assert operation_ids.is_repeated(ids, name, wall_ms=0)
+        assert operation_ids.held_since_ms(ids, name, owner, NO_JOBS_MS) < NO_JOBS_MS

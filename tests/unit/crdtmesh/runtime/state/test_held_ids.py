@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS, IdSource
+from crdtmesh.replication.state.operation_ids import JOB_HOLDS_MAX, OPERATION_ID_MS, IdSource
 from crdtmesh.runtime.state import held_ids, state_lineage
 from crdtmesh.runtime.state.held_ids import HELD_MAX, split_held
 from crdtmesh.runtime.state.state_lineage import Lineage
@@ -110,3 +110,20 @@ def test_hold_of_an_ended_job_makes_room_wherever_it_is(small_list):
 
     assert lineage.holds("0", job(0))
     assert not lineage.has_displaced_since(NOW_MS, IdSource.JOB)
+
+
+@pytest.mark.long
+def test_job_can_resume_after_100000_nested_calls_beside_other_open_work():
+    lineage = with_holds(with_holds(Lineage(), [OWNER], IdSource.NESTED), [job(0)])
+    names = [f"row {number}" for number in range(100_000)]
+    for name in names:
+        lineage = lineage.with_hold(
+            name, job(1), now_ms=NOW_MS, can_run=lambda _: True, evicted=Counter(), source=IdSource.JOB
+        )
+
+    assert all(lineage.holds(name, job(1)) for name in names[-JOB_HOLDS_MAX:])
+    assert lineage.holds("0", OWNER)
+    assert lineage.holds("0", job(0))
+    assert lineage.holds_all_since(NOW_MS)
+    assert not lineage.has_displaced_since(NOW_MS, IdSource.JOB)
+    assert JOB_HOLDS_MAX + 3 == len(split_held(lineage.operations)[0].owners())
