@@ -7,7 +7,7 @@ USABLE := $(VENV)/.usable
 DEVELOPMENT := '.[dev,uvloop,text]'
 
 .PHONY: install help trial demo setup test test-all test-previous lint proto reference docs constraints wheel wheels \
-	test-long test-random test-deep test-nightly seeds together fuzz e2e figures clean
+	test-long test-random test-deep test-nightly seeds together applications fuzz e2e figures clean
 
 define make_venv
 @$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name it with make PYTHON=..."; exit 1; }
@@ -55,8 +55,9 @@ test: setup  ## linters, quick unit and property tests, a few simulator seeds an
 test-all: setup  ## make test, then the slow tests, browsers, Serf, databases, Kubernetes and the SDKs
 	PYTHON=$(BIN)/python scripts/test_all.sh
 
-test-previous: setup  ## the previous release's tests of the SDK, commands, examples and manual, on today's code
+test-previous: setup  ## the previous release's tests on today's code, and generated applications on both
 	$(BIN)/python -m tests.previous $(if $(PART),--part $(PART))
+	$(if $(PART),,$(BIN)/python -m tests.applications.comparison)
 
 lint: setup  ## ruff, mypy for Linux, macOS and Windows, and the import contracts
 	$(BIN)/ruff check .
@@ -119,6 +120,9 @@ seeds: setup  ## fresh simulator seeds on compiled cores, 15 minutes; FIRST=3000
 
 together: setup  ## all features together on real nodes with compiled cores, 15 minutes; SEED=7
 	$(BIN)/python scripts/compiled.py -m tests.together $(if $(BUDGET),--budget $(BUDGET)) $(if $(SEED),--seed $(SEED))
+
+applications: setup  ## generated applications on the simulated cluster, 15 minutes; FIRST=530001 COUNT=2000
+	$(BIN)/python -m tests.applications $(if $(BUDGET),--budget $(BUDGET)) $(if $(FIRST),--first $(FIRST)) $(if $(COUNT),--count $(COUNT))
 
 test-nightly: setup  ## 2,000 simulator seeds and all planted bugs, several hours; SEEDS=1:200
 	$(BIN)/python -m simulations run --seeds $(or $(SEEDS),1:2000) --require-all --resume .nightly.jsonl --json $(if $(BUDGET),--budget $(BUDGET))

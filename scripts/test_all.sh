@@ -24,7 +24,7 @@ scripts/test.sh
 
 # The stages with real processes wait for much of their time. Pure computation fills those gaps.
 background computing "${PYTEST[@]}" -n logical --dist worksteal -m "not long" \
-    tests/{simulation,property,attacks} "${QUICK_SEEDED[@]/#/--ignore=}"
+    tests/{simulation,property,attacks,applications} "${QUICK_SEEDED[@]/#/--ignore=}"
 background editors "${PYTEST[@]}" -m "not long" tests/editors
 stage "slow unit tests" pytest -n 2 --dist worksteal -m slow tests/unit
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
@@ -43,5 +43,5 @@ stage "web UI" finish web
 stage "sdks" sdks
 stage "editors" finish editors
 stage "slow seeds" finish seeds
-stage "simulation, property, attacks" finish computing
+stage "simulation, property, attacks, applications" finish computing
 passed "make test-all"

@@ -1,0 +1,202 @@
+"""The clients and the operator of an application. `Driver` runs on a test kit, and `simulation` adds the faults."""
+
+import contextlib
+from collections.abc import Iterable
+from datetime import timedelta
+from typing import Any
+
+from crdtmesh.sdk import CallError, Client
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
+from tests.applications.handlers import ATTEMPTS_MAX, DELAY_S, SYSTEM, address, recorded, text_of, write_in
+from tests.applications.history import Attempt, History, Run, Unit
+from tests.applications.program import (
+    CRDTS,
+    LATE_S,
+    MESSAGES,
+    REQUESTS,
+    STATELESS,
+    Actor,
+    Application,
+    Call,
+    Fault,
+    Operation,
+    Work,
+)
+
+PAUSE_S = 20
+
+# A node adds this key to each request that comes through a contract. A raised status then travels as a `StreamItem`.
+_THROUGH_A_CONTRACT = {"crdtmesh.headers": "{}"}
+
+# Work that is due later than this has been postponed, and is not waited for.
+_SOON_S = 150
+# Work that is due is stuck if no handler has started for this long. A client's four attempts may take 84 s.
+_STUCK_S = 120
+_POLL_S = 4  # the cluster skips time only between timers that are three seconds apart
+
+
+class Driver:
+    """Plays an application on a test kit, one request after another.
+
+    Attributes:
+        world: the kit or the cluster, which has `now` and `advance`. It is set by `begin`.
+    """
+
+    def __init__(self, application: Application) -> None:
+        self.application = application
+        self.history = History()
+        self.nodes = [f"n{number + 1}" for number in range(application.nodes)]
+
+    def begin(self, world: Any) -> None:
+        self.world = world
+        self._start = world.now
+
+    def now_s(self) -> float:
+        return (self.world.now - self._start).total_seconds()
+
+    # --- what a cluster does differently
+
+    def client(self, node: str) -> Client:
+        return self.world
+
+    async def wait(self, duration_s: float) -> None:
+        """Lets a handler wait. A kit has no virtual time for that."""
+
+    def strike(self, fault: Fault, run: Run, host: str) -> None:
+        raise AssertionError("a test kit has no faults")
+
+    def wrote(self, actor: Actor, node: str) -> None:
+        """Is called when a handler has returned."""
+
+    async def start(self, action: Any) -> None:
+        """Starts a client's or an operator's coroutine."""
+        await action
+        await self.world.settle()
+
+    def is_busy(self) -> bool:
+        """Whether a handler, a client or the operator is still active."""
+        return any(not run.end for run in self.history.runs)
+
+    # --- the script
+
+    async def play(self, *, is_late: bool) -> None:
+        """Starts the early or the late work and operations, and waits until they have come to rest."""
+        items = [*self.application.operations, *self.application.works]
+        for item in sorted((each for each in items if (each.at_s >= LATE_S) == is_late), key=lambda each: each.at_s):
+            if isinstance(item, Operation) and item.kind in ("retry", "force") and not self._is_retry_needed():
+                continue
+            await self.world.advance(max(item.at_s - self.now_s(), 0))
+            await self.start(self._send_all(item) if isinstance(item, Work) else self.operate(item))
+        if not is_late or self.now_s() >= LATE_S:
+            await self.rest()
+        while is_late and (
+            due_s := [each for each in self._due_s(await self._rows()) if each > self.now_s() + _SOON_S]
+        ):
+            await self.world.advance(min(due_s) - self.now_s())
+            await self.rest()
+        self.history.is_complete = is_late
+
+    def _is_retry_needed(self) -> bool:
+        """Whether there may be a dead letter to retry. If not, the hours until then need not be simulated."""
+        return bool(self.history.unfinished) or self.now_s() >= LATE_S
+
+    async def rest(self) -> None:
+        """Waits until nothing runs or is due soon, and records the states and the unfinished work."""
+        history = self.history
+        since_s = self.now_s()
+        while True:
+            runs = len(history.runs)
+            await self.world.advance(_POLL_S)
+            is_stuck = self.now_s() - max([since_s, *[run.started_s for run in history.runs]]) > _STUCK_S
+            if is_stuck or not (self.is_busy() or len(history.runs) > runs):
+                rows = await self._rows()
+                if is_stuck or all(due_s > self.now_s() + _SOON_S for due_s in self._due_s(rows)):
+                    break
+        history.unfinished = {_unit_of(row): row.phase for row in rows}
+        history.dead_letters |= {_unit_of(row): row.reason for row in rows if row.phase == "given up"}
+        for actor in self.application.actors:
+            if actor.kind not in STATELESS:
+                name, parent = address(actor)
+                writes = await self._insist(self.client("n1").invoke, SYSTEM, name, "read", parent=parent)
+                history.states[actor.name] = frozenset(writes)
+        history.now_s = self.now_s()
+
+    async def _rows(self) -> list[Any]:
+        """Returns the listed work. A schedule is left out when its one occurrence is over."""
+        rows = await self._insist(self.client("n1").kept_calls)
+        next_week_ms = (self.world.now + timedelta(days=7)).timestamp() * 1_000
+        return [row for row in rows if row.at_ms < next_week_ms]
+
+    def _due_s(self, rows: Iterable[Any]) -> list[float]:
+        return [row.at_ms / 1_000 - self._start.timestamp() for row in rows if row.phase != "given up"]
+
+    async def _insist(self, request: Any, *arguments: Any, **options: Any) -> Any:
+        """Repeats a request until it succeeds, as an operator would during a fault."""
+        for _ in range(60):
+            with contextlib.suppress(CallError):
+                return await request(*arguments, **options)
+            await self.world.advance(2)
+        return await request(*arguments, **options)
+
+    async def operate(self, operation: Operation) -> None:
+        client = self.client(self.nodes[-1])
+        if operation.kind == "pause":
+            await self._insist(client.pause_calls, SYSTEM, operation.target)
+            await self.world.advance(PAUSE_S)
+            await self._insist(client.resume_calls, SYSTEM, operation.target)
+            return
+        letters = [row for row in await self._rows() if row.phase == "given up"]
+        options = {"force": True} if operation.kind == "force" else {}
+        for row in letters:
+            self.history.dead_letters[_unit_of(row)] = row.reason
+            if options:
+                self.history.forced.add(_unit_of(row))
+            with contextlib.suppress(CallError):
+                await client.retry_calls(row.id, **options)
+
+    # --- the clients
+
+    async def _send_all(self, work: Work) -> None:
+        for copy in range(work.copies):
+            await self._send(work, Unit(work.call.action, copy))
+
+    async def _send(self, work: Work, unit: Unit) -> None:
+        """Makes a call. With an operation id it is retried, at the next node unless its state is a CRDT."""
+        call, node = work.call, work.node
+        for _ in range(ATTEMPTS_MAX):
+            with contextlib.suppress(CallError), recorded(self, unit) as attempt:
+                await self._attempt(self.client(node), call, attempt)
+            if attempt.outcome == "ok" or call.by not in ("client with id", "contract"):
+                return
+            if self.application.actor(call.actor).kind not in CRDTS:
+                node = self.nodes[self.nodes.index(node) - 1]
+            await self.world.advance(1)
+
+    async def _attempt(self, client: Client, call: Call, attempt: Attempt) -> None:
+        name, parent = address(self.application.actor(call.actor))
+        argument = str(attempt.unit.copy)
+        target = (SYSTEM, name, call.action, argument)
+        if call.by in REQUESTS:
+            operation_id = "" if call.by == "client" else str(attempt.unit)
+            metadata = _THROUGH_A_CONTRACT if call.by == "contract" else None
+            reply = await client.invoke(*target, parent=parent, operation_id=operation_id, metadata=metadata)
+            attempt.result = write_in(reply)
+            if isinstance(reply, actors_pb2.StreamItem):
+                attempt.error = "status"
+                attempt.outcome = "not_applied" if reply.outcome == values_pb2.NOT_APPLIED else "unknown"
+        elif call.by in MESSAGES:
+            await client.publish(SYSTEM, call.action, argument, keep=call.by != "plain message")
+        elif call.by == "job":
+            await client.submit(*target, parent=parent, job_id=str(attempt.unit))
+        elif call.by == "schedule":  # once a year, and each copy at another second
+            due = self.world.now.replace(microsecond=0) + timedelta(seconds=DELAY_S + attempt.unit.copy)
+            cron = f"{due.second} {due.minute} {due.hour} {due.day} {due.month} *"
+            if await client.schedule(*target, parent=parent, cron=cron) != due:
+                attempt.error = "too late"
+        else:
+            await client.send(*target, parent=parent, delay={"durable": 0, "delayed": DELAY_S}.get(call.by))
+
+
+def _unit_of(row: Any) -> Unit:
+    """Returns the unit of a row of `kept_calls`. A stuck event has no argument, and counts as the first copy."""
+    return Unit(row.action, 0 if row.kind == "event" else int(text_of(row.argument).partition(" ")[0]))

@@ -1,0 +1,37 @@
+"""Faults that generated applications have found, planted again. The fixed seeds must still catch each of them."""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from typing import NamedTuple
+from unittest import mock
+
+from crdtmesh.runtime import wiring
+from crdtmesh.runtime.turns import event_pipeline
+from crdtmesh.runtime.turns.pending_routes import PendingRoutes
+
+
+class Bug(NamedTuple):
+    """A planted bug, and the seed and rule that catch it."""
+
+    plant: Callable[[], AbstractContextManager[object]]
+    seed: int
+    rule: str
+
+
+def event_id_has_the_ballot() -> AbstractContextManager[object]:
+    return mock.patch.object(event_pipeline, "extra_for_host", lambda replica, state, turn: turn.extra)
+
+
+def expiry_ignores_open_work() -> AbstractContextManager[object]:
+    return mock.patch.object(wiring, "is_needed", return_value=False)
+
+
+def route_of_a_nested_call_has_no_id() -> AbstractContextManager[object]:
+    return mock.patch.object(PendingRoutes, "_id_after_nested", return_value="")
+
+
+BUGS = (
+    Bug(event_id_has_the_ballot, 64, "id_is_stable"),
+    Bug(expiry_ignores_open_work, 27, "applied_once"),
+    Bug(route_of_a_nested_call_has_no_id, 18, "applied_once"),
+)

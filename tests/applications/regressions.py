@@ -1,0 +1,122 @@
+"""The shrunk program of each fault that generated applications have found, with the rule that it violated."""
+
+from typing import NamedTuple
+
+from tests.applications.program import Actor, Application, Call, Fail, Operation, Policy, Wait, Work, Write
+
+
+class Regression(NamedTuple):
+    """A program that once failed. While `is_open`, the fault is in the product, and the program must still fail."""
+
+    name: str
+    rule: str
+    application: Application
+    is_open: bool = False
+
+
+def _one_work(call: Call, *actors: Actor, operations: tuple[Operation, ...] = ()) -> Application:
+    return Application(actors, (Work(call),), operations)
+
+
+_WRITE_AT_Z = Call("nested", "z", "z1", (Write(),))
+_WRITE_AND_FAIL_LATER = (Write(), Call("pipe", "z", "z1", (Fail(),)))
+
+DEAD_LETTER_REPEATS_ITS_CALLS = _one_work(
+    Call("durable", "a", "a1", (_WRITE_AT_Z, Fail("refusal")), Policy(repeat_calls=True)),
+    Actor("a"),
+    Actor("z"),
+    operations=(Operation("retry", at_s=7_220),),
+)
+
+TARGET_OF_A_ROUTE_REPEATS_ITS_CALLS = _one_work(
+    Call("job", "a", "a1", (Call("forward", "b", "b1", (_WRITE_AT_Z, Fail()), Policy(repeat_calls=True)),), Policy()),
+    Actor("a", "stateless"),
+    Actor("b", "stateless"),
+    Actor("z"),
+)
+
+REGRESSIONS = (
+    Regression(
+        "event_keeps_its_id_after_a_restart",
+        "id_is_stable",
+        _one_work(
+            Call("durable", "a", "a1", (Call("event", "b", "b1", (Fail(),)),)),
+            Actor("a", "history"),
+            Actor("b", "projection"),
+            operations=(Operation("restart", at_s=0.02, target="n1"),),
+        ),
+    ),
+    Regression(
+        "finished_jobs_displace_no_id_of_an_open_job",
+        "applied_once",
+        Application(
+            (Actor("a", "stateless"), Actor("z")),
+            (
+                Work(Call("job", "a", "a1", (_WRITE_AT_Z,)), copies=4),
+                Work(Call("job", "a", "a2", (Call("nested", "z", "z2", (Write(),)), Fail("retry in 1h")))),
+            ),
+            has_small_limits=True,
+        ),
+    ),
+    Regression(
+        "expired_instance_keeps_the_pin_of_a_waiting_route",
+        "applied_once",
+        _one_work(
+            Call("durable", "a", "a1", (Write(), Call("pipe", "z", "z1", (Fail("retry in 1h"),)))),
+            Actor("a", is_template=True, ttl_s=5),
+            Actor("z"),
+        ),
+    ),
+    Regression(
+        "retry_of_a_named_call_is_applied_once",
+        "applied_once",
+        _one_work(
+            Call("durable", "a", "a1", (Call("named", "b", "b1", _WRITE_AND_FAIL_LATER, catch="retry"),)),
+            Actor("a"),
+            Actor("b"),
+            Actor("z"),
+        ),
+    ),
+    Regression(
+        "uncaught_unknown_reaches_the_client",
+        "unknown_stays_unknown",
+        _one_work(
+            Call("client", "a", "a1", (Call("nested", "b", "b1", _WRITE_AND_FAIL_LATER),)),
+            Actor("a"),
+            Actor("b"),
+            Actor("z"),
+        ),
+    ),
+    Regression(
+        "turn_that_outlasts_the_ttl_stores_no_fragment",
+        "state_is_whole",
+        Application(
+            (Actor("a", "set", is_template=True, ttl_s=5),),
+            (Work(Call("durable", "a", "a1", (Write(),))), Work(Call("durable", "a", "a2", (Write(), Wait(9))))),
+        ),
+    ),
+    Regression(
+        "status_behind_a_route_is_unknown",
+        "not_applied_is_true",
+        _one_work(
+            Call("contract", "a", "a1", (Write(), Call("pipe", "z", "z1", (Fail("status"),)))), Actor("a"), Actor("z")
+        ),
+    ),
+    Regression("dead_letter_repeats_its_calls", "calls_are_repeated", DEAD_LETTER_REPEATS_ITS_CALLS),
+    Regression("target_of_a_route_repeats_its_calls", "calls_are_repeated", TARGET_OF_A_ROUTE_REPEATS_ITS_CALLS),
+    Regression(
+        "route_behind_a_nested_call_is_applied_once",
+        "applied_once",
+        _one_work(
+            Call(
+                "durable",
+                "a",
+                "a1",
+                (Call("nested", "b", "b1", (Call("pipe", "z", "z1", (Write(),)),)), Fail("retry in 2s")),
+            ),
+            Actor("a", "stateless"),
+            Actor("b", "stateless"),
+            Actor("z"),
+        ),
+    ),
+)

@@ -1,0 +1,37 @@
+"""Runs seeds in several processes."""
+
+import itertools
+import multiprocessing
+import time
+from collections import deque
+from collections.abc import Iterator
+from concurrent.futures import ProcessPoolExecutor
+from typing import NamedTuple
+
+from tests.applications.checker import Violation
+from tests.applications.features import pairs_of
+from tests.applications.generator import draw
+from tests.applications.simulation import judge
+
+
+class Result(NamedTuple):
+    seed: int
+    violations: list[Violation]
+    pairs: set[tuple[str, str]]
+
+
+def run_seed(seed: int) -> Result:
+    application = draw(seed)
+    violations, history = judge(application)
+    return Result(seed, violations, pairs_of(application, {run.unit.action for run in history.runs}))
+
+
+def results(seeds: Iterator[int], workers: int, budget_s: float) -> Iterator[Result]:
+    """Yields the results in the order of the seeds. No seed is queued after the budget."""
+    deadline = time.monotonic() + budget_s
+    with ProcessPoolExecutor(workers, multiprocessing.get_context("spawn")) as pool:
+        queued = deque(pool.submit(run_seed, seed) for seed in itertools.islice(seeds, 4 * workers))
+        while queued:
+            yield queued.popleft().result()
+            if time.monotonic() < deadline:
+                queued.extend(pool.submit(run_seed, seed) for seed in itertools.islice(seeds, 1))

@@ -1,0 +1,232 @@
+"""Runs an application on the simulated cluster, with its faults, and returns the checker's verdict.
+
+The hosts are programs of the cluster, so that each knows its node and the remote actors can have a host of their own.
+"""
+
+import asyncio
+import contextlib
+import contextvars
+import traceback
+from collections.abc import Coroutine, Iterator
+from typing import Any, NamedTuple
+from unittest import mock
+
+from crdtmesh.replication.state import operation_ids
+from crdtmesh.runtime.state import state_lineage
+from crdtmesh.runtime.turns import waiting_routes
+from crdtmesh.sdk import CallError, Client, System, action
+from crdtmesh.sdk.host.host import Host
+from crdtmesh.testing.cluster import simulation
+from crdtmesh.testing.cluster.runs import play, simulating
+from tests.applications.checker import SMALL_LIMIT, Violation, success_is_kept, violations
+from tests.applications.driver import Driver
+from tests.applications.handlers import SYSTEM, address, system_of
+from tests.applications.history import History, Reading, Run
+from tests.applications.program import Actor, Application, Fault, Operation
+from tests.applications.shrinker import shrink
+
+ABSENCE_S = 40
+_REMOTE = "remote"
+_TIMEOUT_S = 20
+
+# The time that is simulated in full after a repair. The cluster's own 30 s would be most of the cost of a seed.
+_CALM_NS = 4 * 10**9
+
+# Work that no node lists, such as the outbox call of an actor whose node has failed, gets this long to appear.
+_PATIENCE_S = 90
+
+
+class Verdict(NamedTuple):
+    violations: list[Violation]
+    history: History
+
+
+def judge(application: Application) -> Verdict:
+    """Runs an application until its end, or until it comes to rest with a violation."""
+    driver = _ClusterDriver(application)
+    found: list[Violation] = []
+
+    async def test(cluster: Any) -> None:
+        found[:] = await driver.run(cluster)
+
+    with _patched(application):
+        run = play(test, [_idle_system()], application.network_seed, count=application.nodes)
+    if run.error is not None:
+        found[:] = [Violation("keeps_running", None, "has failed: " + "".join(traceback.format_exception(run.error)))]
+    return Verdict(found, driver.history)
+
+
+def shrunk(application: Application, rule: str) -> Application:
+    """Returns the simplest application found that still violates a rule."""
+    with simulating():
+        return shrink(application, lambda each: any(found.rule == rule for found in judge(each).violations))
+
+
+def _idle_system() -> System:
+    system = System("idle")
+    system.actor("idle")(type("Idle", (), {"idle": action(lambda self, ctx: None)}))
+    return system
+
+
+@contextlib.contextmanager
+def _patched(application: Application) -> Iterator[None]:
+    """Shortens the calm period, and lowers the limits of records. Compiled cores would keep their limits."""
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(mock.patch.object(simulation, "CALM_NS", _CALM_NS))
+        if application.has_small_limits:
+            stack.enter_context(
+                mock.patch.multiple(operation_ids, OPERATION_IDS_PER_KEY_MAX=SMALL_LIMIT, PRUNE_EVERY=2)
+            )
+            stack.enter_context(mock.patch.object(state_lineage, "OPERATION_IDS_PER_KEY_MAX", SMALL_LIMIT))
+            stack.enter_context(mock.patch.object(waiting_routes, "WAITING_MAX", SMALL_LIMIT))
+        yield
+
+
+class _RunningHost(NamedTuple):
+    host: Host
+    loop: asyncio.AbstractEventLoop
+    ended: asyncio.Future[None]
+
+
+class _ClusterDriver(Driver):
+    async def run(self, cluster: Any) -> list[Violation]:
+        self._loop = asyncio.get_running_loop()
+        self._context = contextvars.copy_context()
+        self._tasks: list[asyncio.Task[None]] = []
+        self._hosts: dict[str, _RunningHost] = {}
+        self._clients = {node: cluster.client(node, timeout=_TIMEOUT_S) for node in self.nodes}
+        self._host_nodes = {f"host-{node}": node for node in self.nodes}
+        if any(actor.is_remote for actor in self.application.actors):
+            self._host_nodes[_REMOTE] = self.nodes[-1]
+        self.begin(cluster)
+        await asyncio.gather(*[self._start_host(name) for name in self._host_nodes])
+        await cluster.advance(0.5)  # until all nodes know the subscriptions
+        self.begin(cluster)
+        for is_late in (False, True):
+            await self.play(is_late=is_late)
+            if any(each.rule == success_is_kept.__name__ for each in violations(self.application, self.history)):
+                await cluster.advance(_PATIENCE_S)
+                await self.rest()
+            if found := violations(self.application, self.history):
+                break
+        return found
+
+    def client(self, node: str) -> Client:
+        return self._clients[node]
+
+    async def wait(self, duration_s: float) -> None:
+        await asyncio.sleep(duration_s)
+
+    async def start(self, action: Coroutine[Any, Any, None]) -> None:
+        self._tasks.append(asyncio.create_task(action))
+        await asyncio.sleep(0.005)  # so that an operation precedes the work of the same time
+
+    def is_busy(self) -> bool:
+        for task in self._tasks:
+            if task.done():
+                task.result()
+        return super().is_busy() or not all(task.done() for task in self._tasks)
+
+    def _from_handler(self, function: Any, *arguments: Any) -> None:
+        """Runs a coroutine function in the test's process, which outlives the handler's."""
+        self._loop.call_soon_threadsafe(
+            lambda: self._tasks.append(self._loop.create_task(function(*arguments))), context=self._context
+        )
+
+    # --- states that expire before the application comes to rest
+
+    def wrote(self, actor: Actor, node: str) -> None:
+        if actor.ttl_s:
+            self._from_handler(self._read, actor, node)
+
+    async def _read(self, actor: Actor, node: str) -> None:
+        await asyncio.sleep(0.5)
+        name, parent = address(actor)
+        with contextlib.suppress(CallError):
+            if (entry := await self.client(node).state.get(SYSTEM, name, parent=parent)) is not None:
+                self.history.readings.append(Reading(actor.name, frozenset(entry.value or ())))
+
+    # --- hosts
+
+    async def _start_host(self, name: str) -> None:
+        """Starts a host unless it is running, and waits until it has registered or ended."""
+        if name in self._hosts and not self._hosts[name].ended.done():
+            return
+        node = self._host_nodes[name]
+        actors = [actor for actor in self.application.actors if actor.is_remote == (name == _REMOTE)]
+        if not actors:
+            return
+
+        registered = asyncio.Event()
+
+        async def main() -> None:
+            host = Host(system_of(self, actors, node, name), self.world.address(node))
+            self._hosts[name] = _RunningHost(host, asyncio.get_running_loop(), ended)
+            running = asyncio.create_task(host.run())
+            await asyncio.wait([running, asyncio.create_task(host.registered.wait())], return_when="FIRST_COMPLETED")
+            self._loop.call_soon_threadsafe(registered.set)
+            await running
+
+        self._hosts.pop(name, None)
+        ended = asyncio.ensure_future(self.world.run(name, main, on=node))
+        ended.add_done_callback(lambda _: registered.set())
+        await registered.wait()
+        if ended.done():
+            ended.result()
+
+    async def _stop_host(self, name: str) -> None:
+        if (running := self._hosts.get(name)) is not None and not running.ended.done():
+            running.loop.call_soon_threadsafe(running.host.stop)
+            await running.ended
+            await asyncio.sleep(0.01)
+
+    # --- operations and faults
+
+    async def operate(self, operation: Operation) -> None:
+        match operation.kind:
+            case "restart":
+                await self._disrupt(Fault("stop node", 3), operation.target, "")
+            case "release":
+                for name in self._host_nodes:
+                    self.history.disruptions.append((self.now_s(), f"release of {name}"))
+                    await self._stop_host(name)
+                    await self._start_host(name)
+            case "absence" if _REMOTE in self._host_nodes:
+                await self._stop_host(_REMOTE)
+                await asyncio.sleep(ABSENCE_S)
+                self.history.absences_s.append(self.now_s())
+                await self._start_host(_REMOTE)
+            case "pause" | "retry" | "force":
+                await super().operate(operation)
+
+    def strike(self, fault: Fault, run: Run, host: str) -> None:
+        if fault.node:
+            host = f"host-{fault.node}"
+        self._from_handler(self._disrupt, fault, fault.node or run.node, host)
+
+    async def _disrupt(self, fault: Fault, node: str, host: str) -> None:
+        cluster = self.world
+        if node not in self.nodes:
+            return
+        await asyncio.sleep(fault.delay_ms / 1_000)
+        self.history.disruptions.append((self.now_s(), f"{fault.kind} at {node} for {fault.duration_s} s"))
+        hosts = [name for name, at in self._host_nodes.items() if at == node and name in self._hosts]
+        crashed = {"crash host": {host}, "crash node": set(hosts)}.get(fault.kind, set())
+        crashed = [name for name in hosts if name in crashed and not self._hosts[name].ended.done()]
+        for name in crashed:
+            cluster.crash(name)
+        match fault.kind:
+            case "crash node":
+                cluster.crash(node)
+            case "stop node":
+                cluster.stop(node)
+            case "freeze node":
+                cluster.pause(node, fault.duration_s)
+            case "partition" if len(self.nodes) > 1:
+                cluster.partition(node)
+            case "disconnect" if host in hosts and not self._hosts[host].ended.done():
+                cluster.disconnect(host)
+        for _ in range(fault.duration_s):  # short sleeps keep the cluster from skipping the time of the fault
+            await asyncio.sleep(1)
+        await cluster.recover()
+        await asyncio.gather(*[self._start_host(name) for name in crashed])

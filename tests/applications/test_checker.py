@@ -1,0 +1,97 @@
+"""The rules that no planted bug exercises, on histories that are written by hand; the generator and the shrinker."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.applications import program
+from tests.applications.checker import violations
+from tests.applications.features import FEATURES, pairs_of
+from tests.applications.generator import draw
+from tests.applications.history import Attempt, History, Run, Unit
+from tests.applications.program import Actor, Application, Call, Fail, Policy, Work, Write, is_valid, source
+from tests.applications.shrinker import shrink
+
+UNIT = Unit("a1", 0)
+
+
+def run_of(number, end="returned", *, at_s=0.0, saw=(), unit=UNIT):
+    return Run(unit, f"{unit}#{number}", "n1", "id", "", frozenset(saw), at_s, at_s, end)
+
+
+def violated(by, *runs, state=(), outcome="ok", policy=None, ttl_s=0, **observed):
+    """Returns the rules that a history violates, in which a client has called an action that writes."""
+    actor = Actor("a", is_template=True, ttl_s=ttl_s)
+    application = Application((actor,), (Work(Call(by, "a", "a1", (Write(),), policy)),))
+    history = History(list(runs), [Attempt(UNIT, "", 0, outcome)], 100, {"a": frozenset(state)}, is_complete=True)
+    return [violation.rule for violation in violations(application, replace(history, **observed))]
+
+
+def test_acknowledged_write_may_be_missing_only_after_its_ttl():
+    assert [] == violated("client", run_of(1), state=["a1.0#1"])
+    assert ["success_is_kept"] == violated("client", run_of(1))
+    assert ["success_is_kept"] == violated("client", run_of(1), ttl_s=1_800)
+    assert [] == violated("client", run_of(1), ttl_s=5)
+
+
+def test_accepted_task_must_run_or_be_a_dead_letter():
+    assert ["success_is_kept"] == violated("durable")
+    assert ["work_finishes"] == violated("durable", unfinished={UNIT: "waiting"})
+    assert [] == violated("durable", outcome="unknown")
+
+
+@pytest.mark.parametrize(("by", "expected"), [("client with id", []), ("durable", ["applied_once"])])
+def test_only_a_client_may_be_applied_again_after_the_window(by, expected):
+    assert expected == violated(by, run_of(1), run_of(2, at_s=700), state=["a1.0#1", "a1.0#2"])
+
+
+def test_write_that_was_not_applied_must_be_absent():
+    assert ["not_applied_is_true"] == violated("client", run_of(1), state=["a1.0#1"], outcome="not_applied")
+    assert [] == violated("client", run_of(1), outcome="not_applied")
+
+
+def test_state_must_have_what_its_writes_saw():
+    assert ["state_is_whole"] == violated("client", run_of(1, saw=["a2.0#1"]), state=["a1.0#1"])
+
+
+def test_one_way_call_must_not_run_twice():
+    assert ["runs_at_most_once"] == violated("one-way", run_of(1, "error"), run_of(2, "error"))
+
+
+@pytest.mark.parametrize(
+    ("ends", "expected"),
+    [(["error"] * 3, []), (["refused"], []), (["error", "postponed", "error"], ["dies_by_its_policy"])],
+)
+def test_task_dies_only_after_its_attempts_or_a_refusal(ends, expected):
+    runs = [run_of(number, end) for number, end in enumerate(ends, 1)]
+    listed = {"unfinished": {UNIT: "given up"}, "dead_letters": {UNIT: "handler_error"}}
+
+    assert expected == violated("durable", *runs, policy=Policy(attempts=3), **listed)
+
+
+@pytest.mark.parametrize(("by", "expected"), [("message", ["absence_delays_no_other_work"]), ("ordered message", [])])
+def test_only_ordered_work_may_wait_for_an_absent_host(by, expected):
+    assert expected == violated(by, run_of(1, at_s=41), state=["a1.0#1"], absences_s=[40])
+
+
+def test_seeds_draw_right_programs_with_every_feature():
+    applications = [draw(seed) for seed in range(40)]
+    pairs = [pairs_of(each, {place.call.action for place in each.places()}) for each in applications]
+
+    assert all(map(is_valid, applications))
+    assert FEATURES == {feature for found in pairs for pair in found for feature in pair}
+    assert applications[0] == eval(source(applications[0]), vars(program).copy())
+
+
+def test_shrinker_keeps_only_what_the_failure_needs():
+    def has_failing_route(application):
+        calls = [place.call for place in application.places()]
+        return any(call.by in program.ROUTES and any(isinstance(step, Fail) for step in call.steps) for call in calls)
+
+    shrunk = shrink(next(filter(has_failing_route, map(draw, range(40)))), has_failing_route)
+
+    assert 2 == len(shrunk.actors)
+    assert () == shrunk.operations
+    (work,) = shrunk.works
+    (route,) = work.call.steps
+    assert ("pipe", (Fail(),)) == (route.by, route.steps)
