@@ -19,6 +19,9 @@ STARTS = "crdtmesh up "
 # These commands only read. They are repeated until they agree, because effects and replication are asynchronous.
 READS = tuple(f"crdtmesh {name}" for name in ("state get", "sql", "history", "members", "status"))
 TESTED_ELSEWHERE = {"getting-started/installation.md", "getting-started/tutorial.md", "guides/recipes.md"}
+# Pages that continue the example of another page, and are tested with it.
+CONTINUATIONS = {"guides/actors.md": ("guides/instances.md", "guides/calling.md")}
+TESTED_ELSEWHERE.update(*CONTINUATIONS.values())
 PAGES = sorted(
     name
     for name in {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")} - TESTED_ELSEWHERE
@@ -31,7 +34,7 @@ async def machine(tmp_path: Path, page: str) -> AsyncIterator[Machine]:
     """A machine with the page's files, on which the page's `crdtmesh up` runs as the node `cellar`."""
     print(f"logs in {tmp_path}")
     made = Machine.make(tmp_path / "cellar", cluster=tmp_path.name)
-    for match in PYTHON.finditer((DOCS / page).read_text()):
+    for match in PYTHON.finditer(text_of(page)):
         # Use this test's port for the endpoint.
         text = match["text"].replace("127.0.0.1:9980", f"127.0.0.1:{made.environment['CRDTMESH_GRPC_PORT']}")
         (made.folder / match["name"]).write_text(text)
@@ -93,9 +96,13 @@ async def test_program_starts_its_own_embedded_node(tmp_path: Path) -> None:
     await made.run(f"crdtmesh leave --endpoint unix:{made.folder}/crdtmesh/home/run/node.sock")
 
 
+def text_of(page: str) -> str:
+    return "".join((DOCS / name).read_text() for name in (page, *CONTINUATIONS.get(page, ())))
+
+
 def commands(page: str) -> Iterator[tuple[str, list[str]]]:
     """Extracts each command of a page with its expected output. `...` matches any lines."""
-    for block in CONSOLE.finditer((DOCS / page).read_text()):
+    for block in CONSOLE.finditer(text_of(page)):
         for part in re.split(r"^\$ ", block["text"], flags=re.MULTILINE)[1:]:
             line, *expected = part.splitlines()
             yield line, expected
