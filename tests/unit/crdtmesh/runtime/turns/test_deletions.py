@@ -12,7 +12,7 @@ from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.workflow import Invocation, Workflow
 from tests.unit.crdtmesh.runtime.cluster import Cluster, answer
-from tests.unit.crdtmesh.runtime.durable.helpers import restart
+from tests.unit.crdtmesh.runtime.durable.helpers import later, restart
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, TYPE_URL, Node, definition
 
 CART = ActorAddress(SYSTEM, "cart")
@@ -140,11 +140,11 @@ def test_successor_regains_a_record_that_was_removed_concurrently(cluster):
     answer(cluster.hosts["b"], "t")
     cluster.deliver()
     assert "t" == state_at(b)
-    cluster.late["ba"], later = confirmations, cluster.late["ba"][len(confirmations) :]
+    cluster.late["ba"], rest = confirmations, cluster.late["ba"][len(confirmations) :]
     cluster.release("ba")
     assert not is_recorded(a)
     assert is_recorded(b)
-    cluster.late["ba"] = later
+    cluster.late["ba"] = rest
     for way in ("ba", "ca", "ab", "ac"):
         cluster.release(way)
     run(cluster, 13)
@@ -231,6 +231,20 @@ def test_turn_on_a_set_that_expiry_removes_stores_no_fragment():
     node.call(ANN, "add", b"jam")
     host.run_all()
     assert {"jam"} == set(node.value(KEY._replace(type_name="ORSet")))
+
+
+def test_durable_call_whose_set_expired_during_its_turn_is_retried():
+    node = Node()
+    host = node.connect(template(state_type="crdtmesh.v1.ORSet", ttl_ms=2_000))
+    node.call(ANN, "add", b"milk")
+    host.run_all()
+    node.call(ANN, "add", b"tea", extra=later(node, 1))
+    run(node, 5)
+    host.run_all()
+    assert node.value(KEY._replace(type_name="ORSet")) is None
+    run(node, 6)
+    host.run_all()
+    assert {"tea"} == set(node.value(KEY._replace(type_name="ORSet")))
 
 
 def test_turn_on_a_counter_that_expiry_removes_commits():
