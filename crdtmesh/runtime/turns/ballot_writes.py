@@ -262,8 +262,11 @@ def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> 
         return
     entry = activation.view or replica.written(activation.key)
     kept = None if entry is None else opaque.current(entry.store)
-    # A removal marker is written back too, because the reply reveals the deletion.
-    if entry is not None and kept is not None and (is_nothing(kept) or not entry.is_hidden):
+    if entry is None or kept is None:
+        return
+    # An instance's removal marker is written back too, because the retry of its deletion is answered from it.
+    is_revealed = bool(activation.definition.address.parent) if is_nothing(kept) else not entry.is_hidden
+    if is_revealed:
         _write_again(replica, activation, entry, wall_ms=wall_ms)
 
 
