@@ -144,7 +144,11 @@ def readme_sentence(record: Record) -> str:
     planned = first_attempts(record)
     if not planned:
         return f"The planned range of {link} for this release is not complete."
-    return f"In a range of {planned[0].seeds:,} {link}, planned in advance, {len(planned[0].failures):,} failed."
+    failures = planned[0].failures
+    fixed = ""
+    if failures and all(failures.values()):
+        fixed = " Its cause is fixed." if len(failures) == 1 else " Their causes are fixed."
+    return f"In a range of {planned[0].seeds:,} {link}, planned in advance, {len(failures):,} failed.{fixed}"
 
 
 def as_markdown(record: Record) -> str:
@@ -190,12 +194,16 @@ def _totals(record: Record) -> dict[str, str]:
         faults.update(each.faults)
         reached.update(each.reached)
     plain = sum(each.seeds for each in record if not each.is_compiled)
-    return {
+    totals = {
         "virtual time": f"{sum(each.virtual_hours for each in record):,.1f} hours",
         "calls acknowledged": f"{sum(each.acknowledged for each in record):,}",
         "of these, lost although their disks survived": f"{sum(each.lost for each in record):,}",
         "faults": f"{faults.total():,}",
         "kinds of fault that never happened": ", ".join(kind for kind in FAULT_KINDS if not faults[kind]) or "none",
+    }
+    if not plain:  # compiled cores bypass most markers
+        return totals
+    return totals | {
         "seeds on plain cores, which alone count every marker": f"{plain:,}",
         "markers that no seed reached": ", ".join(name for name in MARKS if not reached[name]) or "none",
     }
