@@ -1,6 +1,6 @@
-"""Adds actors with pipes, forwards and a failing target to the system of `actors`. They need version 0.5.0."""
+"""Adds routes, a failing target, a projection and expiring instances to the system of `actors`. They need 0.6.0."""
 
-from crdtmesh.sdk import Context, Retry, action
+from crdtmesh.sdk import Context, Retry, action, follows
 from tests.hosts.durable.actors import Ledger, count, system
 
 PATIENT = Retry(attempts=100, backoff=10, max_backoff=10)
@@ -29,6 +29,20 @@ class Bank:
     @action
     def show(self, ctx: Context[dict[str, int]]) -> dict[str, int]:
         return {task: times for task, times in ctx.state.items() if task != OPEN}
+
+
+system.actor("journal", state=dict, history="1d")(Target)
+system.actor("regular", unnamed=True, state=dict, ttl="1h")(Target)
+system.actor("guest", unnamed=True, state=dict, ttl=3)(Target)
+
+
+@system.actor("audit", state=dict)
+class Audit(Bank):
+    """Leaves the journal's events pending until it is opened."""
+
+    @follows("journal", from_start=True)
+    def apply(self, ctx: Context[dict[str, int]], task: str) -> None:
+        self.pay(ctx, task)
 
 
 @system.actor("desk", state=dict)

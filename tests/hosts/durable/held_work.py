@@ -1,6 +1,7 @@
-"""A load that also leaves pending routes, dead letters and paused calls, and releases them when it is judged."""
+"""A load that also leaves pending routes and events, dead letters, paused calls and expiring instances."""
 
 import asyncio
+import contextlib
 import itertools
 import time
 from typing import NamedTuple
@@ -16,6 +17,7 @@ class Kind(NamedTuple):
     action: str
     ledgers: tuple[str, ...]
     becomes_dead_letter: bool = False
+    template: str = ""
 
 
 KINDS = (
@@ -26,6 +28,8 @@ KINDS = (
     Kind("stateless-desk", "forward", ("bank",)),
     Kind("bank", "pay", ("bank",), becomes_dead_letter=True),
     Kind("paused", "pay", ("paused",)),
+    Kind("journal", "pay", ("journal", "audit")),
+    Kind("rita", "pay", ("rita",), template="regular"),
 )
 
 
@@ -41,7 +45,14 @@ class HeldWork(Load):
 
     async def run(self):
         await self._hosts[0].client.pause_calls(SYSTEM, "paused")
-        await asyncio.gather(super().run(), self._send_all())
+        await asyncio.gather(super().run(), self._send_all(), self._visit())
+
+    async def _visit(self):
+        """Creates instances that nobody uses again."""
+        while not self._is_stopped:
+            with contextlib.suppress(CallError):
+                await self._client().invoke(SYSTEM, f"guest-{next(self._numbers)}", "pay", "once", parent="guest")
+            await asyncio.sleep(1)
 
     async def _send_all(self):
         kinds = itertools.cycle(KINDS)
@@ -52,7 +63,7 @@ class HeldWork(Load):
     async def _send(self, kind):
         task = f"{kind.actor}.{kind.action}-{next(self._numbers)}"
         try:
-            await self._client().send(SYSTEM, kind.actor, kind.action, task, delay=0.1)
+            await self._client().send(SYSTEM, kind.actor, kind.action, task, parent=kind.template, delay=0.1)
         except CallError as error:
             if error.outcome == "not_applied":
                 self.refused[kind.ledgers[0]].add(task)
@@ -69,9 +80,19 @@ class HeldWork(Load):
         broken = listed("no dead letter", self._doomed - letters.keys())
         broken += listed("ran while paused", set(await self._state("paused")))
         await client.invoke(SYSTEM, "bank", "open")
+        await client.invoke(SYSTEM, "audit", "open")
         await client.retry_calls(*letters.values())
         await client.resume_calls(SYSTEM, "paused")
-        return broken + await super().judge()
+        broken += await super().judge()
+        return broken + listed("guests: not expired", await self._remaining_guests())
+
+    async def _remaining_guests(self):
+        deadline = time.monotonic() + SETTLE_S
+        while True:
+            guests = {each.name for each in await self._hosts[0].client.instances(SYSTEM, parent="guest")}
+            if not guests or time.monotonic() > deadline:
+                return guests
+            await asyncio.sleep(1)
 
     async def _dead_letters(self):
         """Waits for the expected dead letters, and returns the id of each by its task."""
