@@ -8,7 +8,7 @@ import json
 import os
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
 from crdtmesh.common.file_owners import create_file
 from crdtmesh.common.operating_system import sync
@@ -46,6 +46,18 @@ def encode_node_names(names: Iterable[str]) -> bytes:
 def node_names_in(data: bytes | None) -> list[str]:
     """Reads the result of `encode_node_names`. A missing file has no names."""
     return [str(name) for name in json.loads(data or b"[]")]
+
+
+class FileStore(Protocol):
+    """The small files of a `ThreadedStore`, which it writes before the state that follows."""
+
+    def read_file(self, name: str) -> bytes | None:
+        """Returns the contents of a file, or None if there is none."""
+        ...
+
+    def write_file(self, name: str, data: bytes | None, *, wait: bool = True) -> None:
+        """Replaces or deletes a file."""
+        ...
 
 
 class NodeFiles:

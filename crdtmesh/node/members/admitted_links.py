@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, Protocol
+from typing import Final
 
 from crdtmesh.common.entry_keys import key_text
 from crdtmesh.crdts.errors import CodecError
@@ -12,7 +12,7 @@ from crdtmesh.links.frames import Channel
 from crdtmesh.links.greeting import Greeter
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
-from crdtmesh.persistence.node_files import ANNOUNCED
+from crdtmesh.persistence.node_files import ANNOUNCED, FileStore
 from crdtmesh.replication.ended_runs.admission import (
     Admission,
     Records,
@@ -40,18 +40,6 @@ _LOSSES: Final = (
     "the sides met"
 )
 _UPGRADE: Final = "Upgrade those nodes to see which side to empty"
-
-
-class FileStore(Protocol):
-    """The small files of a `ThreadedStore`, which it writes before the state that follows."""
-
-    def read_file(self, name: str) -> bytes | None:
-        """Returns the contents of a file, or None if there is none."""
-        ...
-
-    def write_file(self, name: str, data: bytes | None, *, wait: bool = True) -> None:
-        """Replaces or deletes a file."""
-        ...
 
 
 class AdmittedLinks:

@@ -31,10 +31,10 @@ from typing import Final
 
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.engine.engine import Engine
-from crdtmesh.node.members.admitted_links import FileStore
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.known_members import KnownMembers
 from crdtmesh.observability import logs
+from crdtmesh.persistence.node_files import FileStore
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.outputs import EntryKey

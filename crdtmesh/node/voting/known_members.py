@@ -10,8 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from crdtmesh.node.members.admitted_links import FileStore
-from crdtmesh.persistence.node_files import MEMBERS_MET, encode_node_names, node_names_in
+from crdtmesh.persistence.node_files import MEMBERS_MET, FileStore, encode_node_names, node_names_in
 
 
 class KnownMembers:
