@@ -7,12 +7,10 @@ import uuid
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from crdtmesh.sdk import CallError, Context, LockLost, LockTaken, System, action
 from crdtmesh.testing import SimulatedCluster
-
-T = TypeVar("T")
 
 
 class Application(NamedTuple):
@@ -29,10 +27,10 @@ class Names:
     names: list[str] = field(default_factory=list)
 
 
-async def _retried(call: Callable[[], Awaitable[T]]) -> T:
+async def _retried(call: Callable[..., Any], *arguments: str) -> Any:
     while True:
         with contextlib.suppress(CallError):
-            return await call()
+            return await call(*arguments)
         await asyncio.sleep(1)
 
 
@@ -68,7 +66,7 @@ def charged_twice(*, is_cured: bool) -> Application:
         invoices, names = cluster.client().actor(Invoices, "invoices"), ["a", "b", "c", "d"]
         async with cluster.faults():
             for name in names:
-                await _retried(partial(invoices.issue, name))
+                await _retried(invoices.issue, name)
                 await asyncio.sleep(0.5)
         await cluster.settle()
         assert sorted(bank.invoices_by_key.values()) == names
@@ -111,7 +109,7 @@ def lost_stock(*, is_cured: bool) -> Application:
         shelf = cluster.client().actor(Shelf, "shelf")
         async with cluster.faults():
             for order in ("paid-1", "unpaid-1", "paid-2", "unpaid-2", "unpaid-3"):
-                await _retried(partial(shelf.reserve, order))
+                await _retried(shelf.reserve, order)
                 await asyncio.sleep(0.5)
         await cluster.settle()
         assert await shelf.reserve("paid-1") == ["paid-1", "paid-2"]
@@ -135,7 +133,7 @@ def unknown_as_failed(*, is_cured: bool) -> Application:
         async with cluster.faults():
             for entry in entries:
                 journal = client.actor(Journal, "journal", operation_id=entry if is_cured else "")
-                await _retried(partial(journal.post, entry))
+                await _retried(journal.post, entry)
                 await asyncio.sleep(0.3)
         await cluster.settle()
         assert await client.actor(Journal, "journal").post("end") == [*entries, "end"]
@@ -170,7 +168,7 @@ def check_then_act(*, is_cured: bool) -> Application:
     async def test(cluster: SimulatedCluster) -> None:
         async def visit(number: int, node: str) -> bool:
             await asyncio.sleep(number + random.random() / 2)  # so far apart that only a fault makes them overlap
-            return await _retried(cluster.client(node).actor(Visitor, f"visitor-{number}").buy)
+            return bool(await _retried(cluster.client(node).actor(Visitor, f"visitor-{number}").buy))
 
         async with cluster.faults():
             tickets = await asyncio.gather(*(visit(number, node) for number, node in enumerate(cluster.names)))

@@ -58,9 +58,10 @@ async def test_books_balance_despite_faults(cluster: SimulatedCluster) -> None:
         assert await cluster.dead_letters() == []
 
         client = cluster.client()
-        async with client.live("shop", parent="order", of=OrderState) as orders, client.live("shop") as shop:
+        async with client.live("shop", parent="order", of=OrderState) as orders:
             statuses = [order.status for order in orders.values()]
-            teas_left = shop.get("tea", parent="stock")["value"]
+        async with client.live("shop", parent="stock") as stock:
+            teas_left = stock["tea"]["value"]
         paid = statuses.count("paid")
         assert set(statuses) <= {"paid", "cancelled", "declined"}
         assert len(payments.provider.charges) == paid

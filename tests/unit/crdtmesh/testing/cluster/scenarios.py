@@ -31,18 +31,15 @@ class Log:
 
 
 def running(handler: Callable[[Context[Any]], Any], **options: Any) -> System:
-    """Returns a system whose action `worker.work` calls `handler`, which may be asynchronous."""
+    """Returns a system whose synchronous action `worker.work` calls `handler`."""
     made = System("app")
 
-    async def work_async(self: object, ctx: Context[Any]) -> Any:
-        return await handler(ctx)
+    @made.actor("worker", **options)
+    class Worker:
+        @action
+        def work(self, ctx: Context[Any]) -> Any:
+            return handler(ctx)
 
-    def work(self: object, ctx: Context[Any]) -> Any:
-        return handler(ctx)
-
-    method = work_async if asyncio.iscoroutinefunction(handler) else work
-    method.__name__ = "work"
-    made.actor("worker", **options)(type("Worker", (), {"work": action(method)}))
     return made
 
 
