@@ -116,7 +116,7 @@ class SimulatedCluster:
         """Waits until all work that is due has ended, including the work that it causes and retries within a minute.
 
         Raises:
-            NotSettled: handlers were still running after ten simulated minutes.
+            NotSettled: work was still running after ten simulated minutes, or no node was up.
         """
         await settling.settle(self._simulation, self._deployment, self.client)
 

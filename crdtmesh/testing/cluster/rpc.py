@@ -35,7 +35,7 @@ _PING_S: Final = 5.0
 _PINGS_MAX: Final = 3
 
 _IN_FLIGHT_NS: Final = 250 * MILLISECOND_NS
-"""Time is not skipped this long after a frame. A jump would otherwise delay the response until its call's deadline."""
+"""Time is not skipped this long after a dial or a frame, or the response would arrive only at the deadline."""
 
 _LOCAL: Final = ("unix:", "/", "127.0.0.1:", "localhost:", "[::1]:")
 _UNSENT: Final = "failed to connect to all addresses"
@@ -108,6 +108,7 @@ async def connect(process: Process, address: str, timeout_s: float) -> Channel:
         machine = process.machine if process.machine.name in simulation.names else simulation.machines["n1"]
     if machine is None:
         process.refuse(f"the node at {address}", "use cluster.client(), or pass cluster.address(node) to your Client")
+    simulation.keep_busy(_IN_FLIGHT_NS)
     try:
         async with asyncio.timeout(timeout_s):
             transport = await simulation.fabric(PORT).connect(process, machine.address)

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final
 
 from crdtmesh.sdk.client.client import Client
@@ -42,14 +42,16 @@ async def settle(simulation: Simulation, deployment: Deployment, client_of: Call
         await asyncio.sleep(_SETTLE_POLL_S)
         calls = await _listed(simulation, deployment, client_of)
         pending = [name for process in simulation.processes.values() for name in process.handlers]
-        pending += [
-            f"{call.kind} {call.actor}.{call.action}" for call in calls if _is_pending(simulation, call, began_ns)
-        ]
-        if not pending and simulation.last_work_ns <= since_ns:
-            return calls
+        if calls is None:
+            pending.append("no node answers")
+        else:
+            due = [call for call in calls if _is_pending(simulation, call, began_ns)]
+            pending += [f"{call.kind} {call.actor}.{call.action}" for call in due]
+            if not pending and simulation.last_work_ns <= since_ns:
+                return calls
         if scheduler.now_ns - began_ns > _SETTLE_S_MAX * SECOND_NS:
             names = ", ".join(sorted(set(pending))[:5]) or "calls that keep causing further calls"
-            raise NotSettled(f"still running after {_SETTLE_S_MAX} simulated seconds: {names}")
+            raise NotSettled(f"not settled after {_SETTLE_S_MAX} simulated seconds: {names}")
 
 
 def _is_pending(simulation: Simulation, call: KeptCall, began_ns: int) -> bool:
@@ -63,14 +65,16 @@ def _is_pending(simulation: Simulation, call: KeptCall, began_ns: int) -> bool:
     return simulation.scheduler.now_ns < max(moved_ns + CALM_NS, simulation.calm_at_ns)
 
 
-async def _listed(simulation: Simulation, deployment: Deployment, client_of: Callable[[str], Client]) -> list[KeptCall]:
-    """Asks each working node, because a node may not know yet what another has accepted."""
+async def _listed(
+    simulation: Simulation, deployment: Deployment, client_of: Callable[[str], Client]
+) -> list[KeptCall] | None:
+    """Asks each working node, because one may not know yet what another has accepted. Returns None if none answers."""
+    lists: list[list[KeptCall]] = []
 
-    async def ask(node: str) -> Sequence[KeptCall]:
+    async def ask(node: str) -> None:
         with polling(), contextlib.suppress(CallError):
             async with client_of(node) as client:
-                return await client.kept_calls(limit=_LISTED_MAX)
-        return ()
+                lists.append(await client.kept_calls(limit=_LISTED_MAX))
 
-    lists = await asyncio.gather(*(ask(node) for node in simulation.names if deployment.is_working(node)))
-    return list({(call.id, call.phase): call for calls in lists for call in calls}.values())
+    await asyncio.gather(*(ask(node) for node in simulation.names if deployment.is_working(node)))
+    return list({(call.id, call.phase): call for calls in lists for call in calls}.values()) if lists else None

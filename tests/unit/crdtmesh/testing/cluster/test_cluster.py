@@ -9,7 +9,7 @@ import pytest
 
 from crdtmesh.sdk import CallError, Client, Context, NotConnected, Retry, System, action, timer
 from crdtmesh.testing import NotSettled
-from crdtmesh.testing.cluster import settling
+from crdtmesh.testing.cluster import settling, skipping
 from crdtmesh.testing.cluster.runs import play
 from tests.unit.crdtmesh.testing.cluster.scenarios import Log, fault_lines, passes, retried, running, system, work
 
@@ -62,6 +62,30 @@ def test_call_right_after_a_jump_is_not_delayed_by_the_next_jump() -> None:
                 await counter.increment(1)
                 assert cluster.now - began < timedelta(seconds=0.5)
                 await asyncio.sleep(0.1)
+
+    passes(test)
+
+
+def test_new_connection_is_not_delayed_by_a_jump(monkeypatch) -> None:
+    monkeypatch.setattr(skipping, "_RETRY_NS", 0)  # look for a jump after every event
+
+    async def test(cluster) -> None:
+        await cluster.advance(20)
+        await asyncio.sleep(1)
+        began = cluster.now
+        await cluster.client().status()
+        assert cluster.now - began < timedelta(seconds=0.5)
+
+    passes(test)
+
+
+def test_dead_letters_are_not_reported_as_none_while_no_node_answers(monkeypatch) -> None:
+    monkeypatch.setattr(settling, "_SETTLE_S_MAX", 5)
+
+    async def test(cluster) -> None:
+        cluster.crash("n1")
+        with pytest.raises(NotSettled, match="no node answers"):
+            await cluster.dead_letters()
 
     passes(test)
 
