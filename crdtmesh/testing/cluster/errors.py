@@ -3,12 +3,11 @@
 import os
 import sysconfig
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 from types import FrameType
 from typing import Any, Final
 
-import crdtmesh
-
-_OWN_FOLDER: Final = os.path.dirname(crdtmesh.__file__) + os.sep
+_OWN_FOLDER: Final = str(Path(__file__).parents[2]) + os.sep
 _PACKAGES_FOLDER: Final = sysconfig.get_path("purelib")
 _STANDARD_FOLDER: Final = sysconfig.get_path("stdlib")
 
