@@ -41,8 +41,7 @@ class RemoteWriteAdvice:
         if (actor, turn.actor.system) not in self._reported:
             self._reported.add((actor, turn.actor.system))
             message = (
-                f"actor {actor}: stored work writes to {turn.actor} in another cluster by a nested call of "
-                f"{turn.action[:64]!r}, which a retry applies again after ten minutes or 1,024 later calls; "
-                "use a durable call instead, as in ctx.effect(..., keep=True)"
+                "use a durable call (keep=True) to write to another cluster, because a late retry of stored work "
+                f"applies a nested call again: {turn.action[:64]!r} of {turn.actor}"
             )
             self._kernel.emit(RemoteWriteNested(actor, message))
