@@ -132,7 +132,8 @@ class SimulatedCluster:
 
         The kinds are "crash" (of a node and its host), "crash_host", "stop", "partition", "pause", "disconnect" and
         "skew"; by default, all. A fault lasts up to 25 s, a majority of the clocks stays right, and the last working
-        node is away for only half a second. Programs are paused and disconnected, but not crashed.
+        node is away for only half a second. A handler's third and later attempts are spared. Programs are paused and
+        disconnected, but not crashed.
         """
         self._seeded.is_wanted = True
         return self._faults([_known("kind of fault", kind, KINDS) for kind in dict.fromkeys(kinds or KINDS)])

@@ -168,6 +168,8 @@ class SeededFaults:
 
     def _inject(self, number: int, moment: Moment) -> None:
         simulation, lines = self._simulation, len(self._simulation.story.lines)
+        if simulation.is_spared:
+            return
         rng = simulation.streams.stream("kind of fault", number)
         kind = rng.choice(self._kinds)
         duration_s = rng.choice(_PAUSES_S if kind == "pause" else _DURATIONS_S)

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from crdtmesh.runtime.durable.jobs.attempts import HOST_LOSSES_MAX
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.specs import ActionSpec
 from crdtmesh.sdk.actors.system import System
@@ -55,7 +56,7 @@ def _narrated_action(action: ActionSpec) -> ActionSpec:
     def call(user: object, context: Context[Any], *arguments: Any) -> Any:
         attempt = f" attempt {context.attempt}" if context.attempt > 1 else ""
         listed = "..." if action.reads_requests else shown(*arguments)
-        turn = _Turn(f"{_name_of(context.ref)}.{action.name}({listed}){attempt}", action)
+        turn = _Turn(f"{_name_of(context.ref)}.{action.name}({listed}){attempt}", action, context.attempt)
         try:
             result = action.call(user, context, *arguments)
         except BaseException as error:
@@ -72,7 +73,9 @@ def _narrated_action(action: ActionSpec) -> ActionSpec:
 class _Turn:
     """One run of a handler. It has one line if nothing else happens meanwhile, and otherwise two."""
 
-    def __init__(self, name: str, action: ActionSpec) -> None:
+    def __init__(self, name: str, action: ActionSpec, attempt: int) -> None:
+        # A job that loses its host this often becomes a dead letter, however correct it is.
+        self._is_spared = attempt >= HOST_LOSSES_MAX
         self._name = name
         self._action = action
         self._process = process = cast("Process", running.process)
@@ -81,6 +84,7 @@ class _Turn:
         self._tell("begins")
         self._line = simulation.story.lines[-1:]
         process.handlers.append(name)
+        process.spared_handlers += self._is_spared
         if action.is_async or own.thread is not None:  # nothing can interrupt another handler
             simulation.moment(process, "handler", action.name)
 
@@ -96,6 +100,9 @@ class _Turn:
     def end(self, text: str) -> None:
         lines = self._simulation.story.lines
         self._process.handlers.remove(self._name)
+        if self._is_spared:
+            self._process.spared_handlers -= 1
+            self._simulation.spared_at_ns = self._simulation.scheduler.now_ns
         if not self._process.is_gone and lines[-1:] == self._line:
             lines.pop()
         self._tell(text)

@@ -99,6 +99,7 @@ class Process(VirtualLoop):
         label: the name by which the test and the story know the process.
         entropy: the source of `os.urandom`.
         handlers: the calls whose handlers are running.
+        spared_handlers: how many of them must not be interrupted by the seed.
         on_crash: called when the process is killed, before any of its `finally` blocks.
         paused_until_ns: the scheduler's time at which a pause ends; None if there is no pause.
     """
@@ -121,6 +122,7 @@ class Process(VirtualLoop):
         self.numbers: Iterator[int] = itertools.count()
         self.threads: dict[threading.Thread, LockstepThread] = {}
         self.handlers: list[str] = []
+        self.spared_handlers = 0
         self.on_crash: list[Callable[[], None]] = []
         self.paused_until_ns: int | None = None
         self._blocked_until_ns = 0

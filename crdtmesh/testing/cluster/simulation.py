@@ -82,6 +82,7 @@ class Simulation:
         calm_at_ns: `CALM_NS` after the last fault or repair.
         skipped_ns: the time that was skipped so far.
         has_run_code: whether a handler or a program has run.
+        spared_at_ns: when the last handler ended that the seed must not interrupt.
         last_work_ns: when a handler last began or ended, except those of timers and schedules.
     """
 
@@ -103,6 +104,7 @@ class Simulation:
         self.watchdog = Watchdog(self)
         self.running_thread: threading.Thread | None = None
         self.began_ns = self.busy_until_ns = self.calm_at_ns = self.skipped_ns = self.last_work_ns = 0
+        self.spared_at_ns = -QUIET_NS
         self.has_run_code = False
         self._dead: list[Process] = []
 
@@ -161,6 +163,12 @@ class Simulation:
         """Reports that a fault is likely to do harm now, at `node` or else on the process's own machine."""
         if self.on_moment is not None and not process.is_gone:
             self.on_moment(Moment(process.label, node or process.machine.name, kind, name))
+
+    @property
+    def is_spared(self) -> bool:
+        """Whether a handler that the seed must not interrupt is running, or may not have stored its result yet."""
+        is_recent = self.scheduler.now_ns < self.spared_at_ns + QUIET_NS
+        return is_recent or any(process.spared_handlers for process in self.processes.values())
 
     def keep_busy(self, duration_ns: int) -> None:
         """Prevents skipping for a while."""

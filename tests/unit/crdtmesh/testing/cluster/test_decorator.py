@@ -5,12 +5,14 @@ import inspect
 import os
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
 from crdtmesh.errors import ConfigError
 from crdtmesh.testing import Counterexample, simulated
+from crdtmesh.testing.cluster import faults
 from crdtmesh.testing.cluster.story import FAULT, Line, Story, shown
 from tests.unit.crdtmesh.testing.cluster.scenarios import Log, fault_lines, passes, retried, running, system, work
 
@@ -122,6 +124,20 @@ def test_seeds_keep_most_clocks_right_and_one_node_working() -> None:
     starts = [line.at_ns for line in lines if line.text == "n1 starts"]
     assert crashes
     assert all(start - crash <= 500_000_000 for crash, start in zip(crashes, starts, strict=True))
+
+
+@pytest.mark.slow
+def test_seeds_do_not_crash_a_job_so_often_that_it_becomes_a_dead_letter(monkeypatch) -> None:
+    monkeypatch.setattr(faults, "_RATES", (1_000.0,))
+    monkeypatch.setattr(faults, "_DECAY", 0.0)  # every moment has a fault
+
+    async def test(cluster) -> None:
+        async with cluster.faults("crash_host"):
+            await (await cluster.client().submit("app", "worker", "work")).result()
+
+    run = passes(test, running(lambda ctx: time.sleep(1)))
+
+    assert "attempt 3 -> None" in run.story.text()
 
 
 @pytest.mark.slow
