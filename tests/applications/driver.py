@@ -89,12 +89,14 @@ class Driver:
             await self.start(self._send_all(item) if isinstance(item, Work) else self.operate(item))
         if not is_late or self.now_s() >= LATE_S:
             await self.rest()
-        while is_late and (
-            due_s := [each for each in self._due_s(await self._rows()) if each > self.now_s() + _SOON_S]
-        ):
-            await self.world.advance(min(due_s) - self.now_s())
+        while is_late and (due_s := await self._next_postponed_s()):
+            await self.world.advance(due_s - self.now_s())
             await self.rest()
         self.history.is_complete = is_late
+
+    async def _next_postponed_s(self) -> float | None:
+        due_s = self._due_s(await self._rows())
+        return min((each for each in due_s if each > self.now_s() + _SOON_S), default=None)
 
     def _is_retry_needed(self) -> bool:
         """Whether there may be a dead letter to retry. If not, the hours until then need not be simulated."""

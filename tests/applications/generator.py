@@ -1,7 +1,7 @@
 """Draws an application from a seed.
 
 Each seed has only a few kinds of actor, failure and fault, so that one does not hide another (swarm testing). Most
-seeds have one node, which costs a fifth of three.
+seeds have one node, which costs an eighth of three.
 """
 
 import itertools
@@ -61,7 +61,7 @@ class _Generator:
         self._without = without
         self._numbers = itertools.count(1)
         is_calm = "faults" in without
-        self._nodes = 1 if is_calm or self._chance(0.65) else 3
+        self._nodes = 1 if is_calm or self._chance(0.75) else 3
         self._has_small_limits = not is_calm and self._chance(0.35)
         self._faults_left = 0 if is_calm or self._chance(0.5 if self._nodes == 1 else 0.1) else _FAULTS_MAX
         self._failures = self._some([*FAILURES, "error", "retry in 1h"], 4)
