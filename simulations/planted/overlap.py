@@ -17,7 +17,7 @@ def give_each_instance_its_own_slots(patch: Patch) -> None:
 
 def run_concurrent_calls_at_one_owner(patch: Patch) -> None:
     """Violates: a call of a concurrent actor runs at its own node."""
-    patch.setattr(TargetSelector, "_concurrent", lambda self, turn, *, has_local_host: None)
+    patch.setattr(TargetSelector, "_concurrent", lambda self, turn, **_: None)
 
 
 def only_concurrent_calls(plan: RunPlan) -> RunPlan:

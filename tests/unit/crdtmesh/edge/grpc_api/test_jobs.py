@@ -33,7 +33,7 @@ class Asking:
     async def committed(self) -> None:
         """Returns immediately, because the fake has no disk."""
 
-    async def job_changed(self, job: str, seen: str, *, timeout_ms: int) -> tuple[str, bytes]:
+    async def job_changed(self, job: str, seen: str, *, timeout_ms: int, is_long_poll: bool) -> tuple[str, bytes]:
         self.waits.append(timeout_ms)
         return "", b""
 
