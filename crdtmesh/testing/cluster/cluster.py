@@ -131,8 +131,8 @@ class SimulatedCluster:
         """Lets the seed inject up to five faults during an `async with` block, which ends with `recover`.
 
         The kinds are "crash" (of a node and its host), "crash_host", "stop", "partition", "pause", "disconnect" and
-        "skew"; by default, all. A fault lasts up to 25 s, a majority of the clocks stays right, and the last working
-        node is away for only half a second. A handler's third and later attempts are spared. Programs are paused and
+        "skew"; by default, all. A fault lasts up to 25 s, or half a second if the majority needs its node. A majority
+        of the clocks stays right, and a handler's third and later attempts are spared. Programs are paused and
         disconnected, but not crashed.
         """
         self._seeded.is_wanted = True

@@ -187,10 +187,11 @@ class SeededFaults:
                 self._disruptions.skew(node, rng.choice(_SKEWS_S))
         elif kind == "crash_host" or (kind == "stop" and not hits_node):
             self._interrupt(kind, host_of(node), duration_s)
-        else:
-            # A reader waits for some node only as long as its `patience`, so the last one must be back at once.
-            is_last = not any(self._is_reachable(name) for name in simulation.names if name != node)
-            self._interrupt(kind, node, min(_DURATIONS_S) if is_last else duration_s)
+        elif 2 * sum(self._is_reachable(name) for name in simulation.names if name != node) > len(simulation.names):
+            self._interrupt(kind, node, duration_s)
+        elif kind != "stop":  # which takes seconds
+            # A reader waits for a majority only as long as its `patience`, so this node must be back at once.
+            self._interrupt(kind, node, min(_DURATIONS_S))
         if len(simulation.story.lines) > lines:
             self.injected.append(number)
 

@@ -107,7 +107,7 @@ def test_idle_test_warns_that_no_handler_ran_and_no_fault_hit() -> None:
 
 
 @pytest.mark.slow
-def test_seeds_keep_most_clocks_right_and_one_node_working() -> None:
+def test_seeds_keep_most_clocks_right_and_interrupt_a_majority_only_briefly() -> None:
     async def test(cluster) -> None:
         client = cluster.client()
         async with cluster.faults(*kinds):
