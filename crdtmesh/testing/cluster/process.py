@@ -122,7 +122,7 @@ class Process(VirtualLoop):
         self.numbers: Iterator[int] = itertools.count()
         self.threads: dict[threading.Thread, LockstepThread] = {}
         self.handlers: list[str] = []
-        self.spared_handlers = 0
+        self.spared_handlers: int = 0
         self.on_crash: list[Callable[[], None]] = []
         self.paused_until_ns: int | None = None
         self._blocked_until_ns = 0
