@@ -39,7 +39,10 @@ def is_reentrant(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
     That handler may run at any host of any node, because two full hosts could otherwise wait for each other.
     """
     waiting = turn.metadata.get(WAITING_METADATA, "").split()
-    return bool(waiting) and _tag_of(activation) in (*waiting, *_local_tags(kernel, waiting))
+    if not waiting:
+        return False
+    tag = _tag_of(activation)
+    return tag in waiting or tag in _local_tags(kernel, waiting)
 
 
 def with_waiting_actors(kernel: Kernel, extra: CallExtra | None) -> CallExtra | None:
