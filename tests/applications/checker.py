@@ -194,7 +194,8 @@ def not_applied_is_true(facts: Facts) -> Iterator[str]:
 
 def unknown_stays_unknown(facts: Facts) -> Iterator[str]:
     """concepts/guarantees.md, "Errors": a write that may have been applied is never reported as a failure."""
-    for run in facts.runs_before(lambda each: (each.outcome, each.error) != ("not_applied", "HandlerError")):
+    errors = ("HandlerError", "Refused")
+    for run in facts.runs_before(lambda each: each.outcome != "not_applied" or each.error not in errors):
         if run.raised_unknown:
             yield f"ended as not_applied, but {run.name} did not catch the outcome unknown"
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from tests.applications.checker import Facts
 from tests.applications.history import Unit
-from tests.applications.program import EFFECTS, NESTED, ROUTES, STATELESS
+from tests.applications.program import EFFECTS, NESTED, ROUTES, STATELESS, Fail
 
 _Units = Mapping[Unit, Facts]
 
@@ -40,14 +40,24 @@ def permitted(rules: Iterable[Correction], before: _Units, after: _Units) -> set
             new = after[unit]
             if _course(old.parent) != _course(new.parent):
                 found |= {unit} if old.parent.unit in found else set()
-            elif old.is_repeated and len(new.returned) < len(old.returned):
+            elif _skips_a_call(old, new):
                 found.discard(unit)
     return found
+
+
+def _skips_a_call(old: Facts, new: Facts) -> bool:
+    """Whether stored work with `repeat_calls` has lost a call that it made in each attempt before."""
+    callers = {attempt.caller for attempt in new.attempts} or new.parent.returned
+    return old.is_repeated and old.origin.is_task and len(new.returned) < min(len(old.returned), len(callers))
 
 
 def _course(facts: Facts) -> list[tuple[str, bool, float]]:
     """Returns how each run ended, whether it took effect, and in which hour it ran."""
     return [(run.end, run in facts.commits, run.started_s // 3_600) for run in facts.runs]
+
+
+def _id_count(facts: Facts) -> int:
+    return len({run.operation_id for run in facts.runs})
 
 
 # --- 0.6.0
@@ -59,7 +69,8 @@ def late_retry_applied_again(old: Facts, new: Facts) -> bool:
 
 
 def stateless_retry_repeated_an_effect(old: Facts, new: Facts) -> bool:
-    return old.call.by in EFFECTS and _follows_stateless_task(old) and len(new.runs) < len(old.runs)
+    is_effect = old.call.by in EFFECTS and _follows_stateless_task(old)
+    return is_effect and len(new.runs) <= len(old.runs) and _course(new) != _course(old)
 
 
 def stateless_retry_repeated_its_route(old: Facts, new: Facts) -> bool:
@@ -78,7 +89,9 @@ def retry_got_no_result(old: Facts, new: Facts) -> bool:
 
 def raised_status_was_stored(old: Facts, new: Facts) -> bool:
     """The turn was committed with its id, so a retry did not run the handler."""
-    return old.call.by == "contract" and [run.end for run in old.runs] == ["error"] and len(new.runs) > 1
+    is_contract = old.origin.call.by == "contract" and old in old.origin.chain
+    raises_status = any(isinstance(step, Fail) and step.how == "status" for step in old.call.steps)
+    return is_contract and raises_status and bool(old.runs) and len(new.runs) > len(old.runs)
 
 
 def _follows_stateless_task(facts: Facts) -> bool:
@@ -94,7 +107,8 @@ def named_call_was_retried_with_a_new_id(old: Facts, new: Facts) -> bool:
 
 
 def uncaught_unknown_was_not_applied(old: Facts, new: Facts) -> bool:
-    return any(run.raised_unknown for run in old.runs) and _became_unknown(old, new, "HandlerError")
+    has_changed = _became_unknown(old, new, "HandlerError") or _became_unknown(old, new, "Refused")
+    return has_changed and any(run.raised_unknown for run in old.runs)
 
 
 def status_behind_a_route_was_a_result(old: Facts, new: Facts) -> bool:
@@ -102,16 +116,14 @@ def status_behind_a_route_was_a_result(old: Facts, new: Facts) -> bool:
 
 
 def event_changed_its_id(old: Facts, new: Facts) -> bool:
-    before, after = ({run.operation_id for run in each.runs} for each in (old, new))
-    return old.call.by == "event" and len(after) < len(before)
+    return old.call.by == "event" and _id_count(new) < _id_count(old)
 
 
 def repeat_calls_was_ignored(old: Facts, new: Facts) -> bool:
     """Version 0.6.0 skipped calls that 0.5.0 repeated. No other rule concerns `repeat_calls`, and none permits less."""
     if not old.is_repeated or not (old.parent.call.by in ROUTES or old.origin.unit in old.history.dead_letters):
         return False
-    before, after = ({run.operation_id for run in each.runs} for each in (old, new))
-    return len(after) > len(before)
+    return _id_count(new) > _id_count(old)
 
 
 def instance_expired_under_open_work(old: Facts, new: Facts) -> bool:
@@ -125,6 +137,12 @@ def route_behind_a_nested_call_had_no_id(old: Facts, new: Facts) -> bool:
     if old.call.by not in ROUTES or old.parent.call.by not in NESTED or len(old.runs) < 2:
         return False
     return not old.runs[0].operation_id and any(run.operation_id for run in new.runs)
+
+
+def job_repeated_an_effect_behind_a_nested_call(old: Facts, new: Facts) -> bool:
+    if not stateless_retry_repeated_an_effect(old, new) or old.parent.origin.call.by != "job":
+        return False
+    return old.parent not in old.parent.origin.chain
 
 
 def _became_unknown(old: Facts, new: Facts, error: str) -> bool:
@@ -143,12 +161,13 @@ CORRECTIONS: Mapping[str, tuple[Correction, ...]] = {
     ),
     "c226b9ce": (
         Correction(named_call_was_retried_with_a_new_id, "can retry a named nested call", changes_a_reply=True),
-        Correction(uncaught_unknown_was_not_applied, "uncaught `unknown`", changes_a_reply=True),
-        Correction(status_behind_a_route_was_a_result, "`StatusError`", changes_a_reply=True),
+        Correction(uncaught_unknown_was_not_applied, "`unknown` of a nested call", changes_a_reply=True),
+        Correction(status_behind_a_route_was_a_result, "the target of a pipe or forward raises", changes_a_reply=True),
         Correction(event_changed_its_id, "the same `ctx.operation_id` in every attempt", changes_a_reply=True),
         Correction(repeat_calls_was_ignored, "`repeat_calls` works behind a pipe or forward", changes_a_reply=True),
-        Correction(instance_expired_under_open_work, "open work", changes_a_reply=True),
+        Correction(instance_expired_under_open_work, "applied that work again", changes_a_reply=True),
         Correction(route_behind_a_nested_call_had_no_id, "that a nested call reaches", changes_a_reply=True),
+        Correction(job_repeated_an_effect_behind_a_nested_call, "behind a job's nested call"),
     ),
 }
 """For each release, the corrections of the release after it."""

@@ -49,7 +49,7 @@ _FAULTS_MAX = 3
 
 
 def draw(seed: int, without: Collection[str] = ()) -> Application:
-    """Returns the application of a seed. `without` may have "faults", "waits", "concurrent", "ttl" and "delete"."""
+    """Returns the application of a seed. `without` may have "faults", "waits" and the features that a release lacks."""
     return _Generator(seed, without).application()
 
 
@@ -174,5 +174,6 @@ class _Generator:
             if any(actor.is_remote for actor in self._actors) and self._chance(0.25):
                 operations.append(Operation("absence"))
         if self._chance(0.8):
-            operations.append(Operation("force" if self._chance(0.1) else "retry", LATE_S + 20))
+            is_forced = self._chance(0.1) and "force" not in self._without
+            operations.append(Operation("force" if is_forced else "retry", LATE_S + 20))
         return tuple(operations)

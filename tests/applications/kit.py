@@ -11,7 +11,7 @@ import pickle  # noqa: TID251 - only through a pipe to the parent process
 import sys
 from datetime import UTC, datetime
 
-from crdtmesh.sdk import Context, System
+from crdtmesh.sdk import Client, Context, System
 from crdtmesh.testing import ActorTestKit
 from tests.applications.driver import Driver
 from tests.applications.handlers import system_of
@@ -20,8 +20,8 @@ from tests.applications.program import Application
 
 
 def missing_features() -> set[str]:
-    missing = {"concurrent", "ttl"} - inspect.signature(System.actor).parameters.keys()
-    return missing if hasattr(Context, "delete") else missing | {"delete"}
+    options = {*inspect.signature(System.actor).parameters, *inspect.signature(Client.retry_calls).parameters}
+    return {"concurrent", "ttl", "force", "delete"} - options - set(dir(Context))
 
 
 async def play(application: Application) -> History:
