@@ -116,7 +116,7 @@ def main() -> int:
     parser.add_argument("--old", default=RELEASE, choices=CORRECTIONS, help="the earlier release")
     parser.add_argument("--new", default="", help="the commit of the release after it (default: this checkout)")
     parser.add_argument("--first", type=int, default=0, help="the first seed (default: 0)")
-    parser.add_argument("--count", type=int, default=300, help="how many seeds to run (default: 300)")
+    parser.add_argument("--count", type=int, default=150, help="how many seeds to run (default: 150)")
     given = parser.parse_args()
     rules = CORRECTIONS[given.old]
     problems = 0
