@@ -75,7 +75,7 @@ def test_only_ordered_work_may_wait_for_an_absent_host(by, expected):
 
 
 def test_seeds_draw_right_programs_with_every_feature():
-    applications = [draw(seed) for seed in range(40)]
+    applications = [draw(seed) for seed in range(100)]
     pairs = [pairs_of(each, {place.call.action for place in each.places()}) for each in applications]
 
     assert all(map(is_valid, applications))
