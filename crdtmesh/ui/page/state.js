@@ -182,7 +182,7 @@ function Entries({ node }) {
       <${Tree} names=${names} entries=${entries} chosen=${chosen?.name} revealed=${key} choose=${(entry) => select("state", parametersOf(entry))} />
     </section>
     ${chosen && html`<section class="card entry" aria-label=${readableKey(chosen.key)}>
-      <header><h2>${readableKey(chosen.key)}</h2><span class="pill">${isOpaque ? "opaque state" : chosen.type}</span></header>
+      <header><h2>${readableKey(chosen.key)}</h2><span class="pill">${isOpaque ? "single-writer state" : chosen.type}</span></header>
       <${Box} class="whole">${chosen.isGone ? html`<span class="quiet">this entry no longer exists</span>` : html`<${Value} value=${readable(chosen.type, chosen.value)} />`}</${Box}>
       <${isOpaque ? Events : Operations} key=${chosen.name} entry=${chosen} node=${node} />
       <${Sides} key=${chosen.name} entry=${chosen} />
