@@ -11,8 +11,8 @@ from grpc import StatusCode
 from grpc.aio import EOF, AioRpcError
 
 from crdtmesh.testing.cluster import rpc
-from crdtmesh.testing.cluster.process import current
 from crdtmesh.testing.cluster.runs import play
+from crdtmesh.testing.cluster.simulation import current
 
 
 class Service:

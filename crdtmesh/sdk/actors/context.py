@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.actors.effects import RequestedEffects
     from crdtmesh.sdk.actors.progress import Progress
     from crdtmesh.sdk.actors.responses import Response
-    from crdtmesh.sdk.actors.specs import ActorSpec
     from crdtmesh.sdk.actors.typed_actions import Callee
     from crdtmesh.sdk.errors import CallError
 
@@ -55,6 +54,10 @@ TEST_NODE_NAME: Final = "kit"
 def utc_now() -> datetime:
     """Returns this machine's time."""
     return datetime.now(UTC)
+
+
+class _Declaration(Protocol):
+    def check_deletion(self, ref: ActorRef, action: str) -> None: ...
 
 
 class _Surroundings(Protocol):
@@ -125,7 +128,7 @@ class Context(Generic[StateT]):
         self.calls: Others | None = None
         self.journal: Journal | None = None
         self.steps: Progress | None = None
-        self.spec: ActorSpec | None = None
+        self.spec: _Declaration | None = None
         self.shutdown: Event | None = None
         self.surroundings: _Surroundings | None = None
 
@@ -281,9 +284,7 @@ class Context(Generic[StateT]):
             TypeError: the actor is not an instance with a single-writer state, it has a history, or this is `init`.
         """
         if self.spec is not None:
-            from crdtmesh.sdk.actors.deletion import check_deletion
-
-            check_deletion(self.spec, self.ref, self.action)
+            self.spec.check_deletion(self.ref, self.action)
         self._asked().deletes_instance = True
 
     @typed_effect

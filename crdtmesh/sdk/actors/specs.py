@@ -6,13 +6,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from crdtmesh.common.call_metadata import init_action_in
 from crdtmesh.common.cron_times import CronTimes
 from crdtmesh.sdk.actors.applies import NO_APPLIERS, Appliers
 from crdtmesh.sdk.actors.binding import Signature
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.live.base import LiveState
-from crdtmesh.wire.tags import CONCURRENT_TAG, HISTORY_TAG
+from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.wire.tags import CONCURRENT_TAG, HISTORY_TAG, PLACEMENT_TAG, WRITE_TAG
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,3 +120,19 @@ class ActorSpec:
     def has_history(self) -> bool:
         """Whether the actor has an event history."""
         return HISTORY_TAG in self.settings
+
+    def check_deletion(self, ref: ActorRef, action: str) -> None:
+        """Raises TypeError if an action cannot call `ctx.delete()`. `runtime.turns.deletions` has the same rules."""
+        if not ref.parent:
+            cause = "it is not an instance of a template"
+        elif not isinstance(self.state, OpaqueType):
+            cause = "it has no single-writer state, such as a dataclass or dict"
+        elif PLACEMENT_TAG in self.settings or self.settings.get(WRITE_TAG) == "local":
+            cause = "it writes its state without a majority"
+        elif self.has_history or any(each.follows for each in self.actions.values()):
+            cause = "it has a history or is a projection"
+        elif action == init_action_in(self.actions):
+            cause = f"{action} is its init action"
+        else:
+            return
+        raise TypeError(f"ctx.delete: actor {ref} cannot delete itself, because {cause}; a client can, by `delete`")

@@ -20,8 +20,8 @@ from crdtmesh.testing.cluster.deployment import Deployment
 from crdtmesh.testing.cluster.faults import KINDS, Disruptions, SeededFaults
 from crdtmesh.testing.cluster.narration import raised, tell
 from crdtmesh.testing.cluster.outside import Outside, wrapped
-from crdtmesh.testing.cluster.process import current, resolve
-from crdtmesh.testing.cluster.simulation import TEST, Simulation
+from crdtmesh.testing.cluster.simulation import TEST, Simulation, current
+from crdtmesh.testing.cluster.tasks import resolve
 
 T = TypeVar("T")
 

@@ -16,8 +16,7 @@ from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.host.host import Host
 from crdtmesh.testing.cluster.narration import narrated
 from crdtmesh.testing.cluster.platform import platform_of
-from crdtmesh.testing.cluster.process import Process
-from crdtmesh.testing.cluster.simulation import Simulation
+from crdtmesh.testing.cluster.simulation import Process, Simulation
 
 SETTINGS: Final = (
     *("activations_max", "api_rate_max", "cluster", "disk_never_copied", "document_gc", "document_mb_max"),

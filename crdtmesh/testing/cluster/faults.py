@@ -12,8 +12,7 @@ from typing import Final
 
 from crdtmesh.testing.cluster import rpc
 from crdtmesh.testing.cluster.deployment import Deployment, host_of
-from crdtmesh.testing.cluster.process import Process
-from crdtmesh.testing.cluster.simulation import CALM_NS, TEST, Moment, Simulation
+from crdtmesh.testing.cluster.simulation import CALM_NS, TEST, Moment, Process, Simulation
 from crdtmesh.testing.cluster.world.network import Path
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 

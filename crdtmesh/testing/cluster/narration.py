@@ -8,7 +8,7 @@ import functools
 import inspect
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from crdtmesh.runtime.durable.jobs.attempts import HOST_LOSSES_MAX
 from crdtmesh.sdk.actors.context import Context
@@ -17,11 +17,9 @@ from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.in_process import IS_POLLING, running
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.cluster.simulation import Process
 from crdtmesh.testing.cluster.story import shown, without_addresses
 from crdtmesh.testing.cluster.threads import own
-
-if TYPE_CHECKING:
-    from crdtmesh.testing.cluster.process import Process
 
 _MESSAGE_CHARS_MAX: Final = 100
 

@@ -10,9 +10,9 @@ from typing import Any, Final
 from crdtmesh.sdk.transport.in_process import running
 from crdtmesh.testing.cluster.errors import Killed
 from crdtmesh.testing.cluster.narration import raised
-from crdtmesh.testing.cluster.process import Process, current, resolve
-from crdtmesh.testing.cluster.simulation import TEST
+from crdtmesh.testing.cluster.simulation import TEST, Process, current
 from crdtmesh.testing.cluster.story import shown
+from crdtmesh.testing.cluster.tasks import resolve
 from crdtmesh.testing.cluster.threads import own
 
 # The range of the time that a request or a response travels.

@@ -14,7 +14,7 @@ from crdtmesh.persistence.base import Completion, Record
 from crdtmesh.persistence.node_files import NodeFiles
 from crdtmesh.persistence.row_codec import PLAIN
 from crdtmesh.testing.cluster import rpc
-from crdtmesh.testing.cluster.process import Process, current
+from crdtmesh.testing.cluster.simulation import Process, current
 from crdtmesh.testing.cluster.world.storage import SimulatedStore
 
 

@@ -13,7 +13,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Generator, Sequence
 from functools import partial
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import grpc.aio
 import msgpack
@@ -21,10 +21,8 @@ from grpc import StatusCode
 
 from crdtmesh.sdk.errors import NotConnected
 from crdtmesh.sdk.transport.in_process import polling
+from crdtmesh.testing.cluster.simulation import Process
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
-
-if TYPE_CHECKING:
-    from crdtmesh.testing.cluster.process import Process
 
 _LOG: Final = logging.getLogger(__name__)
 

@@ -18,13 +18,12 @@ from typing import Any, Final
 
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.transport.in_process import running
-from crdtmesh.testing.cluster import stdlib
+from crdtmesh.testing.cluster import narration, rpc, stdlib
 from crdtmesh.testing.cluster.cluster import SimulatedCluster
 from crdtmesh.testing.cluster.deployment import Deployment
 from crdtmesh.testing.cluster.errors import NotSimulated
 from crdtmesh.testing.cluster.faults import Disruptions, SeededFaults
-from crdtmesh.testing.cluster.process import Process
-from crdtmesh.testing.cluster.simulation import TEST, Simulation
+from crdtmesh.testing.cluster.simulation import TEST, Process, Simulation
 from crdtmesh.testing.cluster.skipping import run_until_done
 from crdtmesh.testing.cluster.story import Story, time_text
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
@@ -99,7 +98,7 @@ def play(
     """
     with simulating() as wall:
         random.seed(seed)
-        simulation = Simulation(seed, count, wall)
+        simulation = Simulation(seed, count, wall, connect=rpc.connect, observe=narration.narrate_calls)
         deployment = Deployment(simulation, systems, settings or {})
         disruptions = Disruptions(simulation)
         seeded = SeededFaults(simulation, deployment, disruptions, faults)

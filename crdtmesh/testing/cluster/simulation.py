@@ -1,21 +1,37 @@
-"""One run of one seed: its machines, network, processes and story."""
+"""One run of one seed: its machines, network, processes and story.
+
+The module is long because a process is an event loop whose time, sockets and failures belong to its simulation, which
+in turn starts and ends the processes.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import contextvars
 import itertools
+import math
+import random
+import sys
 import threading
+import warnings
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from datetime import UTC, datetime
-from typing import Final, Literal, NamedTuple
+from functools import partial
+from heapq import heappop, heappush
+from typing import Any, Final, Literal, NamedTuple, NoReturn, TypeVar, cast
 
 from crdtmesh.node.node import Node
-from crdtmesh.testing.cluster.process import Process
-from crdtmesh.testing.cluster.stdlib import WallClock
+from crdtmesh.sdk.transport.in_process import IS_POLLING, running
+from crdtmesh.testing.cluster.errors import Killed, NotSimulated, location, stack_of
+from crdtmesh.testing.cluster.stdlib import USE_A_FAKE, WallClock
 from crdtmesh.testing.cluster.story import FAULT, Line, Story
+from crdtmesh.testing.cluster.tasks import NumberedFuture, NumberedTask, Timer, resolve, throw_into
+from crdtmesh.testing.cluster.threads import LockstepThread
 from crdtmesh.testing.cluster.watchdog import Watchdog
 from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS, MachineClock
+from crdtmesh.testing.cluster.world.loop import HEALTHY_WORK_S_MAX, Due, VirtualLoop
 from crdtmesh.testing.cluster.world.network import Network
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
@@ -33,6 +49,11 @@ CALM_NS: Final = 30 * SECOND_NS
 QUIET_NS: Final = SECOND_NS
 """The time that is simulated in full after any other line of the story."""
 
+# After this many loop iterations without a rest, each takes a millisecond. Otherwise time would stand still for code
+# that waits in a loop of `asyncio.sleep(0)`.
+_SPINS_MAX: Final = 1_000
+
+T = TypeVar("T")
 MomentKind = Literal["handler", "call", "outside"]
 
 
@@ -71,6 +92,10 @@ class Machine:
 class Simulation:
     """Everything that the processes of one run share.
 
+    Args:
+        connect: opens a process's channel to the node at an address, within a timeout.
+        observe: makes the calls of a process's `NodeStream` appear in the story.
+
     Attributes:
         names: the names of the nodes.
         processes: the live processes, by label.
@@ -86,7 +111,17 @@ class Simulation:
         last_work_ns: when a handler last began or ended, except those of timers and schedules.
     """
 
-    def __init__(self, seed: int, count: int, wall: WallClock) -> None:
+    def __init__(
+        self,
+        seed: int,
+        count: int,
+        wall: WallClock,
+        *,
+        connect: Callable[[Process, str, float], Awaitable[Any]],
+        observe: Callable[[Process, Any], None],
+    ) -> None:
+        self.connect = connect
+        self.observe = observe
         self.wall = wall
         self.scheduler = Scheduler()
         self.streams = SeedStreams(seed)
@@ -179,3 +214,268 @@ class Simulation:
         failure = AssertionError(what if cause is None else f"{what}: {type(cause).__name__}: {cause}")
         failure.__cause__ = cause
         self.errors.append(failure)
+
+
+def current() -> Process:
+    """Returns the process whose code is running.
+
+    Raises:
+        RuntimeError: there is none.
+    """
+    if not isinstance(running.process, Process):
+        raise RuntimeError("this works only inside a simulated test")  # noqa: TRY004 - no argument is wrong
+    return running.process
+
+
+class Process(VirtualLoop):
+    """A node, a host, a program or the test. The loop's `name` is its machine's address, by which the network routes.
+
+    Attributes:
+        label: the name by which the test and the story know the process.
+        entropy: the source of `os.urandom`.
+        handlers: the calls whose handlers are running.
+        spared_handlers: how many of them must not be interrupted by the seed.
+        on_crash: called when the process is killed, before any of its `finally` blocks.
+        paused_until_ns: the scheduler's time at which a pause ends; None if there is no pause.
+    """
+
+    def __init__(self, simulation: Simulation, machine: Machine, label: str, *, is_node: bool = False) -> None:
+        stream = partial(simulation.streams.stream, label, next(simulation.starts))
+        super().__init__(
+            machine.address,
+            scheduler=simulation.scheduler,
+            clock=machine.clock,
+            rng=stream("loop"),
+            failed=simulation.fail,
+        )
+        self.work_s_max = HEALTHY_WORK_S_MAX
+        self.simulation: Simulation = simulation
+        self.machine = machine
+        self.label = label
+        self.is_node = is_node
+        self.entropy: random.Random = stream("entropy")
+        self.numbers: Iterator[int] = itertools.count()
+        self.threads: dict[threading.Thread, LockstepThread] = {}
+        self.handlers: list[str] = []
+        self.spared_handlers = 0
+        self.on_crash: list[Callable[[], None]] = []
+        self.paused_until_ns: int | None = None
+        self._blocked_until_ns = 0
+        self._timers: list[Timer] = []
+        self._spins = 0
+        self.lag_ns = 0 if is_node else 1  # any lag makes `_turn` return after each iteration
+
+    def spawn(self, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Starts a task that inherits no context variables from the running code."""
+        return self.create_task(coro, context=self.simulation.context.copy())
+
+    @contextlib.contextmanager
+    def entered(self) -> Iterator[None]:
+        """Runs a block as code of this process."""
+        before, loop = running.process, asyncio._get_running_loop()
+        running.process = self
+        asyncio._set_running_loop(self)
+        try:
+            yield
+        finally:
+            running.process = before
+            asyncio._set_running_loop(loop)
+
+    # --- time
+
+    def monotonic_ns(self) -> int:
+        """Returns the time that `time.monotonic_ns` shows."""
+        return self._clock.monotonic_ns() + self._blocked_ns()
+
+    def block_loop(self, duration_ns: int) -> None:
+        """Simulates `time.sleep` on the event loop: the clocks jump now, and the process is then paused as long."""
+        self._blocked_until_ns = self._scheduler.now_ns + self._blocked_ns() + duration_ns
+        self.pause(self._blocked_ns())
+        self.simulation.wall.show(self._clock.wall_ms() + self._blocked_ns() // MILLISECOND_NS)
+
+    def pause(self, duration_ns: int) -> None:
+        """Freezes the process, unless it is already frozen for longer."""
+        if self.paused_until_ns is None:
+            self._stops += 1
+        self.paused_until_ns = max(self.paused_until_ns or 0, self._scheduler.now_ns + duration_ns)
+        self._scheduler.after(duration_ns, self._end_pause_if_due)
+
+    def resume(self) -> None:
+        """Ends a pause early. The process's own `time.sleep` goes on, because its clocks must not run backwards."""
+        if self.paused_until_ns is not None:
+            self.paused_until_ns = self._blocked_until_ns
+            self._end_pause_if_due()
+
+    def timers(self) -> list[Timer]:
+        """Returns the timers that are set, except those of polls, as a heap whose first one is still due."""
+        timers = self._timers
+        while timers and (timers[0].due.cancelled() or timers[0].when < self.time()):
+            heappop(timers)
+        return timers
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a callback is ready to run."""
+        return bool(self._ready)
+
+    # --- the end
+
+    def crash(self) -> None:
+        """Kills the process. Its `finally` blocks still run in `unwind`, so it first loses its connections."""
+        self._is_gone = True
+        for callback in self.on_crash:
+            callback()
+        for fabric in self.simulation.fabrics.values():
+            for side in fabric.sides_of(self):
+                side.lose(None)
+            fabric.killed(self)
+
+    def unwind(self) -> None:
+        """Ends the threads and coroutines of a process that has crashed. None of its code may be on the stack."""
+        with self.entered(), warnings.catch_warnings():
+            warnings.filterwarnings("ignore", "coroutine .* was never awaited")
+            # A thread that is blocked comes last, because one of the others may hold its lock.
+            blocked = self.simulation.running_thread
+            with self.simulation.watchdog.excused():
+                for each in sorted(self.threads.values(), key=lambda each: each.thread is blocked):
+                    each.unwind()
+            while self._tasks:
+                throw_into(cast("NumberedTask", self._tasks.pop()))
+            self.kill()
+
+    def forgotten_errors(self) -> list[BaseException]:
+        """Returns the exceptions of the tasks that nobody has awaited."""
+        return [error for task in self._tasks if task._log_traceback and (error := task.exception()) is not None]
+
+    # --- the SDK's `SimulatedProcess`
+
+    async def open_channel(self, address: str, timeout_s: float) -> Any:
+        """Connects to a node."""
+        return await self.simulation.connect(self, address, timeout_s)
+
+    def observe(self, stream: Any) -> None:
+        """Makes the calls of a `NodeStream` appear in the story and attract faults."""
+        self.simulation.observe(self, stream)
+
+    def refuse(self, what: str, remedy: str) -> NoReturn:
+        """Fails the run, also if the application catches the exception."""
+        error = NotSimulated(f"{self.label}: {what} is not simulated; {remedy}")
+        error.add_note(f"The process was in {location(stack_of(sys._getframe()))}.")
+        if not self.is_gone:
+            self.simulation.errors.append(error)
+        raise error
+
+    # --- asyncio's interface
+
+    def call_at(  # type: ignore[override]
+        self, when: float, callback: Callable[..., Any], *args: Any, context: contextvars.Context | None = None
+    ) -> asyncio.TimerHandle:
+        """Sets a timer. Idle time is skipped only up to the application's next timer."""
+        if when == math.inf:
+            return Due(callback, args, context, when)
+        due = super().call_at(when, callback, *args, context=context)
+        if not (self.is_node or IS_POLLING.get()):
+            timer = Timer(when, next(self.numbers), due, asyncio.current_task(self), threading.get_ident())
+            heappush(self._timers, timer)
+        return due
+
+    def create_future(self) -> asyncio.Future[Any]:
+        """A future of this loop."""
+        future = NumberedFuture(loop=self)
+        future.number = next(self.numbers)
+        return future
+
+    def get_task_factory(self) -> None:
+        """Returns None. anyio asks before it starts a task."""
+
+    def run_in_executor(  # type: ignore[override]
+        self, executor: Any, func: Callable[..., Any], *args: Any
+    ) -> asyncio.Future[Any]:
+        """Runs the application's function in a new thread. A node's functions never wait, and need none."""
+        if self.is_node:
+            return super().run_in_executor(executor, func, *args)
+        done = self.create_future()
+
+        def work() -> None:
+            try:
+                resolve(done, func(*args))
+            except BaseException as error:  # as an executor does
+                resolve(done, error=error)
+
+        threading.Thread(target=work, name="crdtmesh executor").start()
+        return done
+
+    async def sock_connect(self, sock: Any, address: Any) -> None:
+        """Connects a node to another node."""
+        self._require_node(address)
+        self._connected[sock] = await self.simulation.fabric(address[1]).connect(self, address[0])
+
+    async def create_connection(  # type: ignore[override]
+        self, protocol_factory: Any, host: str = "", port: int = 0, *, sock: Any = None, **_: Any
+    ) -> Any:
+        """Connects a node to another node, or attaches a protocol to the result of `sock_connect`."""
+        self._require_node((host, port))
+        if sock is not None:
+            return await super().create_connection(protocol_factory, sock=sock)
+        transport = await self.simulation.fabric(port).connect(self, host)
+        protocol = protocol_factory()
+        transport.attach(protocol)
+        return transport, protocol
+
+    async def create_server(  # type: ignore[override]
+        self, protocol_factory: Any, host: str = "", port: int = 0, *, sock: Any = None, **_: Any
+    ) -> Any:
+        """Lets a node listen. In place of a bound socket, `sock` is its address."""
+        self._require_node((host, port))
+        host, port = sock or (host, port)
+        return self.simulation.fabric(port).listen(self, protocol_factory, host, port)
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        """Fails the run for an uncaught exception. An application's future that nobody awaits does no harm."""
+        if not self.is_gone and (self.is_node or "future" not in context):
+            self.simulation.fail(f"{self.label}: {context.get('message')}", context.get("exception"))
+
+    def _refuse_io(self, *arguments: Any, **_: Any) -> NoReturn:
+        self.refuse("real I/O on the event loop (a socket, pipe, subprocess or signal)", USE_A_FAKE)
+
+    add_reader = add_writer = add_signal_handler = _refuse_io  # type: ignore[assignment]
+    subprocess_exec = subprocess_shell = _refuse_io
+    create_unix_connection = create_unix_server = create_datagram_endpoint = _refuse_io
+    connect_read_pipe = connect_write_pipe = sock_accept = sock_recv = sock_recv_into = sock_sendall = _refuse_io
+
+    # --- inside
+
+    def _new_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        return NumberedTask(coro, number=next(self.numbers), loop=self, **options)
+
+    def _require_node(self, address: object) -> None:
+        if not self.is_node:
+            self.refuse(f"a real socket for {address!r:.100}", USE_A_FAKE)
+
+    def _blocked_ns(self) -> int:
+        return max(0, self._blocked_until_ns - self._scheduler.now_ns)
+
+    def _end_pause_if_due(self) -> None:
+        if self.paused_until_ns is not None and self.paused_until_ns <= self._scheduler.now_ns:
+            self.paused_until_ns = None
+            self._continue()
+
+    def _schedule(self, timer: Due) -> None:
+        # The time in seconds must not be a rounding error short of the timer's, or its owner would set it forever.
+        own_ns = math.ceil(timer.when() * SECOND_NS)
+        while own_ns / SECOND_NS < timer.when():
+            own_ns += 1 + (own_ns >> 52)
+        self._scheduler.at(self._clock.scheduled_ns(own_ns), partial(self._fire, timer))
+
+    def _turn(self) -> None:
+        running.process = self
+        self.simulation.wall.show(self._clock.wall_ms())
+        try:
+            super()._turn()
+        except Killed:
+            pass  # the running code has crashed its own process
+        finally:
+            running.process = None
+        if not self.is_node:
+            self._spins = self._spins + 1 if self._ready else 0
+            self.lag_ns = MILLISECOND_NS if self._spins > _SPINS_MAX else 1

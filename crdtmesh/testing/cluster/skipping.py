@@ -13,9 +13,9 @@ from collections import Counter
 from typing import Any, Final, cast
 
 from crdtmesh.testing.cluster.errors import Endless, awaited_by, location, stack_of
-from crdtmesh.testing.cluster.process import Process, Timer
-from crdtmesh.testing.cluster.simulation import QUIET_NS, Simulation
+from crdtmesh.testing.cluster.simulation import QUIET_NS, Process, Simulation
 from crdtmesh.testing.cluster.story import FAULT
+from crdtmesh.testing.cluster.tasks import Timer
 from crdtmesh.testing.cluster.world.loop import Due
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 

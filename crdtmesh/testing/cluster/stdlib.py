@@ -18,16 +18,13 @@ import time
 import types
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import Any, Final, NoReturn
 
 import time_machine
 
 from crdtmesh.sdk.transport.in_process import running
-from crdtmesh.testing.cluster.threads import LockstepThread, own
+from crdtmesh.testing.cluster.threads import LockstepThread, ThreadOwner, own
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
-
-if TYPE_CHECKING:
-    from crdtmesh.testing.cluster.process import Process
 
 USE_A_FAKE: Final = "replace the service with a fake, and wrap that in cluster.outside"
 
@@ -75,19 +72,19 @@ class _SimpleQueue(queue._PySimpleQueue):  # type: ignore[name-defined,misc]
     """The `SimpleQueue` that waits on a `Condition`. The one in C would block its thread in real time."""
 
 
-def _monotonic_ns(process: Process) -> int:
+def _monotonic_ns(process: ThreadOwner) -> int:
     return process.monotonic_ns()
 
 
-def _monotonic_s(process: Process) -> float:
+def _monotonic_s(process: ThreadOwner) -> float:
     return process.monotonic_ns() / SECOND_NS
 
 
-def _urandom(process: Process, size: int) -> bytes:
+def _urandom(process: ThreadOwner, size: int) -> bytes:
     return process.entropy.randbytes(size)
 
 
-def _sleep(process: Process, duration_s: float) -> None:
+def _sleep(process: ThreadOwner, duration_s: float) -> None:
     if duration_s < 0:
         raise ValueError("sleep length must be non-negative")
     if own.thread is None:
@@ -97,11 +94,11 @@ def _sleep(process: Process, duration_s: float) -> None:
         own.thread.park()
 
 
-def _seed(process: Process, generator: random.Random, a: Any = None, version: int = 2) -> None:
+def _seed(process: ThreadOwner, generator: random.Random, a: Any = None, version: int = 2) -> None:
     _REAL_SEED(generator, process.entropy.getrandbits(64) if a is None else a, version)
 
 
-def _start(process: Process, thread: threading.Thread) -> None:
+def _start(process: ThreadOwner, thread: threading.Thread) -> None:
     if thread.ident is None:
         LockstepThread(process, thread)
     running.process = None  # `start` waits for the new thread, in real time
@@ -111,13 +108,13 @@ def _start(process: Process, thread: threading.Thread) -> None:
         running.process = process
 
 
-def _waiting_thread(process: Process) -> LockstepThread:
+def _waiting_thread(process: ThreadOwner) -> LockstepThread:
     if own.thread is None:
         process.refuse("a wait that blocks the event loop", "await it, or move it into asyncio.to_thread")
     return own.thread
 
 
-def _join(process: Process, thread: threading.Thread, timeout: float | None = None) -> None:
+def _join(process: ThreadOwner, thread: threading.Thread, timeout: float | None = None) -> None:
     if (joined := process.threads.get(thread)) is not None:
         waiting = _waiting_thread(process)
         joined.on_end.append(waiting.waker(timeout))
@@ -126,7 +123,7 @@ def _join(process: Process, thread: threading.Thread, timeout: float | None = No
         _REAL_JOIN(thread, timeout)
 
 
-def _wait(process: Process, condition: Any, timeout: float | None = None) -> bool:
+def _wait(process: ThreadOwner, condition: Any, timeout: float | None = None) -> bool:
     """`Condition.wait`, on which `Event`, `Queue`, `Semaphore` and `concurrent.futures.Future` are built."""
     if timeout is not None and timeout <= 0:
         return False
@@ -150,11 +147,11 @@ class _Waiter:
         self.release = release
 
 
-def _use_socket(process: Process, _: socket.socket, *arguments: Any) -> NoReturn:
+def _use_socket(process: ThreadOwner, _: socket.socket, *arguments: Any) -> NoReturn:
     process.refuse(f"a real socket for {arguments[-1]!r:.100}", USE_A_FAKE)
 
 
-def _resolve(process: Process, host: object, port: object = None, *_: Any, **__: Any) -> NoReturn:
+def _resolve(process: ThreadOwner, host: object, port: object = None, *_: Any, **__: Any) -> NoReturn:
     process.refuse(f"a real socket for {(host, port)!r:.100}", USE_A_FAKE)
 
 

@@ -5,17 +5,17 @@ A thread gives control back when it ends, and where `stdlib` parks it: in `time.
 
 from __future__ import annotations
 
+import asyncio
 import ctypes
+import random
 import threading
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final, Protocol
 
-from crdtmesh.sdk.transport.in_process import running
+from crdtmesh.sdk.transport.in_process import SimulatedProcess, running
 from crdtmesh.testing.cluster.errors import Killed, NotSimulated
-
-if TYPE_CHECKING:
-    from crdtmesh.testing.cluster.process import Process
+from crdtmesh.testing.cluster.watchdog import Watchdog
 
 _START_S_MAX: Final = 0.001
 # In real seconds: how often a waiting loop asks the watchdog, and how long a killed thread may take to unwind.
@@ -33,6 +33,41 @@ own: Final = _Own()
 """Its `thread` is the calling thread, if a simulated process has started it."""
 
 
+class _Run(Protocol):
+    watchdog: Watchdog
+    running_thread: threading.Thread | None
+
+
+class ThreadOwner(SimulatedProcess, Protocol):
+    """What threads and the simulated standard library need from their `Process`."""
+
+    entropy: random.Random
+    threads: dict[threading.Thread, LockstepThread]
+
+    @property
+    def simulation(self) -> _Run:
+        """The run that the process is part of."""
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether the process has ended."""
+
+    def monotonic_ns(self) -> int:
+        """Returns the time that `time.monotonic_ns` shows."""
+
+    def block_loop(self, duration_ns: int) -> None:
+        """Simulates `time.sleep` on the event loop."""
+
+    def call_soon(self, callback: Callable[[], object]) -> asyncio.Handle:
+        """As of an event loop."""
+
+    def call_later(self, delay: float, callback: Callable[[], object]) -> asyncio.TimerHandle:
+        """As of an event loop."""
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        """As of an event loop."""
+
+
 class LockstepThread:
     """Takes control of a thread that a process is about to start.
 
@@ -40,7 +75,7 @@ class LockstepThread:
         on_end: called when the thread has ended.
     """
 
-    def __init__(self, process: Process, thread: threading.Thread) -> None:
+    def __init__(self, process: ThreadOwner, thread: threading.Thread) -> None:
         self.thread = thread
         self.on_end: list[Callable[[], object]] = []
         self._process = process

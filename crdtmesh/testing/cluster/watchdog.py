@@ -7,14 +7,12 @@ import signal
 import sys
 import threading
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from crdtmesh.sdk.host.blocking import is_in_debugger
 from crdtmesh.sdk.transport.in_process import running
 from crdtmesh.testing.cluster.errors import location, stack_of
-
-if TYPE_CHECKING:
-    from crdtmesh.testing.cluster.simulation import Simulation
+from crdtmesh.testing.cluster.world.scheduler import Scheduler
 
 BLOCKED_S = 20.0
 """Real seconds without any progress of virtual time. It leaves room for a handler that imports a large library."""
@@ -28,10 +26,15 @@ _REMEDY: Final = (
 )
 
 
+class _Watched(Protocol):
+    scheduler: Scheduler
+    running_thread: threading.Thread | None
+
+
 class Watchdog:
     """Watches one run from a real thread."""
 
-    def __init__(self, simulation: Simulation) -> None:
+    def __init__(self, simulation: _Watched) -> None:
         self._simulation = simulation
         self._loop_thread = threading.current_thread()
         self._ticks = 0
