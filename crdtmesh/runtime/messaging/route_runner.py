@@ -7,7 +7,7 @@ retry repeats it.
 
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import JOB_METADATA, ROUTED_METADATA, SCOPE_METADATA, inherited
+from crdtmesh.common.call_metadata import JOB_METADATA, RAISED_METADATA, ROUTED_METADATA, SCOPE_METADATA, inherited
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
 from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, Answer
 from crdtmesh.runtime.address import declared_as
@@ -99,6 +99,9 @@ class RouteRunner:
         metadata = inherited(turn.metadata, is_route=True)
         if call.operation_id:
             metadata[OPERATION_METADATA] = call.operation_id
+        if call.operation_id and turn.origin is Origin.NESTED and not is_stateful(turn):
+            # A nested call does not say whether an attempt has raised, so an action with `repeat_calls` must assume it.
+            metadata[RAISED_METADATA] = f"{self._kernel.replica.replica_id.hex()}/{turn.number}"
         if is_stored:
             self._retries.setdefault(call.operation_id, [])
         if call.first_ms:

@@ -206,10 +206,14 @@ class Turn:
         return NO_WORK if self.extra is None else self.extra.work
 
     @property
+    def declares_repeat_calls(self) -> bool:
+        """Whether the action's retry policy has `repeat_calls`."""
+        return self.activation is not None and self.action in self.activation.definition.repeating_actions
+
+    @property
     def repeats_calls(self) -> bool:
         """Whether an earlier attempt has raised, and the action then gives its nested calls and its route new ids."""
-        is_declared = self.activation is not None and self.action in self.activation.definition.repeating_actions
-        return is_declared and RAISED_METADATA in self.metadata
+        return self.declares_repeat_calls and RAISED_METADATA in self.metadata
 
     @property
     def routed_ms(self) -> int:

@@ -129,7 +129,7 @@ class PendingRoutes:
             # The id includes the receipt, which no other call has, so it counts however old it is.
             operation_id = self._id_after_stateless(turn, call)
             return call._replace(operation_id=operation_id, first_ms=1, doubt_ms=turn.work.doubt_ms)
-        if turn.origin is Origin.NESTED and turn.operation_id:
+        if turn.origin is Origin.NESTED and turn.operation_id and not turn.declares_repeat_calls:
             return call._replace(operation_id=self._id_after_nested(turn, call), doubt_ms=turn.work.doubt_ms)
         return call
 
