@@ -57,14 +57,15 @@ def show(module, name, value=AttributeError):
     if type(module) is types.ModuleType:
         module.__class__ = type("Simulated", (types.ModuleType,), {})
 
-    def get(_):
-        found = value if is_ours(sys._getframe(1)) else vars(module).get(name, AttributeError)
+    # Python creates each later module with the class of `sys`, so the property must leave those alone.
+    def get(owner):
+        found = value if owner is module and is_ours(sys._getframe(1)) else vars(owner).get(name, AttributeError)
         if found is AttributeError:
-            raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+            raise AttributeError(f"module {owner.__name__!r} has no attribute {name!r}")
         return found
 
-    def put(_, new):
-        vars(module)[name] = new
+    def put(owner, new):
+        vars(owner)[name] = new
 
     setattr(type(module), name, property(get, put))
 
