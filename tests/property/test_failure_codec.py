@@ -32,6 +32,7 @@ def reported(parts, refusals=("", SOLD_OUT, INSUFFICIENT_RIGHTS, TOO_LONG)):
         is_invalid_argument=st.booleans(),
         is_final=st.booleans(),
         is_unreadable=st.booleans(),
+        status=st.just(b""),  # a raised status travels as a result, and not in the text
     )
 
 
