@@ -159,6 +159,9 @@ def test_protobuf_json_conversion_occurs_only_in_known_modules() -> None:
     printed = {("json_values.py", "MessageToDict"), ("json_values.py", "SerializeToJsonError")}
     called = {("transcoding.py", name) for name in ("Error", "MessageToDict", "ParseDict")}
     taken = {("checks.py", name) for name in ("Error", "ParseDict")}
+    # A contract's request becomes JSON for a host without its classes, and a client rebuilds a printed message.
+    taken |= {("json_arguments.py", name) for name in ("Error", "MessageToDict")}
+    taken |= {("message_fields.py", name) for name in ("Error", "ParseDict")}
     # Views: a request is converted in the query process, and the node converts only the state that a host returned.
     viewed = {("schema.py", name) for name in ("Error", "ParseDict")}
     viewed |= {("cells.py", name) for name in ("MessageToDict", "ParseDict")}

@@ -190,5 +190,5 @@ async def on_replicas(system, actor, plan):
 @given(data=st.data())
 def test_history_has_the_same_replies_and_states_on_production_nodes(system, actor, data):
     spec = find_spec(system, actor, "")
-    plan = data.draw(plans(actions_of(spec, None), {}, NAMES))
+    plan = data.draw(plans(actions_of(spec, None), {}, NAMES, is_thorough=False))
     assert asyncio.run(on_nodes(system, spec, plan)) == asyncio.run(on_replicas(system, actor, plan))

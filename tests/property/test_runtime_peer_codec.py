@@ -30,9 +30,9 @@ EXTRAS = st.none() | st.builds(
 CALLS = st.tuples(
     NUMBERS, ADDRESSES, NAMES, NAMES, st.binary(max_size=16), st.integers(min_value=0, max_value=(1 << 32) - 1), EXTRAS
 )
-# Between nodes, a refusal and the mark of an invalid argument are encoded in the message text.
-FAILURES = st.builds(
-    CallFailure, NUMBERS, st.sampled_from(ErrorCode), st.sampled_from(Outcome), NAMES, st.just(""), st.just(False)
+# Between nodes, the other fields of a failure are encoded in the message text, and a raised status is a result.
+FAILURES = st.tuples(NUMBERS, st.sampled_from(ErrorCode), st.sampled_from(Outcome), NAMES).map(
+    lambda fields: CallFailure(*fields)
 )
 JUNK = st.recursive(
     st.none()
