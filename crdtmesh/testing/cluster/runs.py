@@ -125,6 +125,7 @@ def play(
         with warnings.catch_warnings():
             warnings.filterwarnings("ignore", "coroutine .* was never awaited")
             gc.collect(0)  # the collector is off, so all objects of this run are in its youngest generation
+            gc.collect(1)  # objects that were revived by a finalizer need a second collection
         return run
 
 

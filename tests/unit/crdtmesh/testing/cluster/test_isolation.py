@@ -26,10 +26,11 @@ import pytest
 from fastapi import FastAPI
 from fastapi.responses import StreamingResponse
 
+from benchmarks.mistakes import unknown_as_failed
 from crdtmesh.sdk import Client, sync
 from crdtmesh.testing.cluster import skipping, watchdog
 from crdtmesh.testing.cluster.errors import Endless, NotSimulated
-from crdtmesh.testing.cluster.runs import play
+from crdtmesh.testing.cluster.runs import play, simulating
 from tests.unit.crdtmesh.testing.cluster.scenarios import Log, passes, running, system, work, work_as_job
 
 pytestmark = pytest.mark.slow
@@ -330,6 +331,16 @@ def interrupt() -> None:
 
 def interrupt_from_a_thread() -> None:
     signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+
+def test_memory_does_not_grow_with_the_number_of_seeds() -> None:
+    application = unknown_as_failed(is_cured=True)
+    with simulating():
+        play(application.test, application.systems, 0)
+        objects = len(gc.get_objects())
+        for seed in (1, 2):
+            play(application.test, application.systems, seed)
+        assert len(gc.get_objects()) < objects + 1000  # a cluster has about 17,000
 
 
 @pytest.mark.parametrize("ending", ["passed", "failed", "ctrl-c", "ctrl-c in a thread"])
