@@ -27,7 +27,7 @@ from crdtmesh.edge.user_functions.registrations import Registrations
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.node.background import start_task
-from crdtmesh.node.platform import Platform
+from crdtmesh.node.machine import Platform
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.warnings.member_warnings import is_here
 from crdtmesh.ui.own_node import OwnPage

@@ -45,6 +45,7 @@ from crdtmesh.node.data.refusal import require_not_refused, store_refusal
 from crdtmesh.node.departure import depart, depart_together, handed_over, heirs, leave, remove_member, remove_revoked
 from crdtmesh.node.endpoints import Endpoints
 from crdtmesh.node.entry_changes import changes_of
+from crdtmesh.node.machine import Platform
 from crdtmesh.node.members.admitted_links import AdmittedLinks
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.lockout import Lockout, TrustGreeter
@@ -53,7 +54,6 @@ from crdtmesh.node.members.own_address import OwnAddress, link_port_taken
 from crdtmesh.node.members.version_check import VersionCheck
 from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
 from crdtmesh.node.phases import Phase
-from crdtmesh.node.platform import Platform
 from crdtmesh.node.remote.gateway import Gateway
 from crdtmesh.node.rights import counter_rights
 from crdtmesh.node.rights.own_rights import NeverCopied, OwnRights, begin_run, forget_run, predecessors

@@ -9,7 +9,7 @@ import gossip
 from crdtmesh.edge.grpc_api.server import GrpcServer
 from crdtmesh.edge.http_api.server import HttpServer
 from crdtmesh.node.data.storage import NodeStorage
-from crdtmesh.node.platform import Platform
+from crdtmesh.node.machine import Platform
 from crdtmesh.persistence.base import Completion, Record
 from crdtmesh.persistence.node_files import NodeFiles
 from crdtmesh.persistence.row_codec import PLAIN
