@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
+from typing import Any
+
+from google.protobuf.descriptor_pool import DescriptorPool
 
 from crdtmesh.common.networks import AllowedNetwork
 from crdtmesh.config.settings import NodeConfig
+from crdtmesh.edge.adapters.json_arguments import ContractTypes
 from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.documents.documents import Documents
@@ -82,6 +86,7 @@ class Endpoints:
             read_definitions=definitions_from if self.contracts is None else self.contracts.definitions,
             large=large,
             types=types,
+            as_bytes=partial(_as_bytes, types),
         )
         self._page = OwnPage(config.name, services, engine.runtime.instances, types)
         self.grpc = self._platform.grpc_server(
@@ -150,3 +155,13 @@ class Endpoints:
 
     def _is_address_absent(self) -> bool:
         return self._platform.is_monitored and not is_here(self._config.api_address)
+
+
+async def _as_bytes(types: ContractTypes | None, printed: Mapping[str, Any]) -> dict[str, Any]:
+    """Checks a printed message by the same rule as the commands. See `printed_messages.AsBytes`."""
+    from crdtmesh.sdk.entries.message_fields import MessageFields  # deferred, so that a node starts sooner
+
+    async def find_types(_: str) -> DescriptorPool | None:
+        return None if types is None else types()
+
+    return await MessageFields(find_types).as_bytes(printed, None)

@@ -13,7 +13,7 @@ from google.protobuf.message_factory import GetMessageClass
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.python_classes import generated
 from crdtmesh.edge.contracts.transcoding import Transcoding
-from crdtmesh.sdk import Client
+from crdtmesh.sdk import CallError, Client, Operation
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, hosted
 
@@ -86,6 +86,14 @@ async def test_operator_reads_and_edits_a_protobuf_state(
     await printed("state", "swap", *entry, json.dumps(STATE))
     await http("state/lab/f3?parent=Alarms", setting(STATE))
     assert [STATE, STATE] == [await state(), await state("f3")]
+
+    # An SDK sends it unchanged, as programs did when it had no fields.
+    async with Client(node.grpc) as client:
+        await client.state.update("lab", "f4", "LWWRegister", Operation("set", (STATE,)), parent="Alarms")
+        await client.state.swap("lab", "f5", STATE, parent="Alarms")
+        with pytest.raises(CallError, match='the fields and "base64" disagree'):
+            await client.state.swap("lab", "f5", STATE | {"level": 3}, parent="Alarms")
+    assert [STATE, STATE] == [await state("f4"), await state("f5")]
 
     refused = await crdtmesh("state", "update", *entry, "set", json.dumps(STATE | {"level": 3}), endpoint=node.grpc)
     assert 'the fields and "base64" disagree' in refused.err

@@ -12,6 +12,7 @@ from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.actors import ActorHostServicer, ActorsServicer
 from crdtmesh.edge.grpc_api.cluster import ClusterServicer, ClusterView
 from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
+from crdtmesh.edge.grpc_api.printed_messages import AsBytes
 from crdtmesh.edge.grpc_api.server import Service
 from crdtmesh.edge.grpc_api.state import StateServicer
 from crdtmesh.edge.grpc_api.tickets import TicketsServicer
@@ -33,6 +34,7 @@ def services_of(  # noqa: PLR0913
     read_definitions: DefinitionReader,
     large: LargeUpdates,
     types: ContractTypes | None = None,
+    as_bytes: AsBytes | None = None,
 ) -> list[Service]:
     """Returns a node's services. `node` completes once it has started, and `system` is the default actor system."""
     actors = ActorsServicer(
@@ -46,7 +48,7 @@ def services_of(  # noqa: PLR0913
         read_definitions=read_definitions,
     )
     hosts = ActorHostServicer(engine, schemas, read_definitions, types)
-    state = StateServicer(engine, pending, system=system, large=large)
+    state = StateServicer(engine, pending, system=system, large=large, as_bytes=as_bytes)
     return [
         Service(
             "crdtmesh.v1.Actors", partial(actors_pb2_grpc.add_ActorsServicer_to_server, actors), dismiss=actors.dismiss

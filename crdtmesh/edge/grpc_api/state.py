@@ -24,6 +24,7 @@ from crdtmesh.edge.grpc_api.linearizable_registers import SwapRequest, confirmed
 from crdtmesh.edge.grpc_api.lock_queues import LockQueues
 from crdtmesh.edge.grpc_api.offloaded_values import add_entries, is_large, read_into
 from crdtmesh.edge.grpc_api.partial_reads import check_parts, read_parts_into
+from crdtmesh.edge.grpc_api.printed_messages import AsBytes, without_fields
 from crdtmesh.edge.grpc_api.watch import stored_prefix, watch
 from crdtmesh.edge.private_entries import is_private, refuse_private
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
@@ -70,8 +71,15 @@ class StateServicer(state_pb2_grpc.StateServicer):
     """Reads, scans, changes and watches entries on this node."""
 
     def __init__(
-        self, engine: Engine, pending: PendingCalls, *, system: str, large: LargeUpdates | None = None
+        self,
+        engine: Engine,
+        pending: PendingCalls,
+        *,
+        system: str,
+        large: LargeUpdates | None = None,
+        as_bytes: AsBytes | None = None,
     ) -> None:
+        self._as_bytes = as_bytes
         self._engine = engine
         self._pending = pending
         self._large = large or LargeUpdates(engine)
@@ -208,10 +216,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
                 await self._large.precompute(update)
         key, others = update.key, update.others
         is_read_apart = not (request.without_value or update.wants_value)
-        reply = await self._pending.update(update)
-        if isinstance(reply, CallFailure):
-            await self._fail(reply, request, key)
-        kind, payload = reply
+        kind, payload = await self._written(update, await self._pending.update(update), request)
         response = state_pb2.UpdateStateResponse(changed=kind == STATE_CHANGED)
         if not request.without_value:
             if is_read_apart:
@@ -284,13 +289,11 @@ class StateServicer(state_pb2_grpc.StateServicer):
         if key.type_name != OPAQUE_TYPE:
             message = f"only an {OPAQUE_TYPE} supports linearizable writes, not a {key.type_name}"
             raise Failed(ErrorCode.INVALID_OPERATION, message)
-        replied = self._pending.update(swap_of(key, request, timeout_ms=timeout_ms_of(context)))
+        update = swap_of(key, request, timeout_ms=timeout_ms_of(context))
+        replied = self._pending.update(update)
         if (queue := self.locks.by_lock.get(key)) is not None:
             queue.advance()  # before the engine's next pass, which then commits a release and an acquisition together
-        reply = await replied
-        if isinstance(reply, CallFailure):
-            await self._fail(reply, request, key)
-        response = swapped(request, *reply)
+        response = swapped(request, *await self._written(update, await replied, request))
         response.token = self._token(request, key.system, key.key)
         if response.token:
             await self._engine.committed()
@@ -355,6 +358,15 @@ class StateServicer(state_pb2_grpc.StateServicer):
         if request.without_token:
             return ""
         return self._engine.replica.session_token(EntryKey(system, key, ""))
+
+    async def _written(self, update: Update, reply: Reply | CallFailure, request: _Tokened) -> Reply:
+        """Returns the reply to a write, or raises its failure. A refused write of a printed message is repeated."""
+        if isinstance(reply, CallFailure) and reply.code is ErrorCode.INVALID_OPERATION and self._as_bytes is not None:
+            reduced = await without_fields(update, self._as_bytes)
+            reply = reply if reduced is None else await self._pending.update(reduced)
+        if isinstance(reply, CallFailure):
+            await self._fail(reply, request, update.key)
+        return reply
 
     async def _fail(self, failure: CallFailure, request: _Tokened, key: EntryKey) -> NoReturn:
         """Raises for a failed write. If it may still take effect, the error has a token that reads can wait for."""

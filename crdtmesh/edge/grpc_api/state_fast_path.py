@@ -27,6 +27,7 @@ from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
 from crdtmesh.edge.grpc_api.linearizable_registers import swap_of, swapped
 from crdtmesh.edge.grpc_api.offloaded_values import is_large
+from crdtmesh.edge.grpc_api.printed_messages import BYTES_KEY
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.replication.levels import MESH_SYSTEM, Level
@@ -295,7 +296,7 @@ class StateFastPath:
         return partial(self._swap, method, key, head)
 
     def _swap(self, method: str, key: EntryKey, head: bytes, number: int, rest: bytes, timeout_ms: int) -> bool:
-        if len(rest) > REST_BYTES_MAX:
+        if len(rest) > REST_BYTES_MAX or BYTES_KEY in rest:
             return False
         try:
             request = _SWAPS[method].FromString(head + rest)
@@ -314,9 +315,9 @@ class StateFastPath:
     def _asked(self, rest: bytes) -> Asked | None:
         """Parses the operations and the operation id after a request's shared prefix.
 
-        Returns None if that part is large or has other fields.
+        Returns None if that part is large, has other fields, or may have a printed message.
         """
-        if len(rest) > REST_BYTES_MAX:
+        if len(rest) > REST_BYTES_MAX or BYTES_KEY in rest:
             return None
         try:
             said = state_pb2.UpdateStateRequest.FromString(rest)

@@ -1,7 +1,7 @@
 """Shows protobuf messages with their fields, and turns edited fields back into bytes, with the types of a contract.
 
-A message is shown as `{"@type": URL, FIELD: VALUE, ..., "base64": BYTES}`. A node accepts only the bytes, because it
-may lack the type, and because they also hold the fields that the contract does not declare.
+A message is shown as `{"@type": URL, FIELD: VALUE, ..., "base64": BYTES}`. Only the bytes are written, because a
+node may lack the type, and because they also hold the fields that the contract does not declare.
 """
 
 from __future__ import annotations
