@@ -313,12 +313,13 @@ def adding(  # noqa: PLR0913 - options by name
     period = PRUNE_EVERY * len(added)  # as many updates apart, whether or not their ids have holds
     if len(encoded) % period >= len(added) and len(encoded) < count_max:
         return added
-    holds = sorted(_holds(encoded))
+    # Among equal times, as under a test kit's clock, the set's own order says which are older.
+    holds = sorted(_holds(encoded), key=lambda hold: hold.until_ms)
     # Long ids with long replies could otherwise fill the entry, whose updates would then be refused.
     holds_max = HOLDS_MAX if sum(map(len, encoded)) < 2 * IDS_BYTES_SOFT else OPERATION_IDS_PER_KEY_MAX
     needed = _within_limits([hold for hold in holds if can_run(hold.owner)], holds_max)
     held = {(hold.until_ms, hold.operation_id) for hold in needed}
-    stored = sorted(_ids(encoded))
+    stored = sorted(_ids(encoded), key=_expiry_ms)
     ids = [(expiry_ms, found, each) for expiry_ms, found, each in stored if (expiry_ms, found) not in held]
     # If this limit is reached, a multiple of the period remains, so that the next update continues the pruning.
     removed_max = _REMOVED_AT_ONCE_MAX - (-len(encoded) - len(added)) % period
@@ -346,6 +347,11 @@ def adding(  # noqa: PLR0913 - options by name
             if evicted is not None:
                 evicted[chooser] += len(surplus)
     return [*[Operation("remove", (decode(each),)) for each in removed], *added]
+
+
+def _expiry_ms(stored: tuple[int, str, bytes]) -> int:
+    expiry_ms, _, _ = stored
+    return expiry_ms
 
 
 def _within_limits(holds: list[_Hold], holds_max: int) -> list[_Hold]:

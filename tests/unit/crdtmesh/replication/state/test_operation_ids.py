@@ -279,3 +279,12 @@ def test_long_job_keeps_its_latest_ids_in_bounded_room_and_displaces_no_hold(mon
     for name, owner in (("piano", b"call----"), ("harp", b"job-1---")):
         assert operation_ids.is_repeated(ids, name, wall_ms=0)
         assert operation_ids.held_since_ms(ids, name, owner, NO_JOBS_MS) < NO_JOBS_MS
+
+
+def test_latest_ids_are_kept_if_the_clock_stands_still() -> None:
+    mesh = Mesh("a")
+    ids = [f"{number:04}" for number in reversed(range(OPERATION_IDS_PER_KEY_MAX + 2 * PRUNE_EVERY))]
+    for each in ids:
+        once(mesh, "a", each)
+    assert once(mesh, "a", ids[-1]).event is None
+    assert all(once(mesh, "a", each).event is None for each in ids[-OPERATION_IDS_PER_KEY_MAX:])
