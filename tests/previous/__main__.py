@@ -12,6 +12,7 @@ import sys
 import tarfile
 import tempfile
 import tomllib
+from collections.abc import Collection
 from io import BytesIO
 from pathlib import Path
 from typing import NamedTuple
@@ -26,6 +27,7 @@ PARTS = {
     "sdk": ("tests/unit/crdtmesh/sdk", "tests/unit/crdtmesh/testing", "tests/unit/examples", "examples/shop"),
     "nodes": ("tests/unit/crdtmesh/cli", "tests/e2e"),
 }
+ORDINARY_PROGRAMS = Path("tests/previous/test_ordinary_programs.py")
 PLANTED_PATHS = ("tests/unit/crdtmesh/testing/test_actors.py",)
 
 
@@ -39,14 +41,19 @@ class Test(NamedTuple):
         return f"{self.file}::{self.name}"
 
 
-def unpack(folder: Path) -> None:
-    """Fills a folder with the previous release's checkout, in which the product is replaced by today's."""
+def extract(folder: Path, without: Collection[str] = ()) -> None:
+    """Fills a folder with the previous release's checkout, without some of its top-level folders."""
     archive = subprocess.run(["git", "-C", str(ROOT), "archive", RELEASE], capture_output=True, check=False)
     if archive.returncode:
         sys.exit(f"the git history of this checkout lacks {RELEASE}: {archive.stderr.decode().strip()}")
     with tarfile.open(fileobj=BytesIO(archive.stdout)) as packed:
-        members = [member for member in packed if member.name.partition("/")[0] not in PACKAGES]
+        members = [member for member in packed if member.name.partition("/")[0] not in without]
         packed.extractall(folder, members, filter="data")
+
+
+def unpack(folder: Path) -> None:
+    """Fills a folder with the previous release's checkout, in which the product is replaced by today's."""
+    extract(folder, without=PACKAGES)
     for package in PACKAGES:
         (folder / package).symlink_to(ROOT / package)
     # A test installs from the checkout's git URL, and must get today's product too. The clone borrows its objects.
@@ -81,6 +88,16 @@ def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:
     return found
 
 
+def run_ordinary_programs() -> int:
+    """Runs today's ordinary programs on the previous release, to show that they were right there."""
+    print(f"running today's ordinary programs on {RELEASE}", flush=True)
+    with tempfile.TemporaryDirectory(prefix="p", dir="/tmp") as folder:
+        extract(Path(folder))
+        shutil.copy(ROOT / ORDINARY_PROGRAMS, folder / ORDINARY_PROGRAMS)
+        command = [sys.executable, "-m", "pytest", "-q", "--tb=short", ORDINARY_PROGRAMS]
+        return subprocess.call(command, cwd=folder, env={**os.environ, "PYTHONPATH": folder})
+
+
 def listed(kind: str) -> dict[Test, str]:
     """Returns the tests of one kind in `differences.toml`, each with its value."""
     files = tomllib.loads((HERE / "differences.toml").read_text()).get(kind, {})
@@ -108,9 +125,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.previous", description=__doc__)
     parser.add_argument("--part", choices=PARTS, help="only the tests without real nodes (sdk), or only the others")
     parser.add_argument("--planted", action="store_true", help="plant a stricter check; succeed if it is caught")
+    parser.add_argument("--ordinary", action="store_true", help="instead run today's ordinary programs on the release")
     parser.add_argument("--workers", default="3", help="the number of pytest processes (default: 3)")
     parser.add_argument("paths", nargs="*", help="run only these folders, files or tests (FILE::NAME) of the release")
     given = parser.parse_args()
+    if given.ordinary:
+        return run_ordinary_programs()
     paths = given.paths or [path for part, paths in PARTS.items() if given.part in (None, part) for path in paths]
     arguments = ["-n", given.workers, "--dist", "worksteal", *paths]
     if given.planted:
