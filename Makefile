@@ -57,6 +57,7 @@ test-all: setup  ## make test, then the slow tests, browsers, Serf, databases, K
 
 test-previous: setup  ## the previous release's tests on today's code, and generated applications on both
 	$(BIN)/python -m tests.previous $(if $(PART),--part $(PART))
+	$(if $(PART),,$(BIN)/python -m tests.previous --ordinary)
 	$(if $(PART),,$(BIN)/python -m tests.applications.comparison)
 
 lint: setup  ## ruff, mypy for Linux, macOS and Windows, and the import contracts
@@ -121,8 +122,8 @@ seeds: setup  ## fresh simulator seeds on compiled cores, 15 minutes; FIRST=3000
 together: setup  ## all features together on real nodes with compiled cores, 15 minutes; SEED=7
 	$(BIN)/python scripts/compiled.py -m tests.together $(if $(BUDGET),--budget $(BUDGET)) $(if $(SEED),--seed $(SEED))
 
-applications: setup  ## generated applications on the simulated cluster, 15 minutes; FIRST=530001 COUNT=2000
-	$(BIN)/python -m tests.applications $(if $(BUDGET),--budget $(BUDGET)) $(if $(FIRST),--first $(FIRST)) $(if $(COUNT),--count $(COUNT))
+applications: setup  ## generated applications on the simulated cluster, 15 minutes; FIRST=530001 COUNT=2000 RECORD=1
+	$(BIN)/python -m tests.applications $(if $(BUDGET),--budget $(BUDGET)) $(if $(FIRST),--first $(FIRST)) $(if $(COUNT),--count $(COUNT)) $(if $(RECORD),--record)
 
 test-nightly: setup  ## 2,000 simulator seeds and all planted bugs, several hours; SEEDS=1:200
 	$(BIN)/python -m simulations run --seeds $(or $(SEEDS),1:2000) --require-all --resume .nightly.jsonl --json $(if $(BUDGET),--budget $(BUDGET))

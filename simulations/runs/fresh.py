@@ -35,7 +35,7 @@ def fresh_command(*, budget: int, first: int | None, jobs: int | None, results: 
     how = RangeOptions(jobs=jobs or cores(), worker_options=workers, budget_s=budget, is_open_ended=True)
     record, found = read_record(ROOT), origin(options)
     if first is None:
-        first = max([FIRST_SEED, *(each.span.stop for each in record)])
+        first = max([FIRST_SEED, *(each.span.stop for each in record if not each.is_of_applications)])
     seeds = range(first, first + budget * how.jobs * _SEEDS_PER_CORE_SECOND)
     try:
         require_fresh(record, seeds, found)

@@ -23,6 +23,8 @@ RECORD: Final = Path("tests", "simulation", "record.json")
 README_LINK: Final = "(docs/reference/evidence.md#record-of-the-simulator)"
 """The link that identifies the record's line in the README."""
 CONFIDENCE: Final = 0.95
+APPLICATIONS: Final = "applications"
+"""The `size` of a range of generated applications (`tests/applications`). Their seeds are not the simulator's."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -59,6 +61,11 @@ class RecordedRange:
         return range(0) if self.first_seed is None else range(self.first_seed, self.first_seed + self.seeds)
 
     @property
+    def is_of_applications(self) -> bool:
+        """Whether the seeds drew applications, instead of plans for the simulator."""
+        return self.size == APPLICATIONS
+
+    @property
     def fixed(self) -> int:
         """The number of failures that are fixed."""
         return sum(map(bool, self.failures.values()))
@@ -85,12 +92,12 @@ def write_record(root: Path, record: Record) -> None:
     readme.write_text(line.sub(readme_sentence(record), readme.read_text(encoding="utf-8"), count=1), encoding="utf-8")
 
 
-def require_fresh(record: Record, seeds: range, found: Origin) -> None:
-    """Raises `ValueError` if one of these seeds has run in another range."""
+def require_fresh(record: Record, seeds: range, found: Origin, *, of_applications: bool = False) -> None:
+    """Raises `ValueError` if one of these seeds has run in another range of its kind."""
     for each in record:
         common = range(max(seeds.start, each.span.start), min(seeds.stop, each.span.stop))
-        if common and not each.is_resumed_by(seeds.start, found):
-            raise ValueError(f"seeds {common[0]}:{common[-1]} are in the record already; replay them with `run`")
+        if common and each.is_of_applications == of_applications and not each.is_resumed_by(seeds.start, found):
+            raise ValueError(f"seeds {common[0]}:{common[-1]} are in the record already; replay them without recording")
 
 
 def with_range(record: Record, first_seed: int, found: Origin, report: Report, *, planned: int) -> list[RecordedRange]:
@@ -141,27 +148,42 @@ def rate_bound(seeds: int, failures: int) -> float:
 def readme_sentence(record: Record) -> str:
     """Returns the README's summary. It gives the first planned range, because later ranges have seen its fixes."""
     link = f"[simulated runs with injected faults]{README_LINK}"
-    planned = first_attempts(record)
-    if not planned:
+    runs, applications = (first_attempts(each) for each in _by_kind(record))
+    if not runs:
         return f"The planned range of {link} for this release is not complete."
-    failures = planned[0].failures
-    fixed = ""
-    if failures and all(failures.values()):
-        fixed = " Its cause is fixed." if len(failures) == 1 else " Their causes are fixed."
-    return f"In a range of {planned[0].seeds:,} {link}, planned in advance, {len(failures):,} failed.{fixed}"
+    sentence = f"In a range of {runs[0].seeds:,} {link}, planned in advance, {_failed(runs[0])}"
+    if applications:
+        sentence += f" In one of {applications[0].seeds:,} generated applications, {_failed(applications[0])}"
+    return sentence
+
+
+def _by_kind(record: Record) -> tuple[Record, Record]:
+    """Returns the ranges of the simulator, and those of generated applications."""
+    return [each for each in record if not each.is_of_applications], [
+        each for each in record if each.is_of_applications
+    ]
+
+
+def _failed(each: RecordedRange) -> str:
+    if not each.failures:
+        return "none failed."
+    fixed = " Its cause is fixed." if len(each.failures) == 1 else " Their causes are fixed."
+    return f"{len(each.failures):,} failed.{fixed if all(each.failures.values()) else ''}"
 
 
 def as_markdown(record: Record) -> str:
     """Returns the record's section of the reference, which `make reference` writes."""
     bounds = [
-        f"- The planned range with {each.size} plans, seeds {_seeds(each)} at commit `{each.commit[:8]}`, had "
+        f"- The planned range {_kind(each)}, seeds {_seeds(each)} at commit `{each.commit[:8]}`, had "
         f"{len(each.failures)} failing. That bounds the rate of failing runs at its commit by "
         f"{100 * rate_bound(each.seeds, len(each.failures)):.2g} %, with {100 * CONFIDENCE:g} % confidence."
         for each in first_attempts(record)
     ]
     unfixed = [seed for each in record for seed, fix in each.failures.items() if not fix]
+    runs, applications = _by_kind(record)
     totals = {
-        "runs": f"{sum(each.seeds for each in record):,}",
+        "runs of the simulator": f"{sum(each.seeds for each in runs):,}",
+        "generated applications": f"{sum(each.seeds for each in applications):,}",
         "failed, by a fault of the product or of a checker": f"{sum(len(each.failures) for each in record):,}",
         "failing seeds that are not fixed": ", ".join(unfixed) or "none",
         **_totals([each for each in record if each.faults]),
@@ -169,18 +191,24 @@ def as_markdown(record: Record) -> str:
     parts = [
         "## Record of the simulator\n",
         (
-            "This sums up the fresh seeds that [the simulator](../../simulations/README.md) has run for this release. "
+            "This sums up the fresh seeds of [the simulator](../../simulations/README.md) and of the "
+            "[generated applications](../../tests/applications/README.md) for this release. "
             f"[`{RECORD.name}`](../../{RECORD.as_posix()}) lists each range, and the cause of each failure.\n"
         ),
         (
-            "A bound is claimed only for the first range of each plan size whose length was planned. It holds for "
-            "these [faults and checks](../internals/simulator.md), not for other faults or for production.\n"
+            "A bound is claimed only for the first range of each kind whose length was planned. It holds for "
+            "their [faults and checks](../internals/simulator.md), not for other faults or for production. "
+            "The table's times, calls and faults are the simulator's.\n"
         ),
         *(bounds or ["- No such range is complete."]),
         "\n| All ranges, at several commits | |\n|---|---|",
         *(f"| {name} | {value} |" for name, value in totals.items()),
     ]
     return "\n".join(parts) + "\n"
+
+
+def _kind(each: RecordedRange) -> str:
+    return "of generated applications" if each.is_of_applications else f"with {each.size} plans"
 
 
 def _seeds(each: RecordedRange) -> str:

@@ -10,6 +10,7 @@ from collections import defaultdict
 from tests.applications.features import all_pairs
 from tests.applications.generator import draw
 from tests.applications.program import source
+from tests.applications.recording import Recording
 from tests.applications.seeds import Result, results
 from tests.applications.simulation import judge, shrunk
 
@@ -38,10 +39,15 @@ def main() -> int:
     parser.add_argument("--budget", type=float, help="seconds (default: 900, or no limit with --count)")
     parser.add_argument("--workers", type=int, default=os.cpu_count(), help="processes (default: one for each core)")
     parser.add_argument("--no-shrink", action="store_true", help="only list the seeds that fail")
+    parser.add_argument("--record", action="store_true", help="add the range to tests/simulation/record.json")
     given = parser.parse_args()
     first = random.randrange(10**9) if given.first is None else given.first
     seeds = itertools.islice(itertools.count(first), given.count)
     budget_s = given.budget or (float("inf") if given.count else 900)
+    try:
+        recording = Recording(first, planned=given.count or 0) if given.record else None
+    except ValueError as error:
+        parser.error(str(error))
     print(f"running seeds from {first}", flush=True)
     covered: set[tuple[str, str]] = set()
     failed: list[Result] = []
@@ -52,6 +58,8 @@ def main() -> int:
         if result.violations:
             failed.append(result)
             print(f"seed {result.seed}: {result.violations[0]}", flush=True)
+        if recording is not None:
+            recording.save(count, [each.seed for each in failed])
         if count % 100 == 0:
             print(f"{count} seeds, {len(failed)} failed", flush=True)
     print(coverage(covered))

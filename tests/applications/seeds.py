@@ -8,10 +8,13 @@ from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from typing import NamedTuple
 
+from crdtmesh.testing.cluster.runs import simulating
 from tests.applications.checker import Violation
 from tests.applications.features import pairs_of
 from tests.applications.generator import draw
 from tests.applications.simulation import judge
+
+_BATCH_SIZE = 5
 
 
 class Result(NamedTuple):
@@ -26,12 +29,18 @@ def run_seed(seed: int) -> Result:
     return Result(seed, violations, pairs_of(application, {run.unit.action for run in history.runs}))
 
 
+def run_batch(seeds: list[int]) -> list[Result]:
+    with simulating():  # once for all, because replacing the clocks scans the heap
+        return [run_seed(seed) for seed in seeds]
+
+
 def results(seeds: Iterator[int], workers: int, budget_s: float) -> Iterator[Result]:
     """Yields the results in the order of the seeds. No seed is queued after the budget."""
     deadline = time.monotonic() + budget_s
+    batches = iter(lambda: list(itertools.islice(seeds, _BATCH_SIZE)), [])
     with ProcessPoolExecutor(workers, multiprocessing.get_context("spawn")) as pool:
-        queued = deque(pool.submit(run_seed, seed) for seed in itertools.islice(seeds, 4 * workers))
+        queued = deque(pool.submit(run_batch, batch) for batch in itertools.islice(batches, 3 * workers))
         while queued:
-            yield queued.popleft().result()
+            yield from queued.popleft().result()
             if time.monotonic() < deadline:
-                queued.extend(pool.submit(run_seed, seed) for seed in itertools.islice(seeds, 1))
+                queued.extend(pool.submit(run_batch, batch) for batch in itertools.islice(batches, 1))

@@ -11,6 +11,7 @@ from simulations.runs import recording
 from simulations.runs.record import README_LINK, RECORD, as_markdown, rate_bound, read_record, readme_sentence
 from simulations.runs.results import ROOT, Origin, ResultFile
 from simulations.runs.run import RunOptions, RunResult
+from tests.applications import recording as applications
 
 ORIGIN = Origin(commit="c0ffee" * 6, sources="5", is_clean=True, options=RunOptions())
 FAILING, INTERRUPTING = 3, 100
@@ -61,7 +62,7 @@ def test_clean_range_hides_no_earlier_failure_and_gets_no_bound(root: Path) -> N
     assert ("before", "after") == (before, after)
     assert sentence.startswith("In a range of 4 ")
     assert sentence.endswith(" 1 failed.")
-    assert "| runs | 10 |" in as_markdown(read_record(root))
+    assert "| runs of the simulator | 10 |" in as_markdown(read_record(root))
     assert [1, 0] == [each.lost for each in read_record(root)]
     [bound] = bounds(root)
     assert "seeds 1 to 4" in bound
@@ -112,6 +113,22 @@ def test_files_of_other_machines_form_one_range(root: Path) -> None:
             file.add(result(seed))
     assert 0 == record("5:8", "--merge", "a", "--merge", "b").exit_code
     assert [range(5, 9)] == [each.span for each in read_record(root)]
+
+
+def test_generated_applications_have_their_own_seeds_total_and_bound(root: Path, monkeypatch) -> None:
+    monkeypatch.setattr(applications, "ROOT", root)
+    monkeypatch.setattr(applications, "origin", lambda options: ORIGIN)
+    running = applications.Recording(5, planned=20)
+    running.save(10, [7])
+    assert [] == bounds(root)
+    running.save(20, [7])
+    assert 0 == record("5:10").exit_code
+
+    assert "in advance, none failed. In one of 20 generated applications, 1 failed." in (root / "README.md").read_text()
+    assert "| runs of the simulator | 6 |\n| generated applications | 20 |" in as_markdown(read_record(root))
+    assert 2 == len(bounds(root))
+    with pytest.raises(ValueError, match="24:24 are in the record"):
+        applications.Recording(24, planned=5)
 
 
 def test_committed_readme_says_what_the_committed_json_says() -> None:

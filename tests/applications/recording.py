@@ -1,0 +1,30 @@
+"""Adds a range of generated applications to the simulator's record, under the same rules."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from simulations.runs.record import APPLICATIONS, RecordedRange, read_record, require_fresh, write_record
+from simulations.runs.results import ROOT, origin
+from simulations.runs.run import RunOptions
+
+
+class Recording:
+    """One range in the record. It is saved while it runs, so an abandoned range is listed too.
+
+    Raises:
+        ValueError: the code is not committed, or a seed has run before.
+    """
+
+    def __init__(self, first_seed: int, planned: int) -> None:
+        found = origin(RunOptions())
+        if not found.is_clean:
+            raise ValueError("the product has changes that are not committed; a record names a commit")
+        self._others = read_record(ROOT)
+        require_fresh(self._others, range(first_seed, first_seed + max(planned, 1)), found, of_applications=True)
+        self._range = RecordedRange(
+            commit=found.commit, size=APPLICATIONS, first_seed=first_seed, seeds=0, planned=planned
+        )
+
+    def save(self, count: int, failed_seeds: Iterable[int]) -> None:
+        failures = dict.fromkeys(map(str, failed_seeds), "")
+        write_record(ROOT, [*self._others, replace(self._range, seeds=count, failures=failures)])
