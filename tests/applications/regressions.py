@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from tests.applications.program import Actor, Application, Call, Fail, Operation, Policy, Wait, Work, Write
+from tests.applications.program import Actor, Application, Call, Fail, Fault, Operation, Policy, Wait, Work, Write
 
 
 class Regression(NamedTuple):
@@ -117,6 +117,19 @@ REGRESSIONS = (
             Actor("a", "stateless"),
             Actor("b", "stateless"),
             Actor("z"),
+        ),
+    ),
+    Regression(
+        "former_owner_does_not_hide_when_a_postponed_call_is_due",
+        "work_finishes",
+        Application(
+            (Actor("c", "available"),),
+            (
+                Work(Call("durable", "c", "c1", (Fault("freeze node", 15),))),
+                Work(Call("durable", "c", "c2", (Fail("retry in 1h", times=3),))),
+            ),
+            nodes=3,
+            network_seed=533170,
         ),
     ),
 )

@@ -95,8 +95,7 @@ class CallCommands:
 
         def received(responses: Mapping[str, Response]) -> None:
             for theirs in _reports(responses):
-                found.rows.extend(theirs.rows)
-                found.attempts.update(theirs.attempts)
+                found.merge(theirs)
             rows, total = self._list.rows(count, found, selection)
             self._replies.hold(turn, "", values.encode([total, rows]))
 

@@ -96,9 +96,23 @@ class LocalCallReport(NamedTuple):
     rows: list[ListedCall]
     attempts: dict[str, tuple[bool, str, int]]
 
+    def merge(self, other: "LocalCallReport") -> None:
+        """Adds another node's report.
+
+        A task's former owner still reports its last attempt. So a running attempt wins, and then the later retry.
+        """
+        self.rows.extend(other.rows)
+        for name, theirs in other.attempts.items():
+            self.attempts[name] = max(self.attempts.get(name, theirs), theirs, key=_recency)
+
     def encode(self) -> bytes:
         """Encodes the report for another node, which decodes it with `read_report`."""
         return values.encode([self.rows, self.attempts])
+
+
+def _recency(attempt: tuple[bool, str, int]) -> tuple[bool, int]:
+    is_running, _, retry_ms = attempt
+    return is_running, retry_ms
 
 
 def read_report(payload: bytes) -> LocalCallReport:
