@@ -47,7 +47,8 @@ def permitted(rules: Iterable[Correction], before: _Units, after: _Units) -> set
 
 def _skips_a_call(old: Facts, new: Facts) -> bool:
     """Whether stored work with `repeat_calls` has lost a call that it made in each attempt before."""
-    callers = {attempt.caller for attempt in new.attempts} or new.parent.returned
+    served = {attempt.caller for attempt in new.attempts if attempt.outcome != "not_applied"}
+    callers = served if new.attempts else new.parent.returned
     return old.is_repeated and old.origin.is_task and len(new.returned) < min(len(old.returned), len(callers))
 
 
@@ -106,6 +107,12 @@ def named_call_was_retried_with_a_new_id(old: Facts, new: Facts) -> bool:
     return old.call.catch == "retry" and len(set(callers)) < len(callers)
 
 
+def named_calls_retry_repeated_an_effect(old: Facts, new: Facts) -> bool:
+    if old.call.by not in EFFECTS or old.parent is None or old.parent.actor.kind not in STATELESS:
+        return False
+    return named_call_was_retried_with_a_new_id(old.parent, new.parent) and 0 < len(new.runs) < len(old.runs)
+
+
 def uncaught_unknown_was_not_applied(old: Facts, new: Facts) -> bool:
     has_changed = _became_unknown(old, new, "HandlerError") or _became_unknown(old, new, "Refused")
     return has_changed and any(run.raised_unknown for run in old.runs)
@@ -161,6 +168,7 @@ CORRECTIONS: Mapping[str, tuple[Correction, ...]] = {
     ),
     "c226b9ce": (
         Correction(named_call_was_retried_with_a_new_id, "can retry a named nested call", changes_a_reply=True),
+        Correction(named_calls_retry_repeated_an_effect, "are applied once, until one succeeds"),
         Correction(uncaught_unknown_was_not_applied, "`unknown` of a nested call", changes_a_reply=True),
         Correction(status_behind_a_route_was_a_result, "the target of a pipe or forward raises", changes_a_reply=True),
         Correction(event_changed_its_id, "the same `ctx.operation_id` in every attempt", changes_a_reply=True),
