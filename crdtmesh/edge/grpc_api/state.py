@@ -175,6 +175,15 @@ class StateServicer(state_pb2_grpc.StateServicer):
         await self._engine.committed()
         return response
 
+    async def _written(self, update: Update, reply: Reply | CallFailure, request: _Tokened) -> Reply:
+        """Returns the reply to a write, or raises its failure. A refused write of a printed message is repeated."""
+        if isinstance(reply, CallFailure) and reply.code is ErrorCode.INVALID_OPERATION and self._as_bytes is not None:
+            reduced = await without_fields(update, self._as_bytes)
+            reply = reply if reduced is None else await self._pending.update(reduced)
+        if isinstance(reply, CallFailure):
+            await self._fail(reply, request, update.key)
+        return reply
+
     async def _decode_update(
         self, request: state_pb2.UpdateStateRequest, level: Level | None, context: Context, *, is_much: bool
     ) -> tuple[Update, bool]:
@@ -358,15 +367,6 @@ class StateServicer(state_pb2_grpc.StateServicer):
         if request.without_token:
             return ""
         return self._engine.replica.session_token(EntryKey(system, key, ""))
-
-    async def _written(self, update: Update, reply: Reply | CallFailure, request: _Tokened) -> Reply:
-        """Returns the reply to a write, or raises its failure. A refused write of a printed message is repeated."""
-        if isinstance(reply, CallFailure) and reply.code is ErrorCode.INVALID_OPERATION and self._as_bytes is not None:
-            reduced = await without_fields(update, self._as_bytes)
-            reply = reply if reduced is None else await self._pending.update(reduced)
-        if isinstance(reply, CallFailure):
-            await self._fail(reply, request, update.key)
-        return reply
 
     async def _fail(self, failure: CallFailure, request: _Tokened, key: EntryKey) -> NoReturn:
         """Raises for a failed write. If it may still take effect, the error has a token that reads can wait for."""
