@@ -8,6 +8,7 @@ from unittest import mock
 from crdtmesh.runtime import wiring
 from crdtmesh.runtime.turns import event_pipeline
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes
+from crdtmesh.runtime.turns.released_holds import ReleasedHolds
 
 
 class Bug(NamedTuple):
@@ -30,8 +31,13 @@ def route_of_a_nested_call_has_no_id() -> AbstractContextManager[object]:
     return mock.patch.object(PendingRoutes, "_id_after_nested", return_value="")
 
 
+def route_of_finished_work_is_new() -> AbstractContextManager[object]:
+    return mock.patch.object(ReleasedHolds, "has", return_value=False)
+
+
 BUGS = (
     Bug(event_id_has_the_ballot, 64, "id_is_stable"),
     Bug(expiry_ignores_open_work, 27, "applied_once"),
     Bug(route_of_a_nested_call_has_no_id, 18, "applied_once"),
+    Bug(route_of_finished_work_is_new, 533533, "applied_once"),
 )

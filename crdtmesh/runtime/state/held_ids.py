@@ -38,20 +38,30 @@ _ITEM_BYTES: Final = 12
 _HOLD_BYTES: Final = 2 * _ITEM_BYTES
 
 
+class Hold(NamedTuple):
+    """One hold, decoded."""
+
+    made_ms: int
+    owner: bytes
+    id_hash: bytes
+
+
+Release = Callable[[Hold], None]
+"""Receives each hold that is dropped because its work has ended."""
+
+
 class _JobHolds(NamedTuple):
     """The encoded holds of jobs, oldest first, and the Unix second of the latest that was displaced; 0 for none."""
 
     holds: bytes = b""
     lost_s: int = 0
 
-    def with_room(self, can_run: CanRun) -> "_JobHolds":
+    def with_room(self, can_run: CanRun, release: Release) -> "_JobHolds":
         """Drops the holds of all ended jobs, or else one hold of the longest job, or else the oldest hold."""
         starts = range(0, len(self.holds), _HOLD_BYTES)
-        owners = [self.holds[start + _TIME_BYTES : start + _ITEM_BYTES] for start in starts]
-        counts = Counter(owners)
+        counts = Counter([self.holds[start + _TIME_BYTES : start + _ITEM_BYTES] for start in starts])
         if ended := {owner for owner in counts if not can_run(owner)}:
-            kept = [start for start, owner in zip(starts, owners, strict=True) if owner not in ended]
-            return _JobHolds(b"".join([self.holds[start : start + _HOLD_BYTES] for start in kept]), self.lost_s)
+            return _JobHolds(_without_ended(self.holds, lambda owner: owner not in ended, release), self.lost_s)
         ((longest, count),) = counts.most_common(1)
         if count >= _LONG_JOB_HOLDS:
             return self.without_oldest_of(longest)
@@ -109,16 +119,15 @@ class HeldIds(NamedTuple):
         lost_s = _split_jobs(self.holds)[0].lost_s
         return lost_s > 0 and (lost_s + SOURCE_MODULUS) * 1_000 > since_ms
 
-    def swept(self, can_run: Callable[[bytes], bool], write_number: int) -> "HeldIds":
+    def swept(self, can_run: CanRun, release: Release, write_number: int) -> "HeldIds":
         """Checks a few holds, which vary with the write's number, and drops those whose work has ended."""
         size_bytes = _CHECKED_PER_WRITE * _HOLD_BYTES
         start = 0 if len(self.holds) <= size_bytes else write_number * size_bytes % len(self.holds)
         end = min(start + size_bytes, len(self.holds))
-        checked = [self.holds[place : place + _HOLD_BYTES] for place in range(start, end, _HOLD_BYTES)]
-        kept = [hold for hold in checked if _DIVIDER in hold or can_run(hold[_TIME_BYTES:_ITEM_BYTES])]
-        return HeldIds(self.since_s, b"".join([self.holds[:start], *kept, self.holds[end:]]), self.has_displaced)
+        kept = _without_ended(self.holds[start:end], can_run, release)
+        return HeldIds(self.since_s, b"".join([self.holds[:start], kept, self.holds[end:]]), self.has_displaced)
 
-    def added(self, owner: bytes, id_hash: bytes, now_ms: int, can_run: CanRun) -> "HeldIds":
+    def added(self, owner: bytes, id_hash: bytes, now_ms: int, can_run: CanRun, release: Release) -> "HeldIds":
         """Adds a hold. A full list displaces a job's hold, or else the oldest, which `since_s` records."""
         jobs, others = _split_jobs(self.holds)
         hold = _hold(now_ms // 1_000, owner, id_hash)
@@ -126,10 +135,10 @@ class HeldIds(NamedTuple):
             since_s = max(self.since_s, _second_of(others))
             return HeldIds(since_s, jobs.encoded() + others[_HOLD_BYTES:] + hold, True)
         if self.is_full:
-            jobs = jobs.with_room(can_run)
+            jobs = jobs.with_room(can_run, release)
         return HeldIds(self.since_s, jobs.encoded() + others + hold, self.has_displaced)
 
-    def added_for_job(self, owner: bytes, id_hash: bytes, now_ms: int, can_run: CanRun) -> "HeldIds":
+    def added_for_job(self, owner: bytes, id_hash: bytes, now_ms: int, can_run: CanRun, release: Release) -> "HeldIds":
         """Adds the hold of a job's nested call, unless other work has taken all the room."""
         jobs, others = _split_jobs(self.holds)
         own_count = jobs.holds.count(owner)
@@ -137,7 +146,7 @@ class HeldIds(NamedTuple):
         if own_count >= JOB_HOLDS_MAX or (self.is_full and own_count >= _LONG_JOB_HOLDS):
             jobs = jobs.without_oldest_of(owner)
         elif self.is_full:
-            jobs = jobs.with_room(can_run)
+            jobs = jobs.with_room(can_run, release)
         return HeldIds(self.since_s, jobs.encoded() + others, self.has_displaced)
 
     def encoded(self) -> bytes:
@@ -164,6 +173,18 @@ def _split_jobs(holds: bytes) -> tuple[_JobHolds, bytes]:
         return _JobHolds(), holds
     start = place // _HOLD_BYTES * _HOLD_BYTES
     return _JobHolds(holds[:start], _second_of(holds[start:place])), holds[start + _HOLD_BYTES :]
+
+
+def _without_ended(holds: bytes, can_run: CanRun, release: Release) -> bytes:
+    kept = []
+    for start in range(0, len(holds), _HOLD_BYTES):
+        hold = holds[start : start + _HOLD_BYTES]
+        owner = hold[_TIME_BYTES:_ITEM_BYTES]
+        if owner == _DIVIDER or can_run(owner):
+            kept.append(hold)
+        else:
+            release(Hold(_second_of(hold) * 1_000, owner, hold[_ITEM_BYTES + _TIME_BYTES :]))
+    return b"".join(kept)
 
 
 def _hold(second: int, owner: bytes, id_hash: bytes) -> bytes:

@@ -29,7 +29,7 @@ from crdtmesh.replication.state.operation_ids import (
     with_source,
 )
 from crdtmesh.runtime.state.durable_calls import DurableCall
-from crdtmesh.runtime.state.held_ids import HeldIds, split_held
+from crdtmesh.runtime.state.held_ids import HeldIds, Release, split_held
 from crdtmesh.runtime.state.history.offsets import delivery_in, with_delivery
 from crdtmesh.runtime.state.history.rows import RowLog
 from crdtmesh.runtime.state.history.tail import NO_EVENTS, Tail
@@ -188,7 +188,7 @@ class Lineage(NamedTuple):
 
     def has_done(self, operation_id: str, *, wall_ms: int, jobs_ms: int = NO_JOBS_MS) -> bool:
         """Whether this operation id was applied and has not expired."""
-        wanted, operations = _hash(operation_id), self.operations
+        wanted, operations = id_hash(operation_id), self.operations
         place = operations.find(wanted)
         while place >= 0:
             if place % _OPERATION_BYTES == _SECOND_BYTES:
@@ -201,7 +201,7 @@ class Lineage(NamedTuple):
     def holds(self, operation_id: str, owner: bytes) -> bool:
         """Whether the stored work `owner` has applied this operation id, however long ago."""
         held, _ = split_held(self.operations)
-        return held is not None and held.has(owner, _hash(operation_id))
+        return held is not None and held.has(owner, id_hash(operation_id))
 
     def holds_all_since(self, since_ms: int) -> bool:
         """Whether every id that unfinished stored work has applied since this time is held."""
@@ -234,6 +234,7 @@ class Lineage(NamedTuple):
         can_run: CanRun,
         evicted: Counter[IdSource],
         source: IdSource = IdSource.TASK,
+        release: Release = lambda _: None,
     ) -> "Lineage":
         """Returns a copy that holds an id for its owner, if it has one, and lacks some holds whose work has ended."""
         held, rest = split_held(self.operations)
@@ -243,15 +244,15 @@ class Lineage(NamedTuple):
             held = HeldIds(max(0, int.from_bytes(latest, "big") - OPERATION_ID_MS // 1_000))
         if held is None or not (owner or held.holds):
             return self
-        held = held.swept(can_run, self.number)
+        held = held.swept(can_run, release, self.number)
         if owner and held.would_displace:  # a hold is lost only if the work of the oldest can still run
-            held = held.swept(can_run, 0)
+            held = held.swept(can_run, release, 0)
         if owner and source is IdSource.JOB:
-            held = held.added_for_job(owner, _hash(operation_id), now_ms, can_run)
+            held = held.added_for_job(owner, id_hash(operation_id), now_ms, can_run, release)
         elif owner:
             if held.would_displace:
                 evicted[IdSource.TASK] += 1
-            held = held.added(owner, _hash(operation_id), now_ms, can_run)
+            held = held.added(owner, id_hash(operation_id), now_ms, can_run, release)
         return self._replace(operations=held.encoded() + rest)
 
     def restarted(self) -> "Lineage":
@@ -329,7 +330,7 @@ def _with_id(ids: bytes, new: str, until_ms: int, source: IdSource, evicted: Cou
         ids = ids[:oldest] + ids[oldest + _OPERATION_BYTES :]
         if evicted is not None:
             evicted[source] += 1
-    return ids + with_source(until_ms // 1_000, source).to_bytes(_SECOND_BYTES, "big") + _hash(new)
+    return ids + with_source(until_ms // 1_000, source).to_bytes(_SECOND_BYTES, "big") + id_hash(new)
 
 
 def _sources_of(ids: bytes) -> bytes:
@@ -337,5 +338,6 @@ def _sources_of(ids: bytes) -> bytes:
     return ids[_SECOND_BYTES - 1 :: _OPERATION_BYTES].translate(_SOURCES)
 
 
-def _hash(operation_id: str) -> bytes:
+def id_hash(operation_id: str) -> bytes:
+    """Returns the hash under which a lineage stores an operation id."""
     return blake2b(operation_id.encode(), digest_size=_OPERATION_BYTES - _SECOND_BYTES).digest()

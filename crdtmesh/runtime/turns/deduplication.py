@@ -15,13 +15,15 @@
 
 An id is *held* for the durable call, message or job that made the call, directly or by routes and nested calls
 (`common.work_tags`). The ids of a job's nested calls also outlast every older job, because their holds get only the
-room that other work leaves, and hosts of version 0.6.0 do not name the job's turn.
+room that other work leaves, and hosts of version 0.6.0 do not name the job's turn. An attempt that
+arrives after its work has ended is recognised by `released_holds`.
 
 Every record has a limit. If an opaque state may have applied a route, a dead letter or a dead letter's nested call, and
 has displaced its record, the outcome is `unknown`, and only an operator's forced retry runs it.
 """
 
 import enum
+from functools import partial
 from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import SKIP_METADATA
@@ -49,6 +51,7 @@ from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
 from crdtmesh.runtime.turns import replays, retry_records, site_work
 from crdtmesh.runtime.turns.pending_routes import FORCE_ADVICE, PendingRoutes, deduplication_ms, is_of_task, marker_of
+from crdtmesh.runtime.turns.released_holds import ReleasedHolds
 from crdtmesh.runtime.turns.site_receipts import receipts_after, site_call
 from crdtmesh.runtime.turns.task_pins import PINS_MAX, Admission, TaskPins, may_have_displaced, routed_pin
 from crdtmesh.runtime.turns.waiting_routes import Wait, as_waiting
@@ -105,6 +108,7 @@ class Deduplication:
         self._replica = kernel.replica
         self._routes = routes
         self._work = routes.work
+        self._released = ReleasedHolds()
         self.pins = TaskPins(kernel, routes.work)
 
     def find(self, activation: Activation, turn: Turn) -> Finding:
@@ -155,6 +159,7 @@ class Deduplication:
             lineage = lineage._replace(receipts=receipts_after(self._replica, turn, lineage.receipts))
         if extra is None:
             return lineage
+        assert activation.key is not None
         has_route = turn.answer.type_url == PENDING_ROUTE
         if turn.operation_id:
             lineage = lineage.with_hold(
@@ -164,11 +169,11 @@ class Deduplication:
                 can_run=self._work.can_run,
                 evicted=self._replica.evicted_ids,
                 source=turn.id_source,
+                release=partial(self._released.add, activation.key, self._kernel.agreed_ms),
             )
         if extra.guard is None:
             return self._with_route_marker(turn, lineage) if has_route else lineage
         guard = extra.guard._replace(pin=routed_pin(extra.guard.pin)) if has_route else extra.guard
-        assert activation.key is not None
         written = stamp(claim.ballot_bytes, claim.write_count)
         return lineage._replace(pins=self.pins.updated(activation.key, guard, lineage.pins, written))
 
@@ -212,7 +217,9 @@ class Deduplication:
         now_ms, jobs_ms, kept = replica.ids_now_ms(self._kernel.wall_ms), replica.jobs_ms(), replica.read(ids_key(key))
         turn.ids_ms = deduplication_ms(turn, now_ms)
         for known in replays.known_ids(turn):
-            if lineage.has_done(known, wall_ms=turn.ids_ms, jobs_ms=jobs_ms) or (owner and lineage.holds(known, owner)):
+            if lineage.has_done(known, wall_ms=turn.ids_ms, jobs_ms=jobs_ms):
+                return self._applied(turn, key, known, lineage)
+            if owner and (lineage.holds(known, owner) or self._released.has(key, owner, known, self._kernel.agreed_ms)):
                 return self._applied(turn, key, known, lineage)
             if not is_repeated(kept, known, wall_ms=0):  # most ids are new, and need only one search of the set
                 continue
