@@ -89,14 +89,22 @@ class Driver:
             await self.start(self._send_all(item) if isinstance(item, Work) else self.operate(item))
         if not is_late or self.now_s() >= LATE_S:
             await self.rest()
-        while is_late and (due_s := await self._next_postponed_s()):
-            await self.world.advance(due_s - self.now_s())
-            await self.rest()
+        if is_late:
+            await self._await_retries()
         self.history.is_complete = is_late
 
-    async def _next_postponed_s(self) -> float | None:
-        due_s = self._due_s(await self._rows())
-        return min((each for each in due_s if each > self.now_s() + _SOON_S), default=None)
+    async def _await_retries(self) -> None:
+        """Waits for each retry that is not due yet, unless short pauses keep ending without a handler's run."""
+        has_progressed = True
+        while True:
+            after_s = self.now_s() + (0 if has_progressed else _SOON_S)
+            due_s = min((each for each in self._due_s(await self._rows()) if each > after_s), default=None)
+            if due_s is None:
+                return
+            runs = len(self.history.runs)
+            await self.world.advance(max(due_s - self.now_s(), 0))
+            await self.rest()
+            has_progressed = len(self.history.runs) > runs
 
     def _is_retry_needed(self) -> bool:
         """Whether there may be a dead letter to retry. If not, the hours until then need not be simulated."""

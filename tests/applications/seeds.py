@@ -5,7 +5,6 @@ import multiprocessing
 import time
 from collections import deque
 from collections.abc import Iterator
-from concurrent.futures import ProcessPoolExecutor
 from typing import NamedTuple
 
 from crdtmesh.testing.cluster.runs import simulating
@@ -38,9 +37,10 @@ def results(seeds: Iterator[int], workers: int, budget_s: float) -> Iterator[Res
     """Yields the results in the order of the seeds. No seed is queued after the budget."""
     deadline = time.monotonic() + budget_s
     batches = iter(lambda: list(itertools.islice(seeds, _BATCH_SIZE)), [])
-    with ProcessPoolExecutor(workers, multiprocessing.get_context("spawn")) as pool:
-        queued = deque(pool.submit(run_batch, batch) for batch in itertools.islice(batches, 3 * workers))
+    # A worker is replaced now and then, because it grows by about 2 MB with each application.
+    with multiprocessing.get_context("spawn").Pool(workers, maxtasksperchild=20) as pool:
+        queued = deque(pool.apply_async(run_batch, [batch]) for batch in itertools.islice(batches, 3 * workers))
         while queued:
-            yield from queued.popleft().result()
+            yield from queued.popleft().get()
             if time.monotonic() < deadline:
-                queued.extend(pool.submit(run_batch, batch) for batch in itertools.islice(batches, 1))
+                queued.extend(pool.apply_async(run_batch, [batch]) for batch in itertools.islice(batches, 1))
