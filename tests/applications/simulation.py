@@ -94,6 +94,7 @@ class _ClusterDriver(Driver):
         self._context = contextvars.copy_context()
         self._tasks: list[asyncio.Task[None]] = []
         self._hosts: dict[str, _RunningHost] = {}
+        self._starting: set[str] = set()
         self._clients = {node: cluster.client(node, timeout=_TIMEOUT_S) for node in self.nodes}
         self._host_nodes = {f"host-{node}": node for node in self.nodes}
         if any(actor.is_remote for actor in self.application.actors):
@@ -150,7 +151,7 @@ class _ClusterDriver(Driver):
 
     async def _start_host(self, name: str) -> None:
         """Starts a host unless it is running, and waits until it has registered or ended."""
-        if name in self._hosts and not self._hosts[name].ended.done():
+        if name in self._starting or (name in self._hosts and not self._hosts[name].ended.done()):
             return
         node = self._host_nodes[name]
         actors = [actor for actor in self.application.actors if actor.is_remote == (name == _REMOTE)]
@@ -170,7 +171,9 @@ class _ClusterDriver(Driver):
         self._hosts.pop(name, None)
         ended = asyncio.ensure_future(self.world.run(name, main, on=node))
         ended.add_done_callback(lambda _: registered.set())
+        self._starting.add(name)
         await registered.wait()
+        self._starting.remove(name)
         if ended.done():
             ended.result()
 
