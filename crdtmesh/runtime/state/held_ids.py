@@ -16,6 +16,8 @@ then treats all holds alike.
 
 from collections import Counter
 from collections.abc import Callable
+from functools import partial
+from operator import contains
 from typing import Final, NamedTuple
 
 from crdtmesh.replication.state.operation_ids import JOB_HOLDS_MAX, SOURCE_MODULUS, CanRun
@@ -60,8 +62,9 @@ class _JobHolds(NamedTuple):
         """Drops the holds of all ended jobs, or else one hold of the longest job, or else the oldest hold."""
         starts = range(0, len(self.holds), _HOLD_BYTES)
         counts = Counter([self.holds[start + _TIME_BYTES : start + _ITEM_BYTES] for start in starts])
-        if ended := {owner for owner in counts if not can_run(owner)}:
-            return _JobHolds(_without_ended(self.holds, lambda owner: owner not in ended, release), self.lost_s)
+        running = {owner for owner in counts if can_run(owner)}
+        if len(running) < len(counts):
+            return _JobHolds(_without_ended(self.holds, partial(contains, running), release), self.lost_s)
         ((longest, count),) = counts.most_common(1)
         if count >= _LONG_JOB_HOLDS:
             return self.without_oldest_of(longest)

@@ -234,7 +234,7 @@ class Lineage(NamedTuple):
         can_run: CanRun,
         evicted: Counter[IdSource],
         source: IdSource = IdSource.TASK,
-        release: Release = lambda _: None,
+        release: Release,
     ) -> "Lineage":
         """Returns a copy that holds an id for its owner, if it has one, and lacks some holds whose work has ended."""
         held, rest = split_held(self.operations)

@@ -15,7 +15,9 @@ OWNER, OTHER = b"owner---", b"other---"
 
 def applied(lineage, name, owner=b"", *, now_ms=NOW_MS, running=(OWNER,), evicted=None):
     evicted = Counter() if evicted is None else evicted
-    lineage = lineage.with_hold(name, owner, now_ms=now_ms, can_run=running.__contains__, evicted=evicted)
+    lineage = lineage.with_hold(
+        name, owner, now_ms=now_ms, can_run=running.__contains__, evicted=evicted, release=lambda _: None
+    )
     return lineage.with_operation(name, wall_ms=now_ms, until_ms=now_ms + OPERATION_ID_MS, source=IdSource.NESTED)
 
 
@@ -38,7 +40,9 @@ def test_hold_is_dropped_when_its_work_has_ended():
 def test_displaced_hold_is_counted_and_makes_earlier_attempts_unknown():
     lineage, evicted = Lineage(), Counter()
     for number in range(HELD_MAX + 1):
-        lineage = lineage.with_hold(str(number), OWNER, now_ms=NOW_MS, can_run=lambda _: True, evicted=evicted)
+        lineage = lineage.with_hold(
+            str(number), OWNER, now_ms=NOW_MS, can_run=lambda _: True, evicted=evicted, release=lambda _: None
+        )
 
     assert not lineage.holds("0", OWNER)
     assert lineage.holds("1", OWNER)
