@@ -68,7 +68,13 @@ def with_holds(lineage, owners, source=IdSource.JOB, *, ended=()):
     """Adds a hold for each owner. Its id is its position."""
     for number, owner in enumerate(owners):
         lineage = lineage.with_hold(
-            str(number), owner, now_ms=NOW_MS, can_run=lambda each: each not in ended, evicted=Counter(), source=source
+            str(number),
+            owner,
+            now_ms=NOW_MS,
+            can_run=lambda each: each not in ended,
+            evicted=Counter(),
+            release=lambda _: None,
+            source=source,
         )
     return lineage
 
@@ -122,7 +128,13 @@ def test_job_can_resume_after_100000_nested_calls_beside_other_open_work():
     names = [f"row {number}" for number in range(100_000)]
     for name in names:
         lineage = lineage.with_hold(
-            name, job(1), now_ms=NOW_MS, can_run=lambda _: True, evicted=Counter(), source=IdSource.JOB
+            name,
+            job(1),
+            now_ms=NOW_MS,
+            can_run=lambda _: True,
+            evicted=Counter(),
+            release=lambda _: None,
+            source=IdSource.JOB,
         )
 
     assert all(lineage.holds(name, job(1)) for name in names[-JOB_HOLDS_MAX:])
