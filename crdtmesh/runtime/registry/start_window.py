@@ -88,6 +88,7 @@ class StartWindow:
         self.latencies = ActionPaces()
         self.slowest_ns = 0
         self._used_max = 0
+        self._unreported_ns = 0
 
     def started(self, count: int, busy_ns: int, *, is_awaited: bool, now_ns: int) -> None:
         """Handles a host's report that it has started `count` turns in `busy_ns`. `is_awaited`: calls wait for it."""
@@ -97,6 +98,9 @@ class StartWindow:
             self._used_max = used
         if count > used:  # noqa: PLR1730 - as above; only a faulty host reports too many
             count = used
+        busy_ns += self._unreported_ns
+        # An async handler's start may be reported before it blocks the host. Its time then comes with its result alone.
+        self._unreported_ns = 0 if count else busy_ns
         if not count:
             return
         self.is_asked = False

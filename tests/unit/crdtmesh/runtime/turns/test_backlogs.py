@@ -245,3 +245,18 @@ def test_overload_stays_proven_if_the_waiting_calls_are_routed_again() -> None:
     host.work(6)
 
     assert len(host.refused(calls)) >= 40
+
+
+def test_window_stays_narrow_if_a_turns_time_is_reported_after_its_start() -> None:
+    host = SlowHost()
+    host.flood(CROWD, 200, timeout_ms=60_000)
+    for _ in range(30):
+        host.read()
+        host.node.runtime.host_started(host.id, 1, 0)
+        host.node.advance(STEP_MS)
+        turn, _, _ = host.queue.popleft()
+        host.node.runtime.host_started(host.id, 0, STEP_MS * 1_000_000)
+        host.node.runtime.host_answered(host.id, [(turn, "", b"", ())])
+        host.node.flush()
+
+    assert len(host.queue) <= SIZE_INITIAL
