@@ -153,7 +153,7 @@ def readme_sentence(record: Record) -> str:
         return f"The planned range of {link} for this release is not complete."
     sentence = f"In a range of {runs[0].seeds:,} {link}, planned in advance, {_failed(runs[0])}"
     if applications:
-        sentence += f" In one of {applications[0].seeds:,} generated applications, {_failed(applications[0])}"
+        sentence += f" Of {applications[0].seeds:,} generated applications, {_failed(applications[0])}"
     return sentence
 
 

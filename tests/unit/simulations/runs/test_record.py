@@ -124,7 +124,7 @@ def test_generated_applications_have_their_own_seeds_total_and_bound(root: Path,
     running.save(20, [7])
     assert 0 == record("5:10").exit_code
 
-    assert "in advance, none failed. In one of 20 generated applications, 1 failed." in (root / "README.md").read_text()
+    assert "in advance, none failed. Of 20 generated applications, 1 failed." in (root / "README.md").read_text()
     assert "| runs of the simulator | 6 |\n| generated applications | 20 |" in as_markdown(read_record(root))
     assert 2 == len(bounds(root))
     with pytest.raises(ValueError, match="24:24 are in the record"):
