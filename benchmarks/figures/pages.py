@@ -160,12 +160,14 @@ def _setup(runs: Sequence[Run]) -> str:
     text = f"Measured at commit {commit} on {machine}."
     if versions := sorted({f"{name} {version}" for run in runs for name, version in run.versions.items()}):
         text += f" Other software: {', '.join(versions)}."
-    others = []
+    others: dict[str, list[str]] = {}
     for run in runs:
         if (run.commit, run.machine) != (commit, machine):
-            where = "" if run.machine == machine else f" on {run.machine}"
-            others.append(f"The step `{run.step}` with {run.cores} cores was measured at commit {run.commit}{where}.")
-    return " ".join([text, *dict.fromkeys(others)])  # a headline's step has several runs
+            origin = run.commit if run.machine == machine else f"{run.commit} on {run.machine}"
+            others.setdefault(origin, []).append(f"`{run.step}`{' with plain cores' if run.cores == PLAIN else ''}")
+    for origin, steps in others.items():
+        text += f" Measured at commit {origin} instead: {', '.join(dict.fromkeys(steps))}."
+    return text
 
 
 def _lines(runs: Sequence[Run], case: str, cores: str = COMPILED) -> list[Fields]:

@@ -99,7 +99,7 @@ def test_run_of_another_commit_is_named():
     runs = [RUN, dataclasses.replace(RUN, cores="plain"), dataclasses.replace(RUN, step="ttl", commit="def")]
 
     assert "at commit abc on a machine" in block("setup", runs)
-    assert "`ttl` with compiled cores was measured at commit def." in block("setup", runs)
+    assert "Measured at commit def instead: `ttl`." in block("setup", runs)
 
 
 @pytest.mark.parametrize("page", pages.PAGES, ids=str)
