@@ -7,6 +7,7 @@ comment above a group names the change that could break it.
 import asyncio
 import base64
 import json
+import stat
 import uuid
 import warnings
 from collections import Counter
@@ -35,6 +36,8 @@ from crdtmesh.sdk import (
 from crdtmesh.testing import ActorTestKit, check_actor
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import hosted, nodes
+from tests.e2e.sites import local
+from tests.e2e.test_remote_systems import founded
 
 __all__ = ["nodes"]
 
@@ -403,6 +406,72 @@ def test_check_passes_an_actor_that_raises_a_key_error():
     with warnings.catch_warnings(action="ignore"):
         check_actor(system, Visits, invariant=lambda state, calls: checked.append(state) or state.value >= 0)
     assert checked
+
+
+# --- `strftime` is converted only where it is compared with a number.
+
+
+@dataclass
+class Receipt:
+    at: str = ""
+
+
+async def test_report_filters_and_groups_by_month():
+    system = System("shop")
+
+    @system.actor("sale", unnamed=True, state=Receipt)
+    class Sale:
+        @action
+        def pay(self, ctx: Context, at: str) -> None:
+            ctx.state.at = at
+
+    async with ActorTestKit.running(system) as kit:
+        for at in ("2030-02-03T07:15:00", "2030-02-09T09:30:00", "2030-11-24T17:05:00"):
+            await kit.invoke("shop", at[5:10], "pay", at, parent="sale")
+        async with kit.live("shop", parent="sale", of=Receipt) as sales:
+            for month in (2, "02"):
+                assert [{"n": 2}] == sales.sql("SELECT count(*) AS n FROM sale WHERE strftime('%m', at) = ?", month)
+            late = sales.sql("SELECT name FROM sale WHERE strftime('%H', at) BETWEEN 9 AND 17 ORDER BY name")
+            months = sales.sql("SELECT strftime('%m', at) AS month, count(*) AS n FROM sale GROUP BY 1 ORDER BY 1")
+    assert [{"name": "02-09"}, {"name": "11-24"}] == late
+    assert [{"month": "02", "n": 2}, {"month": "11", "n": 1}] == months
+
+
+# --- A file that root replaces keeps its owner and mode.
+
+
+@pytest.mark.e2e
+async def test_rotated_storage_key_is_private_and_opens_the_store(nodes, tmp_path):
+    key = tmp_path / "storage.key"
+    await crdtmesh("keys", "generate", "--storage", str(key))
+    node = await nodes.start("a", "--storage-key-file", str(key))
+    await crdtmesh("state", "update", "shop/sold", "increment", "1", "--type", "PNCounter", endpoint=node.grpc)
+    await node.stop()
+    before = key.read_text()
+    await crdtmesh("keys", "rotate", "--storage", str(key))
+    await node.start()
+
+    assert before != key.read_text()
+    assert 0o600 == stat.S_IMODE(key.stat().st_mode)
+    assert "1" == (await crdtmesh("state", "get", "shop/sold", endpoint=node.grpc)).out.strip()
+
+
+# --- A pause holds the durable calls of other clusters.
+
+
+@pytest.mark.e2e
+async def test_sites_calls_pass_the_pause_of_another_actor_and_arrive_after_a_resume(tmp_path_factory):
+    async with founded(tmp_path_factory.mktemp("c")) as company:
+        address = await company.line.to(company.office, 0)
+        nodes = await asyncio.gather(company.office.add("o1"), company.shop.add("s1", "--remote", f"office={address}"))
+        async with Client(local(nodes[0])) as office, Client(local(nodes[1])) as till:
+            await office.invoke("office", "ledger", "book", "opening")
+            await office.pause_calls("office", "desk")
+            await till.send("office", "desk", "file", "filed", delay=0)
+            await till.invoke("shop", "till", "sell", "sold")
+            await company.until_booked("sold")
+            await office.resume_calls("office", "desk")
+            await company.until_booked("filed")
 
 
 # --- Protobuf data is printed with its fields, and a shared `Idempotency-Key` is refused.
