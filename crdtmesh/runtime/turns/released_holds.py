@@ -2,7 +2,10 @@
 
 An attempt of that work may still be in flight: a partition can delay a pipe, forward or nested call until another node
 has taken the work over and finished it. On a busy state, later ids displace that call's id from the window within
-seconds, so it would be applied again. Memory is enough here, because the call is lost if this node restarts.
+seconds, so it would be applied again.
+
+The holds are kept in memory, because each write of a state carries all of its ids. A state that moves to another node
+within those seconds therefore has only its window.
 """
 
 from collections import OrderedDict
