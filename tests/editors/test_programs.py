@@ -65,8 +65,8 @@ def cache(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def mypy(*arguments: str, folder: Path, cache: Path) -> str:
     """Runs mypy without this project's settings, and returns its output."""
-    options = ("--strict", "--config-file=", f"--cache-dir={cache}", "--no-error-summary", "--hide-error-context")
-    command = [sys.executable, "-m", "mypy", *options, *arguments]
+    options = ("--strict", f"--cache-dir={cache}", "--no-error-summary", "--hide-error-context")
+    command = [sys.executable, "-m", "mypy", f"--config-file={HERE / 'mypy.ini'}", *options, *arguments]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stdout
 
 
