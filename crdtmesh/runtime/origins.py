@@ -4,7 +4,13 @@ import enum
 from collections.abc import Mapping
 from typing import Final
 
-from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA, ROUTED_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import (
+    CONSUMER_METADATA,
+    JOB_METADATA,
+    RECEIPT_METADATA,
+    ROUTED_METADATA,
+    WAITING_METADATA,
+)
 from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX, TASK_ROUTE_ID_PREFIX
 from crdtmesh.replication.state.operation_ids import IdSource
 from crdtmesh.runtime.messages import CallExtra
@@ -71,4 +77,7 @@ def origin_of(extra: CallExtra) -> Origin:
         return Origin.JOB
     if OPERATION_METADATA in metadata and delivery_in(metadata[OPERATION_METADATA]) is not None:
         return Origin.EVENT
-    return Origin.NESTED if WAITING_METADATA in metadata else Origin.PLAIN
+    if WAITING_METADATA in metadata:
+        return Origin.NESTED
+    # A peer's message that names no consumer shows only by its tag that it is stored. A site's call has a tag too.
+    return Origin.TASK if extra.work.owner and RECEIPT_METADATA not in metadata else Origin.PLAIN

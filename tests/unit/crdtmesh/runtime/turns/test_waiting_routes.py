@@ -8,6 +8,7 @@ from crdtmesh.common.work_tags import NO_WORK, WorkTag
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.runtime.durable.call_index import id_of
+from crdtmesh.runtime.durable.ownership import Ownership, Permit
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state import held_ids, state_lineage
@@ -206,6 +207,47 @@ def test_unreadable_route_of_an_ordered_subscriber_uses_its_attempts(unreadable_
 
     (letter,) = mesh.dead_letters()
     assert letter.reason.startswith("handler_error: ")
+
+
+def mesh_that_forwards_its_messages(monkeypatch, first):
+    """Node b runs the queue without a host, as when the nodes disagree on the actor's hosts after a restart.
+
+    The queue of a single-writer actor needs a local host, so it cannot be moved like this.
+    """
+    mesh = RetryMesh(first, "pipe", nodes="abc", in_order=frozenset({"echo"}))
+    owner = mesh["b"].replica
+
+    def permit(ownership, queue, **options):
+        return Permit.ALL if ownership._kernel.replica is owner else Permit.NONE
+
+    monkeypatch.setattr(Ownership, "permit", permit)
+    return mesh
+
+
+@pytest.mark.parametrize("first", [STATELESS, CRDT])
+def test_route_of_a_forwarded_message_waits_while_its_target_has_no_host(first, monkeypatch):
+    mesh = mesh_that_forwards_its_messages(monkeypatch, first)
+    mesh.lose_books()
+    mesh.begin("message")
+    mesh.wait(10 * MINUTE_MS, step_ms=5_000)
+    assert [] == mesh.dead_letters()
+
+    mesh.connect_books()
+    mesh.wait(5 * MINUTE_MS, step_ms=5_000)
+
+    assert {FIRST: 1, BOOKS: 1, PRINTER: 1} == mesh.ran
+
+
+@pytest.mark.parametrize("first", [STATELESS, CRDT])
+def test_route_of_a_forwarded_message_is_applied_once(first, monkeypatch):
+    mesh = mesh_that_forwards_its_messages(monkeypatch, first)
+    mesh.failure = "out of paper"
+    mesh.begin("message")
+    mesh.wait(2_000)
+    mesh.failure = None
+    mesh.wait(MINUTE_MS)
+
+    assert (1, 1) == (mesh.ran[BOOKS], mesh.ran[PRINTER])
 
 
 def test_unreadable_route_uses_its_attempts_beside_a_node_of_0_6(monkeypatch):
