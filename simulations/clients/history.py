@@ -89,7 +89,7 @@ class Call:
         events: all events that the call produced, in order; more than one only with an operation id.
         times_applied: how many events the call produced.
         wall_ms: the node's wall clock at the time of a read, or of an update with a TTL.
-        most_ms: for a read, the latest time that more than half of the wall clocks had reached.
+        most_ms: for a read, the latest time that more than half of the wall clocks, or all voters', had reached.
         value: the result of a read or of an update at the edge; for a list, the values by key.
         at_risk_ns: for an update that did not wait for a disk, the last crash before it had to be synced.
         may_be_lost: whether such a crash left no running node with the update.

@@ -402,7 +402,7 @@ class Run:
             yield "nodes have applied different events"
         yield from unexpected_members(member_tables(cluster), running=cluster.nodes)
         yield from self._unknown_offers()
-        if len(cluster.nodes) == len(cluster.names):
+        if cluster.nodes.keys() >= set(cluster.names):  # `nodes` also has those that are still leaving
             # Work that only a stopped node knows about cannot finish until that node is back.
             for work in self.workloads:
                 yield from work.pending_problems()

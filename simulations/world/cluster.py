@@ -6,7 +6,7 @@ The file is long because each fault is a short method on the same tables of mach
 import itertools
 import random
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Final
 
@@ -217,10 +217,14 @@ class Cluster:
         if not kind.startswith("member."):
             self.trace.note(kind, name, detail)
 
-    def most_ms(self) -> int:
-        """Returns the highest time that more than half of the wall clocks have reached."""
+    def most_ms(self, voters: Collection[str]) -> int:
+        """Returns the highest time that more than half of the wall clocks, or those of all voters, have reached.
+
+        The voters decide on an expiry, and under `voters_max` they may be a minority of the machines.
+        """
         latest = sorted(machine.clock.latest_ms() for machine in self._machines.values())
-        return latest[(len(latest) - 1) // 2]
+        of_voters = [machine.clock.latest_ms() for name, machine in self._machines.items() if name in voters]
+        return max(latest[(len(latest) - 1) // 2], min(of_voters, default=0))
 
     # --- clients
 

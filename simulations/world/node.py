@@ -6,7 +6,7 @@ Everything runs on the loop of the node's process. The network, disk, clocks and
 
 import contextlib
 import random
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, Protocol
@@ -89,8 +89,8 @@ class World(Neighbourhood, Protocol):
     fold_lag: int
     replica_ids: dict[str, list[bytes]]
 
-    def most_ms(self) -> int:
-        """Returns the highest time that more than half of the wall clocks have reached."""
+    def most_ms(self, voters: Collection[str]) -> int:
+        """Returns the highest time that more than half of the wall clocks, or those of all voters, have reached."""
         ...
 
     def wrote(self, name: str) -> None:
@@ -429,7 +429,7 @@ class SimulatedNode:
         """Records which events a read could see, and when."""
         call.visible = visible
         call.wall_ms = self._clock.wall_ms()
-        call.most_ms = self._world.most_ms()
+        call.most_ms = self._world.most_ms(self.replica.voters(call.key.system))
 
     def turned(self, turn: int, number: int) -> None:
         """Records which call a turn belongs to."""
