@@ -4,8 +4,8 @@ An attempt of that work may still be in flight: a partition can delay a pipe, fo
 has taken the work over and finished it. On a busy state, later ids displace that call's id from the window within
 seconds, so it would be applied again.
 
-The holds are kept in memory, because each write of a state carries all of its ids. A state that moves to another node
-within those seconds therefore has only its window.
+The holds are kept in memory, because each write of a state carries all of its ids. If the state moves to another node,
+or this node restarts, only the window can recognise such an attempt.
 """
 
 from collections import OrderedDict
