@@ -148,6 +148,7 @@ async def test_retried_requests_are_applied_once_while_a_node_is_killed(nodes: N
         assert api.statuses.keys() & TRANSIENT
 
         await victim.start()
+        assert await eventually(lambda: linked(cluster))  # it has no join list, so it waits to be contacted
         for protocol, node in itertools.product(PROTOCOLS, cluster):
             last = {"name": NAMES[0], "text": f"text {UPDATES + 1}", "revision": UPDATES + 1}
             assert last == await until_done("Get", {"name": NAMES[0]})
