@@ -104,12 +104,15 @@ async def end_node(data: Path) -> None:
 
 
 def _is_running(pid: int) -> bool:
-    """Returns whether any thread of a process remains. Its files stay open until the last thread ends."""
+    """Returns False once a node that this process has started is reaped, and so has closed all its files.
+
+    The states in /proc/PID/task cannot tell, because a listing skips live threads while other threads exit.
+    """
     try:
-        states = [path.read_text().rpartition(")")[2].split()[0] for path in Path(f"/proc/{pid}/task").glob("*/stat")]
-    except OSError:  # a thread or the whole process has just ended
-        return Path(f"/proc/{pid}").exists()
-    return any(state not in {"Z", "X"} for state in states)
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    return True
 
 
 def pid_of(data: Path) -> int | None:
