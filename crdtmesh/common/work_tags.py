@@ -7,6 +7,7 @@ import re
 from typing import Final, NamedTuple
 
 _ENCODED: Final = re.compile(r"((?:[0-9a-f]{16})?),([0-9]{1,18}),([01])([01])([01]),([0-9]{1,18})")
+_ENCODED_ATTEMPT: Final = re.compile(r"([1-9][0-9]{0,17}),([01])")
 
 
 class WorkTag(NamedTuple):
@@ -19,6 +20,9 @@ class WorkTag(NamedTuple):
         is_forced: an operator has asked to run it even if it may be applied twice.
         wants_result: the work's result is stored or passed to a reply action.
         inherited_ms: since when another process may have made attempts that left no trace at the sender; 0 for none.
+        due_ms: when the work was first due. 0 if its attempts are not checked for lateness (`turns.late_attempts`).
+        is_late: the attempt has outlived the lease of a node that passed the call on.
+        started_ns: when the attempt began at this node, or reached it. It is not sent.
     """
 
     owner: bytes = b""
@@ -27,11 +31,15 @@ class WorkTag(NamedTuple):
     is_forced: bool = False
     wants_result: bool = False
     inherited_ms: int = 0
+    due_ms: int = 0
+    is_late: bool = False
+    started_ns: int = 0
 
     def encoded(self) -> str:
-        """Returns the value of `WORK_METADATA`."""
+        """Returns the value of `WORK_METADATA`. Version 0.6.0 can parse it only without `due_ms`."""
         flags = f"{int(self.is_retried)}{int(self.is_forced)}{int(self.wants_result)}"
-        return f"{self.owner.hex()},{self.doubt_ms},{flags},{self.inherited_ms}"
+        attempt = f";{self.due_ms},{int(self.is_late)}" if self.due_ms else ""
+        return f"{self.owner.hex()},{self.doubt_ms},{flags},{self.inherited_ms}{attempt}"
 
 
 NO_WORK: Final = WorkTag()
@@ -39,8 +47,11 @@ NO_WORK: Final = WorkTag()
 
 def parse_tag(text: str) -> WorkTag:
     """Parses a value of `WORK_METADATA`. Returns `NO_WORK` if it is malformed."""
-    match = _ENCODED.fullmatch(text)
+    work, _, attempt_text = text.partition(";")
+    match = _ENCODED.fullmatch(work)
     if match is None:
         return NO_WORK
     is_retried, is_forced, wants_result = [flag == "1" for flag in match.group(3, 4, 5)]
-    return WorkTag(bytes.fromhex(match[1]), int(match[2]), is_retried, is_forced, wants_result, int(match[6]))
+    tag = WorkTag(bytes.fromhex(match[1]), int(match[2]), is_retried, is_forced, wants_result, int(match[6]))
+    attempt = _ENCODED_ATTEMPT.fullmatch(attempt_text)
+    return tag if attempt is None else tag._replace(due_ms=int(attempt[1]), is_late=attempt[2] == "1")

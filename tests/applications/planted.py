@@ -1,12 +1,13 @@
 """Faults that generated applications have found, planted again. The fixed seeds must still catch each of them."""
 
-from collections.abc import Callable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from typing import NamedTuple
 from unittest import mock
 
 from crdtmesh.runtime import wiring
 from crdtmesh.runtime.turns import event_pipeline
+from crdtmesh.runtime.turns.late_attempts import LateAttempts
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes
 from crdtmesh.runtime.turns.released_holds import ReleasedHolds
 
@@ -31,8 +32,14 @@ def route_of_a_nested_call_has_no_id() -> AbstractContextManager[object]:
     return mock.patch.object(PendingRoutes, "_id_after_nested", return_value="")
 
 
-def route_of_finished_work_is_new() -> AbstractContextManager[object]:
-    return mock.patch.object(ReleasedHolds, "has", return_value=False)
+def late_attempt_always_runs() -> AbstractContextManager[object]:
+    return mock.patch.object(LateAttempts, "is_open", return_value=True)
+
+
+@contextmanager
+def route_of_finished_work_is_new() -> Iterator[None]:
+    with late_attempt_always_runs(), mock.patch.object(ReleasedHolds, "has", return_value=False):
+        yield
 
 
 BUGS = (
@@ -40,4 +47,5 @@ BUGS = (
     Bug(expiry_ignores_open_work, 27, "applied_once"),
     Bug(route_of_a_nested_call_has_no_id, 18, "applied_once"),
     Bug(route_of_finished_work_is_new, 533533, "applied_once"),
+    Bug(late_attempt_always_runs, 538073, "applied_once"),
 )

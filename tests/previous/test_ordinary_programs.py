@@ -7,6 +7,7 @@ comment above a group names the change that could break it.
 import asyncio
 import base64
 import json
+import signal
 import stat
 import uuid
 import warnings
@@ -35,9 +36,10 @@ from crdtmesh.sdk import (
 )
 from crdtmesh.testing import ActorTestKit, check_actor
 from tests.e2e.cli import crdtmesh, eventually
-from tests.e2e.conftest import hosted, nodes
+from tests.e2e.conftest import hosted, linked, nodes
 from tests.e2e.sites import local
 from tests.e2e.test_remote_systems import founded
+from tests.e2e.watch import status
 
 __all__ = ["nodes"]
 
@@ -521,6 +523,70 @@ async def test_contracts_request_is_retried_and_its_state_restored_from_a_dump(n
     async with Client(node.grpc) as client:
         await client.state.swap("lab", "Alarms", dump)
     assert 2 == await count("3", "smoke")
+
+
+# --- The nested call of an attempt that has outlived its node's majority is refused if its work has ended.
+
+PACKING = """
+import asyncio, pathlib
+from crdtmesh.sdk import Retry, System, action
+
+system = System("shop")
+
+@system.actor("stock", state=dict)
+class Stock:
+    @action
+    def take(self, ctx, item: str) -> int:
+        ctx.state[item] = ctx.state.get(item, 0) + 1
+        return ctx.state[item]
+
+    @action
+    def taken(self, ctx) -> dict:
+        return ctx.state
+
+@system.actor("packer", concurrent=True)
+class Packer:
+    @action(retry=Retry(1))
+    async def pack(self, ctx) -> None:
+        await ctx.actor("shop", "stock").take("box")
+        while not pathlib.Path("label").exists():
+            await asyncio.sleep(0.05)
+        await ctx.actor("shop", "stock").take("stamp")
+
+    @action
+    async def fill(self, ctx) -> None:
+        for _ in range(11):
+            await asyncio.gather(*(ctx.actor("shop", "stock").take("nail") for _ in range(100)))
+"""
+
+
+@pytest.mark.e2e
+async def test_durable_call_continues_at_a_busy_actor_after_a_short_outage(nodes, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "packing.py").write_text(PACKING)
+    node = await nodes.start("a", "--expected-nodes", "3", "--actors", "packing:system")
+    others = await asyncio.gather(*(nodes.start(name, "--expected-nodes", "3", join=node) for name in "bc"))
+
+    async def is_ready():
+        return await linked([node, *others]) and await hosted([node]) and len((await status(node)).majority.voters) == 3
+
+    assert await eventually(is_ready)
+    async with Client(node.grpc) as client:
+
+        async def has_taken(**amounts):
+            return amounts == await client.invoke("shop", "stock", "taken")
+
+        await client.send("shop", "packer", "pack", delay=0)
+        assert await eventually(lambda: has_taken(box=1))
+        for other in others:
+            other.signal(signal.SIGSTOP)
+        await asyncio.sleep(3)
+        for other in others:
+            other.signal(signal.SIGCONT)
+        await client.send("shop", "packer", "fill", delay=0)
+        assert await eventually(lambda: has_taken(box=1, nail=1_100))
+        (tmp_path / "label").touch()
+        assert await eventually(lambda: has_taken(box=1, nail=1_100, stamp=1))
 
 
 # --- A new node that has met a member waits for it, and a setting below a table gets a warning.

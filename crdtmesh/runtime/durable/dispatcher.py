@@ -498,9 +498,9 @@ class Dispatcher:
         may_have_run = failures is not None and failures.may_have_run
         is_stateless = task.actor.system not in self._remote.names and not self._instances.has_state(run.queue.actor)
         is_inherited = is_stateless and self._ownership.is_inherited(run.queue.name, task.at_ms)
-        work = (
-            task.work_tag(may_have_run=may_have_run, is_inherited=is_inherited) if kernel.gate_0_6.is_open else NO_WORK
-        )
+        work = NO_WORK
+        if kernel.gate_0_6.is_open:
+            work = task.work_tag(now_ns=kernel.now_ns, may_have_run=may_have_run, is_inherited=is_inherited)
         if failures is not None and (failures.attempts or failures.postponed_ms):
             metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
         if raised := task.raised(0 if failures is None else failures.raised):

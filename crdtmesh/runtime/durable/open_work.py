@@ -73,6 +73,12 @@ class OpenWork:
             self._fetch_expected()
         return owner in self._expected or owner in self._fetching
 
+    def is_stored(self, owner: bytes) -> bool | None:
+        """Whether this node has the work, or its dead letter. None while it is still reading its stored work."""
+        if self._is_stored(owner):
+            return True
+        return False if self._is_informed() else None
+
     def is_dead_letter(self, owner: bytes) -> bool:
         """Whether work is known to be a dead letter."""
         return owner in self._dead

@@ -100,8 +100,8 @@ class ScheduledCall(NamedTuple):
         """Returns a copy with further notes."""
         return self._replace(about=self.about._replace(notes={**self.about.notes, **notes}))
 
-    def work_tag(self, *, may_have_run: bool, is_inherited: bool = False) -> WorkTag:
-        """Returns the tag of an attempt.
+    def work_tag(self, *, now_ns: int, may_have_run: bool, is_inherited: bool = False) -> WorkTag:
+        """Returns the tag of an attempt that begins now.
 
         Args:
             may_have_run: an earlier attempt is known to be in doubt.
@@ -116,6 +116,8 @@ class ScheduledCall(NamedTuple):
             is_forced=bool(notes.get(FORCED_NOTE)),
             wants_result=self.about.kind is CallKind.JOB or bool(notes.get(ANSWERS)),
             inherited_ms=max(1, self.asked_ms) if is_inherited else 0,
+            due_ms=max(1, self.asked_ms),
+            started_ns=now_ns,
         )
 
 

@@ -119,17 +119,17 @@ class CallCancellation:
         """Takes a queued turn out of its mailbox; a turn queued for a peer is skipped when it is sent."""
         activation = turn.activation
         if activation is not None:
-            if activation.runs_concurrently and activation.mailbox[0] is turn:
+            if (activation.runs_concurrently or turn.work.is_late) and activation.mailbox[0] is turn:
                 self._unblocked.append(activation)
             activation.mailbox.remove(turn)
         else:
             self._remote_calls.cancel(turn)
 
     def _resume_unblocked(self) -> None:
-        """Resumes the mailboxes whose first call was cancelled or has timed out, if the actor runs turns concurrently.
+        """Resumes the mailboxes whose first call was cancelled or has timed out, if it may have blocked the others.
 
-        That call may have blocked the mailbox because its action was at its concurrency limit. The next call may be for
-        another action, and can then start at once.
+        Its action may have been at its concurrency limit, or it may have waited for a catch-up with its sender
+        (`late_attempts`). The next call can then start at once.
         """
         while self._unblocked:
             self._turns.pump(self._unblocked.pop(), now_ns=self._kernel.now_ns)

@@ -99,7 +99,8 @@ class Router:
         self._turns = turns
         self._turnless = turnless
         self.routes = self._routes = routes
-        self.pins = turns.results.deduplication.pins
+        self._deduplication = turns.results.deduplication
+        self.pins = self._deduplication.pins
         self._hosts = instances.hosts
         self._remote_offers = instances.remote_offers
         self._deadlines = turns.deadlines
@@ -578,12 +579,12 @@ class Router:
         self._unplaced.hurry(now_ns)
 
     def resume_tasks(self) -> None:
-        """Resumes the activations whose next durable call or message had to wait for this node to catch up.
+        """Resumes the activations whose next turn had to wait for this node to catch up.
 
-        The node first needed a majority's writes, which show whether another node has completed that task
-        (`task_pins`).
+        The node first needed a majority's writes, which show whether another node has completed that turn's work
+        (`task_pins`, `late_attempts`).
         """
-        for activation in self.pins.take_waiting():
+        for activation in self._deduplication.take_waiting():
             self._turns.pump(activation, now_ns=self._kernel.now_ns)
         self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
 

@@ -4,9 +4,11 @@ from crdtmesh.common.call_metadata import FORCED_METADATA, RECEIPT_METADATA, WAI
 from crdtmesh.common.nested_calls import JOB_TURN_PREFIX
 from crdtmesh.common.work_tags import NO_WORK, WorkTag, parse_tag
 from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Caller, Turn
 from crdtmesh.runtime.turns import site_work
+from crdtmesh.runtime.turns.late_attempts import is_late
 
 
 def tagged(kernel: Kernel, caller: Caller, extra: CallExtra) -> CallExtra:
@@ -15,7 +17,8 @@ def tagged(kernel: Kernel, caller: Caller, extra: CallExtra) -> CallExtra:
     if WORK_METADATA in metadata:
         metadata = dict(metadata)
         text = metadata.pop(WORK_METADATA)
-        extra = extra._replace(metadata=metadata, work=extra.work if caller.peer is None else parse_tag(text))
+        work = extra.work if caller.peer is None else _received(kernel, text)
+        extra = extra._replace(metadata=metadata, work=work)
     if caller.id is None:
         return extra
     if FORCED_METADATA in metadata and RECEIPT_METADATA in metadata:
@@ -32,7 +35,17 @@ def for_peer(kernel: Kernel, extra: CallExtra | None) -> CallExtra | None:
     """Returns a call's optional fields as they are sent. Version 0.5.0 would pass a tag on to hosts and effects."""
     if extra is None or extra.work == NO_WORK or not kernel.gate_0_6.is_open:
         return extra
-    return extra._replace(metadata={**extra.metadata, WORK_METADATA: extra.work.encoded()})
+    work = extra.work
+    if not kernel.gate_0_7.is_open:
+        work = work._replace(due_ms=0)
+    elif is_late(kernel, work):
+        work = work._replace(is_late=True)
+    return extra._replace(metadata={**extra.metadata, WORK_METADATA: work.encoded()})
+
+
+def _received(kernel: Kernel, text: str) -> WorkTag:
+    work = parse_tag(text)
+    return work._replace(started_ns=kernel.now_ns) if work.due_ms else work
 
 
 def _waiting_turn(kernel: Kernel, waiting: str) -> Turn | None:
@@ -46,8 +59,11 @@ def _waiting_turn(kernel: Kernel, waiting: str) -> Turn | None:
 def _nested_tag(turn: Turn) -> WorkTag:
     """Returns the tag of a turn's nested call. Only a dead letter's calls are in doubt, because it can be forced."""
     work = turn.work
+    # A cancelled job has ended too, but the calls by which its handler cleans up must run.
+    due_ms = 0 if turn.origin is Origin.JOB and not turn.is_wanted else work.due_ms
+    tag = WorkTag(work.owner, is_forced=work.is_forced, due_ms=due_ms, is_late=work.is_late, started_ns=work.started_ns)
     # An action that repeats its calls has new ids after an exception, and has asked for them to be applied again.
     if not work.is_retried or turn.repeats_calls:
-        return WorkTag(work.owner, is_forced=work.is_forced)
+        return tag
     # A route whose handler has failed is not in doubt, but the handler's calls are, since the route's first attempt.
-    return WorkTag(work.owner, work.doubt_ms or turn.routed_ms, is_retried=True, is_forced=work.is_forced)
+    return tag._replace(doubt_ms=work.doubt_ms or turn.routed_ms, is_retried=True)

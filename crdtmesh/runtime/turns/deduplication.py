@@ -16,7 +16,7 @@
 An id is *held* for the durable call, message or job that made the call, directly or by routes and nested calls
 (`common.work_tags`). The ids of a job's nested calls also outlast every older job, because their holds get only the
 room that other work leaves, and hosts of version 0.6.0 do not name the job's turn. An attempt that
-arrives after its work has ended is recognised by `released_holds`.
+arrives after its work has ended is recognised by `released_holds`, or else refused (`late_attempts`).
 
 Every record has a limit. If an opaque state may have applied a route, a dead letter or a dead letter's nested call, and
 has displaced its record, the outcome is `unknown`, and only an operator's forced retry runs it.
@@ -50,6 +50,7 @@ from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, o
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
 from crdtmesh.runtime.turns import replays, retry_records, site_work
+from crdtmesh.runtime.turns.late_attempts import LateAttempts, is_late
 from crdtmesh.runtime.turns.pending_routes import FORCE_ADVICE, PendingRoutes, deduplication_ms, is_of_task, marker_of
 from crdtmesh.runtime.turns.released_holds import ReleasedHolds
 from crdtmesh.runtime.turns.site_receipts import receipts_after, site_call
@@ -90,6 +91,7 @@ class Finding(NamedTuple):
 
 
 RUN: Final = Finding(Verdict.RUN)
+_WAIT: Final = Finding(Verdict.WAIT)
 _REPEAT_ROUTE: Final = Finding(Verdict.APPLIED, has_route=True)
 
 # How far the nodes' readings of the voters' median clock may differ.
@@ -109,6 +111,8 @@ class Deduplication:
         self._routes = routes
         self._work = routes.work
         self._released = ReleasedHolds()
+        self._late = LateAttempts(kernel, routes.work)
+        self._waiting: dict[Activation, None] = {}
         self.pins = TaskPins(kernel, routes.work)
 
     def find(self, activation: Activation, turn: Turn) -> Finding:
@@ -121,6 +125,8 @@ class Deduplication:
             found = self._find_stateless(turn)
         elif activation.claim.has_ballot:
             found = self._find_in_value(activation, turn, activation.key)
+            if found is _WAIT:
+                self._waiting[activation] = None
         else:
             found = self._find_id(turn, activation.key, opaque.NO_LINEAGE)
         if (
@@ -134,6 +140,11 @@ class Deduplication:
             message = f"too many pipes and forwards of actor {turn.actor} wait for their targets"
             return Finding(Verdict.REFUSE, failure=as_waiting(not_applied(ErrorCode.NO_HOST, message), Wait.ABSENT))
         return found
+
+    def take_waiting(self) -> list[Activation]:
+        """Removes and returns the activations that got `Verdict.WAIT`, so that they can be checked again."""
+        waiting, self._waiting = self._waiting, {}
+        return list(waiting)
 
     def find_in_confirmed(self, turn: Turn, lineage: Lineage) -> Finding:
         """Returns whether a confirmed value has applied another attempt of a turn whose own write is in doubt."""
@@ -208,6 +219,8 @@ class Deduplication:
             return Finding(Verdict.REFUSE, failure=refusal)
         if guard is not None and turn.work.is_retried:
             return self._find_displaced_pin(turn, lineage)
+        if guard is None and (found := self._find_late(turn, lineage)) is not RUN:
+            return found
         if turn.origin is Origin.NESTED and _may_have_lost_hold(turn, lineage):
             return _unknown(turn)
         return self._find_displaced_route(turn, key, lineage) if turn.origin is Origin.ROUTE else RUN
@@ -228,6 +241,18 @@ class Deduplication:
                 found = self._applied(turn, key, known, lineage)
                 return found._replace(is_in_companion=found.verdict is Verdict.APPLIED)
         return RUN
+
+    def _find_late(self, turn: Turn, lineage: Lineage) -> Finding:
+        """Returns the verdict on a call whose id is missing, if another attempt may have finished its work."""
+        if turn.is_one_way or not is_late(self._kernel, turn.work):
+            return RUN
+        expiry_ms = turn.work.due_ms - _CLOCK_MARGIN_MS + OPERATION_ID_MS
+        if self._kernel.agreed_ms < expiry_ms and lineage.remembers_routes_since(expiry_ms, turn.id_source):
+            return RUN
+        is_open = self._late.is_open(turn)
+        if is_open is None:
+            return _WAIT
+        return RUN if is_open else _ended(turn)
 
     def _find_displaced_pin(self, turn: Turn, lineage: Lineage) -> Finding:
         """Returns the verdict on a retried dead letter that has no pin. A stored route suggests that it had one."""
@@ -267,7 +292,7 @@ class Deduplication:
             return _refused(ErrorCode.MAILBOX_FULL, message)
         if admission is Admission.DROP:
             return _refused(ErrorCode.UNDONE, "the task was completed or cancelled")
-        return Finding(Verdict.WAIT) if admission is Admission.WAIT else RUN
+        return _WAIT if admission is Admission.WAIT else RUN
 
     def _find_delivery(self, activation: Activation, turn: Turn, delivery: EventDelivery) -> Finding:
         """Checks that an event is the next one that a projection must apply."""
@@ -342,6 +367,15 @@ def _unknown(turn: Turn) -> Finding:
         message += FORCE_ADVICE
     failure = CallFailure(turn.id, ErrorCode.INVALID_REQUEST, Outcome.UNKNOWN, message, is_final=True)
     return Finding(Verdict.REFUSE, failure=failure)
+
+
+def _ended(turn: Turn) -> Finding:
+    message = (
+        f"actor {turn.actor} may have applied this call in another attempt, "
+        "because its work has ended while this attempt's node had no majority"
+    )
+    # Not final, because the work may only have failed to reach this node.
+    return Finding(Verdict.REFUSE, failure=CallFailure(turn.id, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message))
 
 
 def _refused(code: ErrorCode, message: str) -> Finding:

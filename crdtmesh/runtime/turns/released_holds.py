@@ -5,7 +5,7 @@ has taken the work over and finished it. On a busy state, later ids displace tha
 seconds, so it would be applied again.
 
 The holds are kept in memory, because each write of a state carries all of its ids. If the state moves to another node,
-or this node restarts, only the window can recognise such an attempt.
+or this node restarts, such an attempt is refused instead (`late_attempts`).
 """
 
 from collections import OrderedDict

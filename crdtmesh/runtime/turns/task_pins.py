@@ -64,6 +64,9 @@ class StoredWork(Protocol):
     def can_run(self, owner: bytes) -> bool:
         """Whether the work with this `pin_of` is stored or is a dead letter. Also True while that is not known."""
 
+    def is_stored(self, owner: bytes) -> bool | None:
+        """Whether this node has the work, or its dead letter. None while it is still reading its stored work."""
+
     def is_dead_letter(self, owner: bytes) -> bool:
         """Whether the work is known to be a dead letter."""
 
@@ -116,12 +119,11 @@ class TaskPins:
         self._kernel = kernel
         self._work = work
         self._known: OrderedDict[EntryKey, _Known] = OrderedDict()
-        self._waiting: dict[Activation, None] = {}
 
     def admission(self, activation: Activation, guard: TaskGuard, pins: bytes) -> Admission:
         """Decides whether a durable task may run, given the deduplication records (`pins`) in the target's state.
 
-        The activation must hold a ballot. If the result is `WAIT`, the activation is recorded for `take_waiting`.
+        The activation must hold a ballot.
         """
         assert activation.key is not None
         if _contains(pins, guard.pin):
@@ -131,14 +133,8 @@ class TaskPins:
         if len(pins) > PINS_MAX * _PIN_BYTES and not self._has_room(self._of(activation.key), pins):
             return Admission.FULL
         if not self._has_removals(activation.key, pins[:_MARK_BYTES] or _NO_MARK):
-            self._waiting[activation] = None
             return Admission.WAIT
         return Admission.RUN if guard.is_open() else Admission.DROP
-
-    def take_waiting(self) -> list[Activation]:
-        """Removes and returns the activations that got `Admission.WAIT`, so that they can be checked again."""
-        waiting, self._waiting = self._waiting, {}
-        return list(waiting)
 
     def release(self, state: EntryKey, pin: bytes) -> None:
         """Marks the deduplication record (`pin`) of a finished durable call or message as no longer needed.
