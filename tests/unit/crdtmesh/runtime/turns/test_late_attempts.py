@@ -6,10 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from crdtmesh.common.call_metadata import WORK_METADATA
 from crdtmesh.common.work_tags import WorkTag, parse_tag
+from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.routing.work_tagging import for_peer
 from crdtmesh.runtime.state import state_lineage
 from crdtmesh.runtime.turns.late_attempts import LateAttempts
 from crdtmesh.sdk import CallError, Context, Retry, System, action, listens
+from tests.unit.crdtmesh.runtime.turns.retry_mesh import RetryMesh
 from tests.unit.crdtmesh.testing.cluster.scenarios import passes
 
 pytestmark = pytest.mark.slow
@@ -230,7 +234,11 @@ def test_verdict_waits_for_the_removals_of_a_majority_and_for_the_work_of_the_se
     assert late.is_open(turn) is False
 
 
-def test_tag_tells_a_peer_that_its_attempt_is_late():
-    tag = WorkTag(b"12345678", doubt_ms=5, due_ms=7, is_late=True)
+def test_tag_tells_a_peer_that_its_attempt_is_late_unless_a_node_runs_0_6(monkeypatch):
+    kernel = RetryMesh().runtime("a")._kernel
+    tag = WorkTag(b"12345678", doubt_ms=5, due_ms=7)
+    extra = CallExtra({}, None, work=tag._replace(started_ns=kernel.lease.since_ns - 1))
+    assert tag._replace(is_late=True) == parse_tag(for_peer(kernel, extra).metadata[WORK_METADATA])
 
-    assert tag == parse_tag(tag._replace(started_ns=9).encoded())
+    monkeypatch.setattr(kernel.gate_0_7, "older", ["b"])
+    assert "3132333435363738,5,000,0" == for_peer(kernel, extra).metadata[WORK_METADATA]
