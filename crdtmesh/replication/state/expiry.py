@@ -193,6 +193,11 @@ class Expiry:
 
     def loaded(self) -> None:
         """Rebuilds the expiry times and the queue after the entries were loaded from disk."""
+        # The replay of the log has tracked its pushes, but not the shard transfers that may have replaced their times.
+        self._distant = DistantTimes()
+        self._ids.clear()
+        for key in list(self._due):
+            self.schedule(key, expires_ms(self._systems.peek(expiry_key(key))))
         mark = EXPIRY_MARK.encode()
         for shard in self._systems:
             for name, number in shard.entries.keys_of(EXPIRY_TYPE).items():

@@ -7,7 +7,7 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, UNTIL_TAG
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.outputs import Changed, EntryKey
+from crdtmesh.replication.outputs import Changed, EntryKey, ShardTaken
 from crdtmesh.replication.state.distant_times import HORIZON_MS
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
@@ -157,3 +157,27 @@ def test_entry_that_a_read_hid_before_the_sweep_is_visible_again_after_the_clock
         mesh["a"].ahead_ms = ahead_ms
         mesh.advance(0)
         assert [value] * len(keys) == [mesh.value("a", key) for key in keys]
+
+
+@pytest.mark.parametrize("key", [LIST, SEAT], ids=["set", "register"])
+@pytest.mark.parametrize("later_ttl_ms", [0, 2 * DAY_MS])
+@pytest.mark.parametrize("ttl_ms", [60_000, DAY_MS])
+def test_time_that_a_shard_transfer_has_replaced_does_not_return_with_a_restart(ttl_ms, later_ttl_ms, key):
+    mesh = Mesh("ab", options=ReplicationOptions(shards=1))
+    mesh.connect_all()
+    write(mesh, key, ttl_ms)
+    mesh.drain()
+    mesh.disconnect("a", "b")
+    write(mesh, key, later_ttl_ms, "tea")
+    mesh.drain()
+    mesh.forget_all("a")
+    mesh.connect_all()
+    mesh.settle()
+    assert mesh["b"].of(ShardTaken)
+
+    mesh.restart("b")
+
+    assert mesh["a"].replica.expires_ms(key) == mesh["b"].replica.expires_ms(key)
+    assert len(mesh["a"].replica._expiry) == len(mesh["b"].replica._expiry)
+    mesh.advance(ttl_ms / 1_000)
+    assert mesh.value("b", key) is not None
