@@ -19,12 +19,14 @@ class Recording:
         found = origin(RunOptions())
         if not found.is_clean:
             raise ValueError("the product has changes that are not committed; a record names a commit")
-        self._others = read_record(ROOT)
-        require_fresh(self._others, range(first_seed, first_seed + max(planned, 1)), found, of_applications=True)
+        require_fresh(read_record(ROOT), range(first_seed, first_seed + max(planned, 1)), found, of_applications=True)
         self._range = RecordedRange(
             commit=found.commit, size=APPLICATIONS, first_seed=first_seed, seeds=0, planned=planned
         )
 
     def save(self, count: int, failed_seeds: Iterable[int]) -> None:
         failures = dict.fromkeys(map(str, failed_seeds), "")
-        write_record(ROOT, [*self._others, replace(self._range, seeds=count, failures=failures)])
+        # The simulator may have added a range since the last save.
+        others = [each for each in read_record(ROOT) if each != self._range]
+        self._range = replace(self._range, seeds=count, failures=failures)
+        write_record(ROOT, [*others, self._range])

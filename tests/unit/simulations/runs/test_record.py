@@ -121,8 +121,8 @@ def test_generated_applications_have_their_own_seeds_total_and_bound(root: Path,
     running = applications.Recording(5, planned=20)
     running.save(10, [7])
     assert [] == bounds(root)
-    running.save(20, [7])
     assert 0 == record("5:10").exit_code
+    running.save(20, [7])
 
     assert "in advance, none failed. Of 20 generated applications, 1 failed." in (root / "README.md").read_text()
     assert "| runs of the simulator | 6 |\n| generated applications | 20 |" in as_markdown(read_record(root))
