@@ -23,6 +23,8 @@
    the mailboxes, which `backlogs` bounds by time.
 
 `runtime.Runtime` drives this module, and `routing` handles placement and expired deadlines.
+
+The module is long because these rules together decide whether the first turn of a mailbox may start.
 """
 
 import itertools

@@ -5,7 +5,7 @@ has taken the work over and finished it. On a busy state, later ids displace tha
 seconds, so it would be applied again.
 
 The holds are kept in memory, because each write of a state carries all of its ids. If the state moves to another node,
-or this node restarts, such an attempt is refused instead (`late_attempts`).
+or this node restarts, `late_attempts` refuses the call, but only if its sender had lost its lease before sending it.
 """
 
 from collections import OrderedDict

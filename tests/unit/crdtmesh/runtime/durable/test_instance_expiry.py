@@ -1,4 +1,7 @@
-"""Instances of a template with a ttl, under releases, partitions, wrong clocks and crashes."""
+"""Instances of a template with a ttl, under releases, partitions, wrong clocks and crashes.
+
+The module is long because it has a case for each of these faults, and they share one setup.
+"""
 
 import itertools
 
