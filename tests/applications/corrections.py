@@ -177,5 +177,6 @@ CORRECTIONS: Mapping[str, tuple[Correction, ...]] = {
         Correction(route_behind_a_nested_call_had_no_id, "that a nested call reaches", changes_a_reply=True),
         Correction(job_repeated_an_effect_behind_a_nested_call, "behind a job's nested call"),
     ),
+    "c086c4d5": (),
 }
 """For each release, the corrections of the release after it."""

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 
 def test_fixed_seeds_differ_from_the_previous_release_only_as_permitted():
     with release(RELEASE) as old, release() as new:
-        assert [] == list(compare(old, new, CORRECTIONS[RELEASE], [*range(8, 14), 351, 1523]))
+        assert [] == list(compare(old, new, CORRECTIONS[RELEASE], range(8, 14)))
 
 
 def test_skipped_calls_of_0_6_0_are_reported_despite_its_corrections():

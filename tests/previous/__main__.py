@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 from xml.etree import ElementTree as ET
 
-RELEASE = "c226b9ce"
+RELEASE = "c086c4d5"
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 PACKAGES = ("crdtmesh", "gossip")
@@ -27,7 +27,7 @@ PARTS = {
     "sdk": ("tests/unit/crdtmesh/sdk", "tests/unit/crdtmesh/testing", "tests/unit/examples", "examples/shop"),
     "nodes": ("tests/unit/crdtmesh/cli", "tests/e2e"),
 }
-ORDINARY_PROGRAMS = Path("tests/previous/test_ordinary_programs.py")
+ORDINARY_PROGRAMS = "tests/previous"
 PLANTED_PATHS = ("tests/unit/crdtmesh/testing/test_actors.py",)
 
 
@@ -88,13 +88,17 @@ def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:
     return found
 
 
-def run_ordinary_programs() -> int:
-    """Runs today's ordinary programs on the previous release, to show that they were right there."""
+def run_ordinary_programs(paths: list[str]) -> int:
+    """Runs today's ordinary programs on the previous release, to show that they were right there.
+
+    They are the test files of this folder. What they import from other folders is the release's.
+    """
     print(f"running today's ordinary programs on {RELEASE}", flush=True)
     with tempfile.TemporaryDirectory(prefix="p", dir="/tmp") as folder:
         extract(Path(folder))
-        shutil.copy(ROOT / ORDINARY_PROGRAMS, folder / ORDINARY_PROGRAMS)
-        command = [sys.executable, "-m", "pytest", "-q", "--tb=short", ORDINARY_PROGRAMS]
+        shutil.rmtree(Path(folder, ORDINARY_PROGRAMS))
+        shutil.copytree(HERE, Path(folder, ORDINARY_PROGRAMS), ignore=shutil.ignore_patterns("__pycache__"))
+        command = [sys.executable, "-m", "pytest", "-q", "--tb=short", *paths]
         return subprocess.call(command, cwd=folder, env={**os.environ, "PYTHONPATH": folder})
 
 
@@ -127,10 +131,10 @@ def main() -> int:
     parser.add_argument("--planted", action="store_true", help="plant a stricter check; succeed if it is caught")
     parser.add_argument("--ordinary", action="store_true", help="instead run today's ordinary programs on the release")
     parser.add_argument("--workers", default="3", help="the number of pytest processes (default: 3)")
-    parser.add_argument("paths", nargs="*", help="run only these folders, files or tests (FILE::NAME) of the release")
+    parser.add_argument("paths", nargs="*", help="run only these folders, files or tests (FILE::NAME)")
     given = parser.parse_args()
     if given.ordinary:
-        return run_ordinary_programs()
+        return run_ordinary_programs(given.paths or [ORDINARY_PROGRAMS])
     paths = given.paths or [path for part, paths in PARTS.items() if given.part in (None, part) for path in paths]
     arguments = ["-n", given.workers, "--dist", "worksteal", *paths]
     if given.planted:
