@@ -49,8 +49,8 @@ _ROWS_AT_ONCE: Final = 512
 # so the few writes that are acknowledged until the next check make little difference.
 _FILE_CHECK_S: Final = 1.0
 
-# Maximum number of log rows in one INSERT. Each has three parameters, and SQLite allows at least 999.
-_LOG_ROWS_AT_ONCE: Final = 64
+# Maximum number of rows in one INSERT. Each has three parameters, and SQLite allows at least 999.
+_INSERTED_AT_ONCE: Final = 64
 
 # Size to which the write-ahead log's file is truncated. SQLite normally restarts the log at about 4 MB, but a long read
 # such as a backup makes it grow, and the file would keep that size.
@@ -200,11 +200,10 @@ class _SqliteBackend:
         self._require_in_place()
         connection, rows = self._connection, transaction.appended
         try:
-            if transaction.only_appends and 0 < len(rows) <= _LOG_ROWS_AT_ONCE:
+            if transaction.only_appends and 0 < len(rows) <= _INSERTED_AT_ONCE:
                 # One statement is a transaction of its own. Around each statement this thread releases the GIL, and
                 # has to wait for it again while the event loop is busy.
-                values = ", ".join(["(?, ?, ?)"] * len(rows))
-                connection.execute(f"INSERT INTO log VALUES {values}", [*chain.from_iterable(rows)])
+                connection.execute(f"INSERT INTO log VALUES {_placeholders(len(rows))}", [*chain.from_iterable(rows)])
                 return
             connection.execute("BEGIN IMMEDIATE")
             if transaction.only_appends and not rows:
@@ -244,11 +243,12 @@ class _SqliteBackend:
         for table, keys in transaction.deleted.items():
             connection.executemany(f"DELETE FROM {table} WHERE key = ?", zip(keys))
         for table, rows in transaction.replaced.items():
-            connection.executemany(
-                f"INSERT INTO {table} VALUES (?, ?, ?) ON CONFLICT ({_KEY_COLUMNS[table]})"
-                " DO UPDATE SET checksum = excluded.checksum, data = excluded.data",
-                rows,
-            )
+            # Many rows share a statement, because this thread must get the GIL back after each statement.
+            batched = len(rows) - len(rows) % _INSERTED_AT_ONCE
+            for first in range(0, batched, _INSERTED_AT_ONCE):
+                batch = rows[first : first + _INSERTED_AT_ONCE]
+                connection.execute(_upsert(table, len(batch)), [*chain.from_iterable(batch)])
+            connection.executemany(_upsert(table, 1), rows[batched:])
         connection.executemany("INSERT INTO log VALUES (?, ?, ?)", transaction.appended)
 
     def renew(self) -> None:
@@ -288,6 +288,17 @@ class _SqliteBackend:
         if self._lock is not None:
             self._lock.release()
             self._lock = None
+
+
+def _placeholders(rows: int) -> str:
+    return ", ".join(["(?, ?, ?)"] * rows)
+
+
+def _upsert(table: Table, rows: int) -> str:
+    return (
+        f"INSERT INTO {table} VALUES {_placeholders(rows)} ON CONFLICT ({_KEY_COLUMNS[table]})"
+        " DO UPDATE SET checksum = excluded.checksum, data = excluded.data"
+    )
 
 
 def _has_table(connection: sqlite3.Connection, table: Table) -> bool:
