@@ -116,6 +116,13 @@ class Reader:
             raise CodecError(f"expected bytes, got {shorten(item)}")
         return item
 
+    def binaries(self, count: int) -> list[bytes]:
+        """Reads many byte strings."""
+        items = self._column(count)
+        if not set(map(type, items)) <= {bytes}:
+            raise CodecError("expected a column of bytes")
+        return items
+
     def value(self) -> bytes:
         """Read a plain value, as canonical bytes."""
         return values.canonical(self._take())

@@ -70,6 +70,11 @@ class Writer:
         """Write bytes as they are."""
         self._pieces.append(pack_scalar(data))
 
+    def binaries(self, items: Sequence[bytes]) -> None:
+        """Writes many byte strings. This is much faster than calling `binary` for each."""
+        self._pieces.append(pack_flat(items))
+        self._more += len(items) - 1
+
     def value(self, canonical: bytes) -> None:
         """Write a plain value that is already in canonical bytes."""
         self._pieces.append(canonical)

@@ -31,8 +31,8 @@ PROMISE_KIND: Final = b"b"
 The byte alone is the key of the floor, the promise for all entries that have none of their own.
 """
 
-# Limit on a voter's Paxos promises, equal to the number of actors that a node may have in memory. At about 200 bytes
-# each, they take 50 MB.
+# Limit on a voter's Paxos promises, equal to the number of actors that a node may have in memory. At about 160 bytes
+# each, they take 40 MB.
 PROMISES_MAX: Final = 262_144
 
 # Above PROMISES_MAX, the oldest 1/_PARTS of the promises are merged into one promise that covers all keys without their
@@ -65,7 +65,8 @@ class Promises:
         self._keep = keep
         self._time = time
         self._most = most
-        self._by_key: dict[bytes, Ballot] = {}
+        # Ballots stay encoded, so that all can be loaded, sent and merged without decoding. Their order is the same.
+        self._by_key: dict[bytes, bytes] = {}
         # Promises that are only in memory.
         self._unstored: dict[bytes, None] = {}
         self._floor = NO_BALLOT
@@ -81,7 +82,7 @@ class Promises:
             if len(data) != BALLOT_BYTES:
                 raise CodecError(f"expected a ballot of {BALLOT_BYTES} bytes, got {len(data)}")
             if key:
-                self._by_key[key] = ballot_of(data)
+                self._by_key[key] = data
             else:
                 self._floor = ballot_of(data)
 
@@ -90,11 +91,15 @@ class Promises:
 
         Before the restart, the voter may have promised ballots up to that bound without storing them.
         """
-        self._set(_ANY, max(self._least, Ballot(bound_ms, NO_BALLOT.replica_id)), is_stored=False)
+        self._set(_ANY, max(self._least, Ballot(bound_ms, NO_BALLOT.replica_id)).encode(), is_stored=False)
 
     def of(self, key: EntryKey) -> Ballot:
         """Returns the ballot promised for an entry. This voter confirms no write under a lower ballot."""
-        return self._by_key.get(_hash(key), self._floor)
+        return self._get(_hash(key), self._floor)
+
+    def _get(self, name: bytes, default: Ballot) -> Ballot:
+        data = self._by_key.get(name)
+        return default if data is None else ballot_of(data)
 
     def next(self, replica_id: bytes, above: Ballot) -> Ballot:
         """Returns an unused ballot of this node that is higher than `above`.
@@ -116,51 +121,53 @@ class Promises:
             is_stored: whether the promise is also written to disk.
         """
         name = _hash(key)
-        promised = self._by_key.get(name, self._floor)
+        promised = self._get(name, self._floor)
         if promised == ballot:
             return ballot
         promised = max(promised, self._least)
         if not ballot.preempts(promised):
             return promised
-        self._set(name, ballot, is_stored=is_stored)
+        self._set(name, ballot.encode(), is_stored=is_stored)
         return ballot
 
     @property
     def _least(self) -> Ballot:
-        return self._by_key.get(_ANY, NO_BALLOT)
+        return self._get(_ANY, NO_BALLOT)
 
-    def all(self) -> list[tuple[bytes, Ballot]]:
-        """Returns all promises by key hash, to be sent to a node that is catching up.
+    def all(self) -> list[tuple[bytes, bytes]]:
+        """Returns all promises as pairs of key hash and encoded ballot, for a node that is catching up.
 
         Also writes to disk any promises that were only in memory.
 
         The first item has an empty hash: it is the promise for all keys that have none of their own.
         """
-        for name in list(self._unstored):
-            self._set(name, self._by_key[name], is_stored=True)
-        return [(b"", self._floor), *self._by_key.items()]
+        for name in self._unstored:
+            self._keep(StateRecord(PROMISE_KIND + name, self._by_key[name]))
+        self._unstored.clear()
+        return [(b"", self._floor.encode()), *self._by_key.items()]
 
-    def inherit(self, promises: Iterable[tuple[bytes, Ballot]]) -> None:
+    def inherit(self, promises: Iterable[tuple[bytes, bytes]]) -> None:
         """Merges another voter's promises into this voter's, keeping the higher ballot for each key.
 
         A new voter must honour the promises of the earlier voters, because a proposer may still rely on them.
         """
         for name, ballot in promises:
-            if not name:
-                if ballot > self._floor:
-                    self._raise_floor(ballot)
-                    for lower in [name for name, own in self._by_key.items() if own < ballot]:
-                        self._drop(lower)  # the other voter's catch-all promise may hide a higher one for this key
-            elif ballot > self._by_key.get(name, self._floor):
+            if ballot <= (self._by_key.get(name) or self._floor.encode()):
+                continue
+            if name:
                 self._set(name, ballot, is_stored=True)
+                continue
+            self._raise_floor(ballot)
+            for lower in [name for name, own in self._by_key.items() if own < ballot]:
+                self._drop(lower)  # the other voter's catch-all promise may hide a higher one for this key
 
-    def _set(self, name: bytes, ballot: Ballot, *, is_stored: bool) -> None:
+    def _set(self, name: bytes, ballot: bytes, *, is_stored: bool) -> None:
         # Reinsert at the end, so that the dict stays ordered from oldest to newest.
         self._by_key.pop(name, None)
         self._by_key[name] = ballot
         if is_stored:
             self._unstored.pop(name, None)
-            self._keep(StateRecord(PROMISE_KIND + name, ballot.encode()))
+            self._keep(StateRecord(PROMISE_KIND + name, ballot))
         else:
             self._unstored[name] = None
         if len(self._by_key) > self._most:
@@ -177,8 +184,8 @@ class Promises:
         self._unstored.pop(name, None)
         self._keep(StateRecord(PROMISE_KIND + name, None))
 
-    def _raise_floor(self, ballot: Ballot) -> None:
-        self._floor = max(self._floor, ballot)
+    def _raise_floor(self, ballot: bytes) -> None:
+        self._floor = max(self._floor, ballot_of(ballot))
         self._keep(StateRecord(PROMISE_KIND, self._floor.encode()))
 
 

@@ -6,7 +6,7 @@ The targets are fixed at the time when the peer responds.
 from typing import Final
 
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.replication.quorum.messages import VoterStatus
+from crdtmesh.replication.quorum.messages import PROMISES_PER_MESSAGE_MAX, PromiseTransfer, VoterStatus
 from crdtmesh.replication.state.shard import Shard
 
 EARLY_REQUESTS_MAX: Final = 32
@@ -28,7 +28,7 @@ class CatchUpTargets:
     `silent_rounds` counts the periodic rounds since the peer was first asked, or last responded.
     """
 
-    __slots__ = ("_missing", "by_system", "is_complete", "parts", "silent_rounds", "status")
+    __slots__ = ("_arriving_rounds", "_missing", "by_system", "is_complete", "parts", "silent_rounds", "status")
 
     def __init__(self) -> None:
         self.by_system: dict[str, list[tuple[Shard, CausalContext]]] = {}
@@ -38,10 +38,27 @@ class CatchUpTargets:
         self.silent_rounds = 0
         # The shard that was behind at the last check: its system, and its position in `by_system`.
         self._missing = ("", 0)
+        # How many more periodic rounds the rest of a large response is awaited.
+        self._arriving_rounds = 0
+
+    def add_part(self, transfer: PromiseTransfer) -> None:
+        """Records that a part of the peer's promises has arrived."""
+        self.parts.add(transfer.part)
+        if len(transfer.promises) == PROMISES_PER_MESSAGE_MAX:
+            self._arriving_rounds = _PAUSE_ROUNDS_MAX
+
+    def take_arriving(self) -> bool:
+        """Counts a periodic round, and returns whether a large response is still arriving.
+
+        Asking again meanwhile would make the peer send megabytes again.
+        """
+        self._arriving_rounds = max(0, self._arriving_rounds - 1)
+        return self._arriving_rounds > 0
 
     def end(self, count: int) -> None:
         """Marks the peer's response complete if all `count` messages that list its events and promises have arrived."""
         self.is_complete = count <= len(self.by_system) + len(self.parts)
+        self._arriving_rounds = 0
         self.silent_rounds = 0
 
     def take_repeat(self) -> bool:
@@ -49,7 +66,7 @@ class CatchUpTargets:
 
         The pauses double. A peer that does not respond is usually overloaded, and each repetition costs it a response.
         """
-        if self.is_complete:
+        if self.is_complete or self.take_arriving():
             return False
         self.silent_rounds += 1
         return self.silent_rounds.bit_count() == 1 or self.silent_rounds % _PAUSE_ROUNDS_MAX == 0

@@ -30,6 +30,7 @@ quorum. A new node that has never counted toward quorum sends only TOLD.
 
 import enum
 from collections.abc import Mapping
+from itertools import chain
 from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.codec import Reader, Writer
@@ -38,7 +39,7 @@ from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, COUNTER_MAX, Ballot, ballot_of
 from crdtmesh.replication.agreement.promises import HASH_BYTES, PROMISES_MAX
 from crdtmesh.replication.errors import shown
-from crdtmesh.replication.fields import BINARY, CONTEXT, FLAG, Field, Fields, integer, many
+from crdtmesh.replication.fields import CONTEXT, FLAG, Field, Fields, integer, many
 from crdtmesh.replication.messages import Form, Kind, one_shard
 from crdtmesh.replication.options import KEY_BYTES_MAX, SHARDS_MAX, SYSTEMS_KNOWN_MAX, SYSTEMS_MAX
 from crdtmesh.replication.state.events import EntryName
@@ -206,26 +207,44 @@ class Accepted(NamedTuple):
 
 
 class PromiseTransfer(NamedTuple):
-    """One part of a voter's Paxos promises, by key hash, for a node that is catching up. Parts are numbered from 0."""
+    """One part of a voter's Paxos promises for a node that is catching up. Parts are numbered from 0.
+
+    Each promise is a pair of key hash and encoded ballot.
+    """
 
     number: int
     part: int
-    promises: tuple[tuple[bytes, Ballot], ...]
+    promises: tuple[tuple[bytes, bytes], ...]
 
 
 Request = Confirm | Read
 AboutShard = Request | Lacks | Has
 
 
-def _read_hash(reader: Reader) -> bytes:
-    key = reader.binary()
-    if len(key) not in (0, HASH_BYTES):
-        raise CodecError(f"expected a hash of {HASH_BYTES} bytes or none, got {shown(key)}")
-    return key
+def _write_promises(writer: Writer, promises: tuple[tuple[bytes, bytes], ...]) -> None:
+    writer.integer(len(promises))
+    writer.binaries(list(chain.from_iterable(promises)))
+
+
+def _read_promises(reader: Reader) -> tuple[tuple[bytes, bytes], ...]:
+    """Reads and checks promises in bulk, because calls may be waiting for the new voter."""
+    items = reader.binaries(2 * reader.integer(PROMISES_PER_MESSAGE_MAX))
+    hashes = items[::2]
+    ballots = items[1::2]
+    if not set(map(len, hashes)) <= {0, HASH_BYTES}:
+        raise CodecError(f"expected hashes of {HASH_BYTES} bytes or none, got one of another size")
+    if not set(map(len, ballots)) <= {BALLOT_BYTES}:
+        raise CodecError(f"expected ballots of {BALLOT_BYTES} bytes, got one of another size")
+    if ballots:
+        _checked_ballot(max(ballots))  # it has the highest counter
+    return tuple(zip(hashes, ballots, strict=True))
 
 
 def _read_ballot(reader: Reader) -> Ballot:
-    data = reader.binary()
+    return _checked_ballot(reader.binary())
+
+
+def _checked_ballot(data: bytes) -> Ballot:
     ballot = ballot_of(data)
     if len(data) != BALLOT_BYTES or ballot.counter > COUNTER_MAX:
         raise CodecError(f"expected a ballot of {BALLOT_BYTES} bytes, got {shown(data)}")
@@ -248,7 +267,6 @@ NUMBER: Final = integer(NUMBER_MAX)
 _SHARD: Final = integer(SHARDS_MAX - 1)
 _NAME: Final = Field(_write_name, _read_name)
 _BALLOT: Final = Field(lambda writer, ballot: writer.binary(ballot.encode()), _read_ballot)
-_HASH: Final = Field(BINARY.write, _read_hash)
 _CLAIMS: Final = many(CLAIMS_MAX, _NAME, _BALLOT)
 
 CONFIRM: Final = Fields(Confirm, _SHARD, NUMBER, FLAG, CONTEXT)
@@ -258,7 +276,7 @@ READ: Final = Fields(Read, _SHARD, NUMBER, _NAME, CONTEXT)
 HAS: Final = Fields(Has, _SHARD, NUMBER, CONTEXT, CONTEXT)
 REFUSED: Final = Fields(Refused, NUMBER, _BALLOT)
 MARK: Final = Fields(Mark, NUMBER, many(SHARDS_MAX, _SHARD, CONTEXT))
-INHERIT: Final = Fields(PromiseTransfer, NUMBER, integer(PROMISES_MAX), many(PROMISES_PER_MESSAGE_MAX, _HASH, _BALLOT))
+INHERIT: Final = Fields(PromiseTransfer, NUMBER, integer(PROMISES_MAX), Field(_write_promises, _read_promises))
 
 
 def write_accept(writer: Writer, confirm: Confirm) -> None:

@@ -407,7 +407,7 @@ class Recovery:
         targets = self._targets.get(peer)
         if targets is not None and inherit.number == self._number:
             self._promises.inherit(inherit.promises)
-            targets.parts.add(inherit.part)
+            targets.add_part(inherit)
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
         """Handles the end of a peer's catch-up response. If a message was lost, `ask_again` repeats the request."""

@@ -124,7 +124,7 @@ class VoterHandoff:
         """Handles INHERIT: merges a peer's promised ballots into this node's."""
         for targets in self._asked(peer, inherit.number):
             self._promises.inherit(inherit.promises)
-            targets.parts.add(inherit.part)
+            targets.add_part(inherit)
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
         """Handles the end of a peer's catch-up response. It is ignored if the peer does not count toward quorum yet."""
@@ -155,7 +155,9 @@ class VoterHandoff:
         """
         for peer in self._kernel.outbox.peers:
             for request in (self._own, self._pulls.get(peer)):
-                if request is not None and peer in request.targets and not request.targets[peer].is_complete:
+                if request is None or (targets := request.targets.get(peer)) is None:
+                    continue
+                if not targets.is_complete and not targets.take_arriving():
                     self._ask(peer, request)
 
     def follow(self) -> None:

@@ -48,7 +48,7 @@ def test_sole_voter_stores_no_promises_until_another_node_fetches_them() -> None
     voter = promises(rows)
     voter.promise(KEYS[0], HIGH, is_stored=False)
     assert [] == rows
-    assert [(b"", NO_BALLOT), HIGH] == [voter.all()[0], voter.all()[1][1]]
+    assert [(b"", NO_BALLOT.encode()), HIGH.encode()] == [voter.all()[0], voter.all()[1][1]]
     assert HIGH == loaded(rows).of(KEYS[0])
 
 

@@ -1,0 +1,58 @@
+"""How a new voter gets the other voters' promises."""
+
+import pytest
+
+from crdtmesh.crdts.core.codec import Writer
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.errors import CodecError
+from crdtmesh.replication.agreement.ballots import COUNTER_MAX, Ballot
+from crdtmesh.replication.fields import body_of
+from crdtmesh.replication.messages import decode
+from crdtmesh.replication.quorum.catch_up_targets import CatchUpTargets
+from crdtmesh.replication.quorum.messages import INHERIT, PROMISES_PER_MESSAGE_MAX, PromiseTransfer
+
+HASH = bytes(range(16))
+BALLOT = Ballot(7, bytes(16)).encode()
+FULL = ((HASH, BALLOT),) * PROMISES_PER_MESSAGE_MAX
+
+
+def written_one_by_one(promises):
+    writer = Writer(ReplicaTable())
+    for number in (5, 0, len(promises)):
+        writer.integer(number)
+    for name, ballot in promises:
+        writer.binary(name)
+        writer.binary(ballot)
+    return writer.finish()
+
+
+@pytest.mark.parametrize("count", [0, 1, 20])
+def test_bulk_codec_has_the_format_of_older_nodes(count):
+    transfer = PromiseTransfer(5, 0, FULL[:count])
+    body = written_one_by_one(transfer.promises)
+    assert body == body_of(ReplicaTable(), INHERIT.write, transfer)
+    assert transfer == decode(body, ReplicaTable(), INHERIT.read)
+
+
+@pytest.mark.parametrize(
+    "promise",
+    [(HASH[1:], BALLOT), (HASH, BALLOT[:-1]), ("x" * 16, BALLOT), (HASH, Ballot(COUNTER_MAX + 1, HASH).encode())],
+)
+def test_one_invalid_promise_rejects_the_message(promise):
+    with pytest.raises(CodecError):
+        decode(written_one_by_one([(HASH, BALLOT), promise, (HASH, BALLOT)]), ReplicaTable(), INHERIT.read)
+
+
+def test_request_is_repeated_only_when_a_large_response_stops_arriving():
+    targets = CatchUpTargets()
+    for part in range(10):
+        targets.add_part(PromiseTransfer(5, part, FULL))
+        assert not any(targets.take_repeat() for _ in range(5))
+    assert any(targets.take_repeat() for _ in range(5))
+
+
+def test_request_is_repeated_at_once_if_a_large_response_ends_without_a_part():
+    targets = CatchUpTargets()
+    targets.add_part(PromiseTransfer(5, 0, FULL))
+    targets.end(2)
+    assert targets.take_repeat()
