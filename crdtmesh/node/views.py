@@ -215,6 +215,10 @@ def warnings_of(
 def _actor_warnings(engine: Engine) -> Iterator[str]:
     for report in engine.woken().unreadable_work()[:UNREADABLE_SHOWN_MAX]:
         yield Condition.WORK_UNREADABLE.says(target=f"{report.actor} {report.action}", reason=report.message)
+    if unstored := engine.runtime.crons.unstored():
+        schedule, reason = unstored[0]
+        target = f"{schedule.actor} {schedule.action}"
+        yield Condition.SCHEDULE_NOT_STORED.says(count=len(unstored), target=target, reason=reason)
     for name, count in engine.runtime.undeclared_targets().most_common(_EXAMPLES_SHOWN_MAX):
         yield Condition.TARGET_UNDECLARED.says(target=name, count=count)
     for hung, count in engine.runtime.hung_handlers().most_common(_EXAMPLES_SHOWN_MAX):

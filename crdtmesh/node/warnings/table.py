@@ -163,6 +163,10 @@ class Condition(Enum):
         "queued work for {target:.200} waits, because this node's host cannot read it: {reason:.300}; deploy a release "
         "that can within a day, or drop the work with crdtmesh calls drop ID",
     )
+    SCHEDULE_NOT_STORED = _Row(
+        "this node cannot store cron schedules ({count}), such as that of {target:.200}, so they do not run until a "
+        "retry succeeds: {reason:.300}",
+    )
     TARGET_UNDECLARED = _Row(
         "no host has declared {target!r:.200}, and the pipes or forwards of queued work wait for it ({count}), for up "
         "to a day; an ordered subscriber gets no later message meanwhile. Start its host, or if the name is misspelt, "

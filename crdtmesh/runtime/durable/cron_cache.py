@@ -61,12 +61,16 @@ class CachedBucket:
         schedules: the keys of the existing schedules.
         ended: the progress of removed schedules, which the next write of the register deletes.
         due: the keys of the schedules with a due occurrence. A dict keeps their order.
+        recheck_ns: when this node next checks whether it has to claim the occurrences that it has left to another node.
+        unoffered_ns: since when no node has had a host for the bucket's actor; None if one has.
     """
 
-    __slots__ = ("due", "ended", "schedules", "taken")
+    __slots__ = ("due", "ended", "recheck_ns", "schedules", "taken", "unoffered_ns")
 
     def __init__(self) -> None:
         self.taken: dict[bytes, CronProgress] = {}
         self.schedules: dict[bytes, EntryKey] = {}
         self.ended: dict[bytes, CronProgress] = {}
         self.due: dict[EntryKey, None] = {}
+        self.recheck_ns = 0
+        self.unoffered_ns: int | None = None

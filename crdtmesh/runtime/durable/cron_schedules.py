@@ -13,10 +13,12 @@ progress and stores their calls as outbox calls. From there the dispatcher runs 
 - Progress that is more than `AHEAD_MS_MAX` in the future was written by a wrong clock, and is ignored.
 
 A schedule is identified by its actor, action, expression and zone, so ten hosts that declare it share one schedule. The
-actor's owner creates the declared schedules, and removes the schedules that are no longer declared.
+actor's owner creates the declared schedules, and removes the schedules that are no longer declared. It does so for
+a few actors at a time, because a release can change the schedules of 100,000 instances.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
@@ -41,7 +43,7 @@ from crdtmesh.runtime.durable.cron_progress import (
 )
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule, schedule_from
 from crdtmesh.runtime.durable.retry import MS_NS, TRANSIENT_DELAY_MS, UPGRADE_MS_MAX
-from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS, ScheduledCalls
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import STATE_UNCHANGED, CallFailure
@@ -57,6 +59,9 @@ from crdtmesh.runtime.state.linearizable_registers import found_in
 BUCKETS_IN_FLIGHT_MAX: Final = 4
 TICKS_MAX: Final = 32
 TICKS_BYTES_MAX: Final = 256 << 10
+
+CHANGES_IN_FLIGHT_MAX: Final = 32
+"""Further actors wait while this many schedules are being written. Each write takes about a millisecond of CPU time."""
 
 CLAIM_TIMEOUT_MS: Final = 5_000
 
@@ -81,6 +86,7 @@ class CronSchedules:
         is_offered: returns whether any node has a host of an actor.
         redeclare: requests another call of `declare` for an actor, which happens only if this node owns the actor.
             Returns False if the actor is stopped.
+        definition_of: returns the definition of an actor that this node owns and that is not stopped; otherwise None.
         arm: is called when something may be due earlier.
 
     Attributes:
@@ -96,6 +102,7 @@ class CronSchedules:
         owns: Callable[[ActorAddress], bool],
         is_offered: Callable[[ActorAddress], bool],
         redeclare: Callable[[ActorAddress], bool],
+        definition_of: Callable[[ActorAddress], ActorDefinition | None],
         arm: Callable[[], None],
     ) -> None:
         self._kernel = kernel
@@ -104,6 +111,7 @@ class CronSchedules:
         self._owns = owns
         self._is_offered = is_offered
         self._redeclare = redeclare
+        self._definition_of = definition_of
         self._arm = arm
         self._known: dict[ActorAddress, dict[EntryKey, CachedSchedule]] = {}
         self._buckets: dict[EntryKey, CachedBucket] = {}
@@ -118,7 +126,9 @@ class CronSchedules:
         # Schedules from actors' code that this node has tried to create or remove. `due` checks whether the actor still
         # declares them.
         self._to_check: set[EntryKey] = set()
-        self._unoffered_ns: dict[EntryKey, int] = {}
+        # The actors whose schedules wait to be written, each with the time from which its new schedules count. The
+        # latest goes first, so that a new instance does not wait for all existing ones.
+        self._backlog: dict[ActorAddress, int] = {}
         # Schedules from actors' code that this node is creating, and that no majority has confirmed yet.
         self._declared: dict[ActorAddress, dict[EntryKey, CronSchedule]] = {}
         # The latest stored progress (`last_ms`) of any schedule. Comparing it with the clock detects that the clock was
@@ -140,6 +150,15 @@ class CronSchedules:
 
     def _find(self, key: EntryKey) -> CachedSchedule | None:
         return self._known.get(actor_of(key), {}).get(key)
+
+    def unstored(self) -> list[tuple[CronSchedule, str]]:
+        """Returns the declared schedules that this node has failed to store and still retries, each with the reason."""
+        return [
+            (schedule, self.problems[key])
+            for actor, declared in self._declared.items()
+            for key, schedule in declared.items()
+            if key in self.problems and key not in self._known.get(actor, {})
+        ]
 
     # --- changes
 
@@ -183,10 +202,12 @@ class CronSchedules:
     def _bucket_changed(self, key: EntryKey, taken: dict[bytes, CronProgress]) -> None:
         bucket = self._buckets.setdefault(key, CachedBucket())
         before, bucket.taken = bucket.taken, taken
+        bucket.unoffered_ns = None  # only a node with a host claims occurrences
         for name, each in taken.items():
             schedule = bucket.schedules.get(name) if before.get(name) != each else None
             known = None if schedule is None else self._find(schedule)
             if schedule is not None and known is not None:
+                bucket.due.pop(schedule, None)
                 self._schedule_next(schedule, known, each)
 
     def _schedule_next(self, key: EntryKey, known: CachedSchedule, taken: CronProgress) -> None:
@@ -210,34 +231,63 @@ class CronSchedules:
 
     def _forget(self, key: EntryKey) -> None:
         self._to_check.discard(key)
-        self._unoffered_ns.pop(key, None)
         self.problems.pop(key, None)
         actor, bucket, name = actor_of(key), self._buckets[bucket_of(key)], name_in_bucket(key)
         bucket.schedules.pop(name, None)
+        bucket.due.pop(key, None)
         if name in bucket.taken:
             bucket.ended[name] = bucket.taken[name]
         if self._known.get(actor, {}).pop(key, None) and not self._known[actor]:
             del self._known[actor]
 
-    def declare(self, definition: ActorDefinition) -> None:
-        """Creates the cron schedules that an actor's code declares, and removes those that it no longer declares."""
-        wanted = {}
-        for action, times in definition.crons:
-            schedule = CronSchedule(definition.address, action, times, last_ms=self._kernel.agreed_ms)
-            wanted[schedule.key] = schedule
-        known = self._known.get(definition.address, {})
-        for key in [key for key in wanted if key not in known and key not in self._changing]:
-            self._declared.setdefault(definition.address, {})[key] = wanted[key]
+    @property
+    def _capacity(self) -> int:
+        """How many more writes of schedules may start now."""
+        return max(0, CHANGES_IN_FLIGHT_MAX - len(self._changing))
+
+    def declare(self, definition: ActorDefinition, since_ms: int) -> None:
+        """Creates the cron schedules that an actor's code declares, and removes those that it no longer declares.
+
+        A new schedule's first occurrence is the first after `since_ms`, even if its write has to wait beyond that.
+        """
+        actor = definition.address
+        since_ms = self._backlog.pop(actor, since_ms)
+        schedules = [CronSchedule(actor, action, times, last_ms=since_ms) for action, times in definition.crons]
+        wanted = {schedule.key: schedule for schedule in schedules}
+        missing = [key for key in wanted if key not in self._known.get(actor, {}) and key not in self._changing]
+        if not self._capacity and (missing or self._obsolete(actor, wanted)):
+            self._backlog[actor] = since_ms
+            return
+        for key in missing:
+            self._declared.setdefault(actor, {})[key] = wanted[key]
             self.change(key, wanted[key])
-        self.end(definition.address, but=wanted.keys())
+        self.end(actor, but=wanted.keys())
+
+    def _declare_waiting(self) -> None:
+        for _ in range(min(self._capacity, len(self._backlog))):
+            actor, since_ms = self._backlog.popitem()
+            if (definition := self._definition_of(actor)) is None:
+                self._stop_creating(actor)
+            else:
+                self.declare(definition, since_ms)
 
     def end(self, actor: ActorAddress, but: Collection[EntryKey] = ()) -> None:
         """Removes the cron schedules that an actor's code has declared, except those whose keys are in `but`."""
-        if declared := {key: each for key, each in self._declared.pop(actor, {}).items() if key in but}:
-            self._declared[actor] = declared
-        for key, known in list(self._known.get(actor, {}).items()):
-            if not (known.schedule.by or key in but or key in self._changing):
-                self.change(key, None)
+        self._stop_creating(actor, but)
+        for key in self._obsolete(actor, but):
+            self.change(key, None)
+
+    def _stop_creating(self, actor: ActorAddress, but: Collection[EntryKey] = ()) -> None:
+        self._backlog.pop(actor, None)
+        for key, schedule in self._declared.pop(actor, {}).items():
+            if key in but:
+                self._declared.setdefault(actor, {})[key] = schedule
+            else:
+                self.problems.pop(key, None)
+
+    def _obsolete(self, actor: ActorAddress, wanted: Collection[EntryKey]) -> list[EntryKey]:
+        known = self._known.get(actor, {})
+        return [key for key, each in known.items() if not (each.schedule.by or key in wanted or key in self._changing)]
 
     def change(
         self, key: EntryKey, schedule: CronSchedule | None, *, done: Callable[[CallFailure | str], None] | None = None
@@ -323,13 +373,14 @@ class CronSchedules:
                 self._buckets[bucket].due[key] = self._ready[bucket] = None
             else:  # it is not due, so set its wake-up again; none is left if the clock was set back
                 self._schedules.schedule_at(known.due_ms, key)
-        elif key in self._declared.get(actor, {}) and key not in self._changing and self._owns(actor):
-            self.change(key, self._declared[actor][key])
+        elif key in self._declared.get(actor, {}) and key not in self._changing:
+            self._backlog.setdefault(actor, self._declared[actor][key].last_ms)
         else:
             self._redeclare(actor)
 
     def take(self) -> None:
-        """Starts the writes that store calls for due occurrences, up to `BUCKETS_IN_FLIGHT_MAX` at once."""
+        """Starts the writes of waiting schedules and the claims of due occurrences, as far as their limits allow."""
+        self._declare_waiting()
         if is_ahead(self._highest_ms, self._kernel.agreed_ms):
             self._reset_progress()
         while self._ready and len(self._taking) < BUCKETS_IN_FLIGHT_MAX:
@@ -338,10 +389,7 @@ class CronSchedules:
             if key in self._taking:
                 continue
             if not self._owns(proposer_of(key)):
-                self._postpone(self._buckets[key])
-                if self._stored(key)[1]:
-                    # The bucket still holds outbox calls. Check again later, in case no other node relays them.
-                    self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
+                self._postpone(key, self._buckets[key])
             elif self._kernel.lease.is_current:
                 self._take(key, self._buckets[key])
             else:
@@ -349,7 +397,7 @@ class CronSchedules:
 
     def next_ns(self) -> int | None:
         """Returns when to call `take` next, or None. While schedules exist, `take` checks the clock every minute."""
-        if self._ready and len(self._taking) < BUCKETS_IN_FLIGHT_MAX:
+        if (self._ready and len(self._taking) < BUCKETS_IN_FLIGHT_MAX) or (self._backlog and self._capacity):
             return self._kernel.now_ns
         return self._kernel.now_ns + _CLOCK_CHECK_NS if self._known else None
 
@@ -366,16 +414,13 @@ class CronSchedules:
         self._ready.update(self._waiting)
         self._waiting.clear()
 
-    def _postpone(self, bucket: CachedBucket) -> None:
-        """Rechecks due cron schedules later, because another node is expected to start them.
-
-        Also deletes a schedule that an actor's code declares, if that actor has had no host for a day.
-        """
-        due, bucket.due = bucket.due, {}
-        for key in due:
-            self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
-            if (known := self._find(key)) is not None:
-                self._remove_if_orphaned(key, known.schedule)
+    def _postpone(self, key: EntryKey, bucket: CachedBucket) -> None:
+        """Rechecks a bucket later, in case no other node claims its due occurrences or relays its outbox calls."""
+        now_ns = self._kernel.now_ns
+        if now_ns >= bucket.recheck_ns and (bucket.due or self._stored(key)[1]):
+            bucket.recheck_ns = now_ns + RECHECK_NS
+            self._schedules.schedule_after(key, now_ns=now_ns)
+            self._remove_orphans(key, bucket)
 
     def _take(self, key: EntryKey, bucket: CachedBucket) -> None:
         """Stores the calls of due cron schedules, atomically with the schedules' progress in the register `key`.
@@ -442,9 +487,13 @@ class CronSchedules:
                 self._ready[bucket] = None
         self.take()
 
-    def _remove_if_orphaned(self, key: EntryKey, schedule: CronSchedule) -> None:
-        """Removes a schedule that an actor's code declared, if no node has had a host for that actor for a day."""
-        if schedule.by or self._is_offered(schedule.actor):
-            self._unoffered_ns.pop(key, None)
-        elif self._unoffered_ns.setdefault(key, self._kernel.now_ns) + ORPHAN_TIMEOUT_NS <= self._kernel.now_ns:
-            self.change(key, None)
+    def _remove_orphans(self, key: EntryKey, bucket: CachedBucket) -> None:
+        """Removes some due schedules that an actor's code declared, if no node has had a host for it for a day."""
+        if self._is_offered(actor_of(key)):
+            bucket.unoffered_ns = None
+        elif bucket.unoffered_ns is None:
+            bucket.unoffered_ns = self._kernel.now_ns
+        elif bucket.unoffered_ns + ORPHAN_TIMEOUT_NS <= self._kernel.now_ns:
+            declared = (each for each in bucket.due if each in self._obsolete(actor_of(each), ()))
+            for orphan in list(islice(declared, self._capacity)):
+                self.change(orphan, None)

@@ -142,6 +142,7 @@ class Scheduler:
             owns=router.owns,
             is_offered=lambda actor: instances.hosts.has_host(actor) or bool(instances.remote_offers.nodes(actor)),
             redeclare=self._redeclare,
+            definition_of=lambda actor: self._owned_definition(actor) if actor in self._timed else None,
             arm=self._arm,
         )
         self.projections = Projections(
@@ -496,13 +497,15 @@ class Scheduler:
         If this node owns an actor, starts its timers, and makes its stored cron schedules match its code.
         """
         for actor in self._timed.take_candidates():
-            definition = self._hosts.definition(actor)
-            if definition is None or not self._router.owns(actor):
+            if (definition := self._owned_definition(actor)) is None:
                 continue
             if definition.timers or definition.crons:
                 self._timers.activated(definition, now_ns=self._kernel.now_ns)
                 self._timed.remember(actor, wall_ms=self._kernel.wall_ms)
-            self.crons.declare(definition)
+            self.crons.declare(definition, self._kernel.agreed_ms)
+
+    def _owned_definition(self, actor: ActorAddress) -> ActorDefinition | None:
+        return self._hosts.definition(actor) if self._router.owns(actor) else None
 
     def _redeclare(self, actor: ActorAddress) -> bool:
         """Queues a check that an actor's stored cron schedules match its code. Returns False if it is stopped."""

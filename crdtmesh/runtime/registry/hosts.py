@@ -10,7 +10,9 @@ from dataclasses import replace
 
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.errors import UnknownType
-from crdtmesh.runtime.address import ActorAddress, declared_as
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.runtime.address import ActorAddress, address_of, declared_as
 from crdtmesh.runtime.definition import ActorDefinition, Channel
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.messages import ActorOffer, HostId
@@ -129,6 +131,13 @@ class Hosts:
         """Returns an actor's definition, even if its hosts have left. An instance gets that of its template."""
         definition = self._definitions.get(declared_as(address))
         return replace(definition, address=address) if definition is not None and address.parent else definition
+
+    def definition_of_state(self, key: EntryKey) -> ActorDefinition | None:
+        """Returns the definition of the actor whose state has this key.
+
+        A companion entry has none, although the key of an instance's companion also begins with the template's name.
+        """
+        return None if SEPARATOR in key.key else self.definition(address_of(key.system, key.key))
 
     def declared(self, address: ActorAddress) -> list[tuple[HostId, ActorDefinition]]:
         """Returns each host that declares an actor, with its definition, in the order of latest registration."""

@@ -175,7 +175,7 @@ class Lifecycle:
         if len(self.by_key) >= self._activations_max and not self.evict(1, now_ns=now_ns):
             return None
         address = address_of(key.system, key.key)
-        declared = self._hosts.definition(address)
+        declared = self._hosts.definition_of_state(key)
         # Without a host, only a history that needs no base snapshot can be truncated.
         history_ms = 0 if declared is None or FOLD_ACTION in declared.actions else declared.history_ms
         definition = ActorDefinition(address=address, is_stateful=True, history_ms=history_ms)

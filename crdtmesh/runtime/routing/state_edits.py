@@ -11,7 +11,6 @@ from crdtmesh.replication.agreement.registers import LINEARIZABLE_URL, OWN_TAGS,
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition, StateKind
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState
@@ -26,7 +25,7 @@ _JSON_TYPE_URL: Final = "type.googleapis.com/spawn.JSONType"
 
 def for_hosts(
     update: Update,
-    definition_of: Callable[[ActorAddress], ActorDefinition | None],
+    definition_of: Callable[[EntryKey], ActorDefinition | None],
     entry_of: Callable[[EntryKey], EntryView | None],
 ) -> Update:
     """Returns the update with each value for a single-writer actor in the stored format of a state.
@@ -39,7 +38,7 @@ def for_hosts(
     parts, is_converted = update.parts, False
     for index, (key, operations) in enumerate(parts):
         if key.type_name == OPAQUE_TYPE and operations:
-            before = _actor_state(definition_of(address_of(key.system, key.key)), entry_of(key))
+            before = _actor_state(definition_of(key), entry_of(key))
             if before is not None:
                 parts[index] = (key, _as_state_writes(operations, before))
                 is_converted = True

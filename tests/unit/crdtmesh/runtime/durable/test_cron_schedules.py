@@ -18,14 +18,15 @@ from crdtmesh.runtime.durable.cron_progress import (
     read_bucket,
 )
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
-from crdtmesh.runtime.durable.cron_schedules import CLAIM_TIMEOUT_MS, ORPHAN_TIMEOUT_NS
+from crdtmesh.runtime.durable.cron_schedules import CHANGES_IN_FLIGHT_MAX, CLAIM_TIMEOUT_MS, ORPHAN_TIMEOUT_NS
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS, ScheduledCalls
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.state.history.reading import tail_in
 from crdtmesh.runtime.state.linearizable_registers import found_in
-from crdtmesh.runtime.state.opaque_state import current
+from crdtmesh.runtime.state.opaque_state import OpaqueState, current
 from tests.unit.crdtmesh.runtime.durable.helpers import restart
 from tests.unit.crdtmesh.runtime.durable.test_stand_ins import two_voters
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, MS_NS, SYSTEM, TYPE_URL, Host, Node, definition, run
@@ -398,3 +399,65 @@ def test_failed_claim_is_retried_soon_on_an_idle_node(monkeypatch) -> None:
     assert a.runtime.crons.problems
     run(10_000, a, b)
     assert 1 == ticks(host)
+
+
+def spawned(node: Node, count: int) -> list[ActorAddress]:
+    instances = [REPORT._replace(name=f"p{number}", parent="report") for number in range(count)]
+    node.runtime.at(node.now_ns, node.wall_ms).spawn(instances)
+    after(node, 1)
+    return instances
+
+
+def release_disk(node: Node) -> None:
+    node.is_disk_held = False
+    node.sync()
+    after(node, 1)
+
+
+@pytest.mark.parametrize("history_ms", [0, DAY_MS])
+def test_schedule_of_a_single_writer_instance_is_not_taken_for_its_state(history_ms):
+    node = agreeing()
+    initial = OpaqueState(TYPE_URL)
+    host = node.connect(reporting(kind=Kind.UNNAMED, is_stateful=True, initial=initial, history_ms=history_ms))
+    spawned(node, 1)
+    (schedule,) = node.runtime.crons
+    assert 0 == tail_in(node.replica, schedule.key).last
+    after(node, MINUTE_MS)
+    assert 1 == ticks(host)
+
+
+def test_schedules_are_written_a_few_at_a_time_and_miss_no_occurrence_while_they_wait():
+    node = agreeing()
+    host = node.connect(reporting(kind=Kind.UNNAMED))
+    after(node, MINUTE_MS - 500)
+    node.is_disk_held = True
+    instances = spawned(node, CHANGES_IN_FLIGHT_MAX + 3)
+    assert CHANGES_IN_FLIGHT_MAX == node.runtime.call_count
+    after(node, 1_000)
+    node.runtime.forget(instances.pop())
+    release_disk(node)
+    after(node, 1)
+    assert sorted(instances) == sorted(turn.actor for turn in host.take())
+
+
+def test_schedule_that_cannot_be_stored_is_reported_until_its_instance_is_deleted():
+    node = agreeing()
+    node.connect(reporting(kind=Kind.UNNAMED))
+    node.enlist("b", "c")
+    (instance,) = spawned(node, 1)
+    after(node, CLAIM_TIMEOUT_MS)
+    assert [instance] == [schedule.actor for schedule, _ in node.runtime.crons.unstored()]
+    node.runtime.forget(instance)
+    assert [] == node.runtime.crons.unstored()
+
+
+def test_schedule_survives_two_short_absences_of_its_host_that_are_a_day_apart():
+    node = agreeing()
+    for _ in range(2):
+        host = node.connect(reporting())
+        after(node, 1)
+        after(node, ORPHAN_TIMEOUT_NS // MS_NS)
+        ticks(host)
+        node.lose(host)
+        after(node, MINUTE_MS)
+    assert 1 == len(list(node.runtime.crons))
