@@ -285,7 +285,7 @@ class Server:
     async def start(self) -> None:
         """Begins to accept connections."""
         process = self._process
-        self._listener = process.simulation.fabric(PORT).listen(process, self._accept, process.name, PORT)
+        self._listener = process.fabric(PORT).listen(process, self._accept, process.name, PORT)
 
     async def stop(self, grace: float | None) -> None:
         """Accepts no more calls, and cancels those that are still open after `grace` seconds."""

@@ -11,27 +11,27 @@ import contextlib
 import contextvars
 import itertools
 import math
-import random
 import sys
 import threading
 import warnings
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine
 from datetime import UTC, datetime
 from functools import partial
 from heapq import heappop, heappush
-from typing import Any, Final, Literal, NamedTuple, NoReturn, TypeVar, cast
+from typing import Any, Final, Literal, NamedTuple, NoReturn, TypeVar
 
 from crdtmesh.node.node import Node
 from crdtmesh.sdk.transport.in_process import IS_POLLING, running
 from crdtmesh.testing.cluster.errors import Killed, NotSimulated, location, stack_of
+from crdtmesh.testing.cluster.process import BaseProcess
 from crdtmesh.testing.cluster.stdlib import USE_A_FAKE, WallClock
 from crdtmesh.testing.cluster.story import FAULT, Line, Story
-from crdtmesh.testing.cluster.tasks import NumberedFuture, NumberedTask, Timer, resolve, throw_into
+from crdtmesh.testing.cluster.tasks import Timer, resolve
 from crdtmesh.testing.cluster.threads import LockstepThread
 from crdtmesh.testing.cluster.watchdog import Watchdog
 from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS, MachineClock
-from crdtmesh.testing.cluster.world.loop import HEALTHY_WORK_S_MAX, Due, VirtualLoop
+from crdtmesh.testing.cluster.world.loop import HEALTHY_WORK_S_MAX, Due
 from crdtmesh.testing.cluster.world.network import Network
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
@@ -227,15 +227,13 @@ def current() -> Process:
     return running.process
 
 
-class Process(VirtualLoop):
+class Process(BaseProcess):
     """A node, a host, a program or the test. The loop's `name` is its machine's address, by which the network routes.
 
     Attributes:
         label: the name by which the test and the story know the process.
-        entropy: the source of `os.urandom`.
         handlers: the calls whose handlers are running.
         spared_handlers: how many of them must not be interrupted by the seed.
-        on_crash: called when the process is killed, before any of its `finally` blocks.
         paused_until_ns: the scheduler's time at which a pause ends; None if there is no pause.
     """
 
@@ -243,6 +241,9 @@ class Process(VirtualLoop):
         stream = partial(simulation.streams.stream, label, next(simulation.starts))
         super().__init__(
             machine.address,
+            wall=simulation.wall,
+            entropy=stream("entropy"),
+            fabrics=simulation.fabrics,
             scheduler=simulation.scheduler,
             clock=machine.clock,
             rng=stream("loop"),
@@ -253,12 +254,9 @@ class Process(VirtualLoop):
         self.machine = machine
         self.label = label
         self.is_node = is_node
-        self.entropy: random.Random = stream("entropy")
-        self.numbers: Iterator[int] = itertools.count()
         self.threads: dict[threading.Thread, LockstepThread] = {}
         self.handlers: list[str] = []
         self.spared_handlers = 0
-        self.on_crash: list[Callable[[], None]] = []
         self.paused_until_ns: int | None = None
         self._blocked_until_ns = 0
         self._timers: list[Timer] = []
@@ -269,17 +267,9 @@ class Process(VirtualLoop):
         """Starts a task that inherits no context variables from the running code."""
         return self.create_task(coro, context=self.simulation.context.copy())
 
-    @contextlib.contextmanager
-    def entered(self) -> Iterator[None]:
-        """Runs a block as code of this process."""
-        before, loop = running.process, asyncio._get_running_loop()
-        running.process = self
-        asyncio._set_running_loop(self)
-        try:
-            yield
-        finally:
-            running.process = before
-            asyncio._set_running_loop(loop)
+    def fabric(self, port: int) -> TcpFabric:
+        """Returns the TCP connections to one port of all machines."""
+        return self.simulation.fabric(port)
 
     # --- time
 
@@ -320,16 +310,6 @@ class Process(VirtualLoop):
 
     # --- the end
 
-    def crash(self) -> None:
-        """Kills the process. Its `finally` blocks still run in `unwind`, so it first loses its connections."""
-        self._is_gone = True
-        for callback in self.on_crash:
-            callback()
-        for fabric in self.simulation.fabrics.values():
-            for side in fabric.sides_of(self):
-                side.lose(None)
-            fabric.killed(self)
-
     def unwind(self) -> None:
         """Ends the threads and coroutines of a process that has crashed. None of its code may be on the stack."""
         with self.entered(), warnings.catch_warnings():
@@ -339,9 +319,7 @@ class Process(VirtualLoop):
             with self.simulation.watchdog.excused():
                 for each in sorted(self.threads.values(), key=lambda each: each.thread is blocked):
                     each.unwind()
-            while self._tasks:
-                throw_into(cast("NumberedTask", self._tasks.pop()))
-            self.kill()
+            super().unwind()
 
     def forgotten_errors(self) -> list[BaseException]:
         """Returns the exceptions of the tasks that nobody has awaited."""
@@ -379,12 +357,6 @@ class Process(VirtualLoop):
             heappush(self._timers, timer)
         return due
 
-    def create_future(self) -> asyncio.Future[Any]:
-        """A future of this loop."""
-        future = NumberedFuture(loop=self)
-        future.number = next(self.numbers)
-        return future
-
     def get_task_factory(self) -> None:
         """Returns None. anyio asks before it starts a task."""
 
@@ -405,31 +377,6 @@ class Process(VirtualLoop):
         threading.Thread(target=work, name="crdtmesh executor").start()
         return done
 
-    async def sock_connect(self, sock: Any, address: Any) -> None:
-        """Connects a node to another node."""
-        self._require_node(address)
-        self._connected[sock] = await self.simulation.fabric(address[1]).connect(self, address[0])
-
-    async def create_connection(  # type: ignore[override]
-        self, protocol_factory: Any, host: str = "", port: int = 0, *, sock: Any = None, **_: Any
-    ) -> Any:
-        """Connects a node to another node, or attaches a protocol to the result of `sock_connect`."""
-        self._require_node((host, port))
-        if sock is not None:
-            return await super().create_connection(protocol_factory, sock=sock)
-        transport = await self.simulation.fabric(port).connect(self, host)
-        protocol = protocol_factory()
-        transport.attach(protocol)
-        return transport, protocol
-
-    async def create_server(  # type: ignore[override]
-        self, protocol_factory: Any, host: str = "", port: int = 0, *, sock: Any = None, **_: Any
-    ) -> Any:
-        """Lets a node listen. In place of a bound socket, `sock` is its address."""
-        self._require_node((host, port))
-        host, port = sock or (host, port)
-        return self.simulation.fabric(port).listen(self, protocol_factory, host, port)
-
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         """Fails the run for an uncaught exception. An application's future that nobody awaits does no harm."""
         if not self.is_gone and (self.is_node or "future" not in context):
@@ -445,9 +392,6 @@ class Process(VirtualLoop):
 
     # --- inside
 
-    def _new_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
-        return NumberedTask(coro, number=next(self.numbers), loop=self, **options)
-
     def _require_node(self, address: object) -> None:
         if not self.is_node:
             self.refuse(f"a real socket for {address!r:.100}", USE_A_FAKE)
@@ -460,22 +404,9 @@ class Process(VirtualLoop):
             self.paused_until_ns = None
             self._continue()
 
-    def _schedule(self, timer: Due) -> None:
-        # The time in seconds must not be a rounding error short of the timer's, or its owner would set it forever.
-        own_ns = math.ceil(timer.when() * SECOND_NS)
-        while own_ns / SECOND_NS < timer.when():
-            own_ns += 1 + (own_ns >> 52)
-        self._scheduler.at(self._clock.scheduled_ns(own_ns), partial(self._fire, timer))
-
     def _turn(self) -> None:
-        running.process = self
-        self.simulation.wall.show(self._clock.wall_ms())
-        try:
+        with contextlib.suppress(Killed):  # the running code has crashed its own process
             super()._turn()
-        except Killed:
-            pass  # the running code has crashed its own process
-        finally:
-            running.process = None
         if not self.is_node:
             self._spins = self._spins + 1 if self._ready else 0
             self.lag_ns = MILLISECOND_NS if self._spins > _SPINS_MAX else 1

@@ -296,8 +296,11 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         return asyncio.Task(coro, loop=self, **options)
 
     def _schedule(self, timer: Due) -> None:
-        due_ns = self._clock.scheduled_ns(math.ceil(timer.when() * SECOND_NS))
-        self._scheduler.at(due_ns, partial(self._fire, timer))
+        # The time in seconds must not be a rounding error short of the timer's, or its owner would set it forever.
+        own_ns = math.ceil(timer.when() * SECOND_NS)
+        while own_ns / SECOND_NS < timer.when():
+            own_ns += 1 + (own_ns >> 52)
+        self._scheduler.at(self._clock.scheduled_ns(own_ns), partial(self._fire, timer))
 
     def _fire(self, timer: Due) -> None:
         if timer.callback is None or self._is_gone:
