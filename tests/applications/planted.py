@@ -1,4 +1,4 @@
-"""Faults that generated applications have found, planted again. The fixed seeds must still catch each of them."""
+"""Faults that generated applications have found, planted again. The program of each must still catch it."""
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -13,11 +13,10 @@ from crdtmesh.runtime.turns.released_holds import ReleasedHolds
 
 
 class Bug(NamedTuple):
-    """A planted bug, and the seed and rule that catch it."""
+    """A planted bug, and the name of the program in `regressions` that catches it."""
 
     plant: Callable[[], AbstractContextManager[object]]
-    seed: int
-    rule: str
+    regression: str
 
 
 def event_id_has_the_ballot() -> AbstractContextManager[object]:
@@ -43,9 +42,9 @@ def route_of_finished_work_is_new() -> Iterator[None]:
 
 
 BUGS = (
-    Bug(event_id_has_the_ballot, 64, "id_is_stable"),
-    Bug(expiry_ignores_open_work, 27, "applied_once"),
-    Bug(route_of_a_nested_call_has_no_id, 18, "applied_once"),
-    Bug(route_of_finished_work_is_new, 533533, "applied_once"),
-    Bug(late_attempt_always_runs, 538073, "applied_once"),
+    Bug(event_id_has_the_ballot, "event_keeps_its_id_after_a_restart"),
+    Bug(expiry_ignores_open_work, "expired_instance_keeps_the_pin_of_a_waiting_route"),
+    Bug(route_of_a_nested_call_has_no_id, "route_behind_a_nested_call_is_applied_once"),
+    Bug(route_of_finished_work_is_new, "route_of_finished_work_is_applied_once"),
+    Bug(late_attempt_always_runs, "late_attempt_is_refused_after_a_restart"),
 )

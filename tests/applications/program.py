@@ -245,3 +245,8 @@ def source(value: object, indent: int = 0) -> str:
     if "\n" not in line and indent + len(line) <= 110:
         return line
     return opening + "".join(f"\n{' ' * (indent + 4)}{part}," for part in parts) + f"\n{' ' * indent})"
+
+
+def from_source(text: str) -> Application:
+    """The inverse of `source`."""
+    return eval(text, dict(globals()))

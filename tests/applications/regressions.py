@@ -35,6 +35,19 @@ TARGET_OF_A_ROUTE_REPEATS_ITS_CALLS = _one_work(
     Actor("z"),
 )
 
+
+def _late_attempt(by: str, *operations: Operation) -> Application:
+    """A handler calls `z` long after another node has finished its work, and later work has displaced the call's id.
+
+    Seconds lie between these steps, so their order does not depend on the product's timing.
+    """
+    late = Call("durable", "a", "a1", (Fault("partition", 15), Wait(28), Call(by, "z", "z1", (Write(),))))
+    later = Call("durable", "a", "a2", (Call(by, "z", "z2", (Write(),)),))
+    works = (Work(late), Work(later, at_s=11, copies=4))
+    actors = (Actor("a", "concurrent"), Actor("z", is_remote=True))
+    return Application(actors, works, operations, nodes=3, has_small_limits=True)
+
+
 REGRESSIONS = (
     Regression(
         "event_keeps_its_id_after_a_restart",
@@ -131,5 +144,11 @@ REGRESSIONS = (
             nodes=3,
             network_seed=533170,
         ),
+    ),
+    Regression("route_of_finished_work_is_applied_once", "applied_once", _late_attempt("pipe")),
+    Regression(
+        "late_attempt_is_refused_after_a_restart",
+        "applied_once",
+        _late_attempt("nested", Operation("restart", at_s=18, target="n3")),
     ),
 )

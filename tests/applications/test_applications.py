@@ -1,25 +1,29 @@
 """The fixed seeds, the programs of earlier faults, and the planted bugs."""
 
+from pathlib import Path
+
 import pytest
 
 from tests.applications.generator import draw
 from tests.applications.planted import BUGS
-from tests.applications.program import source
+from tests.applications.program import from_source, source
 from tests.applications.regressions import REGRESSIONS
 from tests.applications.simulation import judge
 
 pytestmark = pytest.mark.slow
 
-SEEDS = sorted({*range(1, 6), *[bug.seed for bug in BUGS]})
+DRAWN = {f"seed-{seed}": draw(seed) for seed in range(1, 6)}
+PINNED = {f"pinned-{file.stem}": from_source(file.read_text()) for file in Path(__file__).parent.glob("pinned/*.txt")}
+APPLICATIONS = DRAWN | PINNED
 
 
 class FaultIsOpen(Exception):
     """A program has violated the rule for which it is listed."""
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_generated_application_violates_no_rule(seed):
-    application = draw(seed)
+@pytest.mark.parametrize("name", sorted(APPLICATIONS))
+def test_generated_application_violates_no_rule(name):
+    application = APPLICATIONS[name]
     violations, history = judge(application)
 
     assert [] == violations, f"{source(application)}\n{history.story()}"
@@ -43,8 +47,9 @@ def test_program_of_a_fault_violates_no_rule(regression):
 
 @pytest.mark.stand_in
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.plant.__name__)
-def test_fixed_seed_catches_a_planted_bug(bug):
+def test_program_of_a_fault_catches_its_planted_bug(bug):
+    (regression,) = [each for each in REGRESSIONS if each.name == bug.regression]
     with bug.plant():
-        violations, _ = judge(draw(bug.seed))
+        violations, history = judge(regression.application)
 
-    assert bug.rule in {violation.rule for violation in violations}
+    assert regression.rule in {violation.rule for violation in violations}, history.story()

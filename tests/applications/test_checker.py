@@ -80,7 +80,7 @@ def test_seeds_draw_right_programs_with_every_feature():
 
     assert all(map(is_valid, applications))
     assert FEATURES == {feature for found in pairs for pair in found for feature in pair}
-    assert applications[0] == eval(source(applications[0]), vars(program).copy())
+    assert applications[0] == program.from_source(source(applications[0]))
 
 
 def test_shrinker_keeps_only_what_the_failure_needs():
