@@ -182,14 +182,27 @@ def canonical(item: Scalar) -> bytes:
     if type(item) is str or type(item) is int:
         data = pack_scalar(item)
     else:
-        plain_value = plain(item)
         try:
-            data = _encode(plain_value, 0)
+            data = _recode(item, 0)
         except InvalidValue as error:
             raise CodecError(f"expected a plain value: {error}") from error
     if len(data) > VALUE_SIZE_BYTES_MAX or (type(item) is int and item > INTEGER_MAX):
         raise CodecError(f"value beyond its bounds: {shorten(item)}")
     return data
+
+
+def _recode(item: Scalar, depth: int) -> bytes:
+    """Returns the same as `_encode(plain(item))`. It builds no small containers, which halves the time for a state."""
+    if type(item) is str or type(item) is bytes or (type(item) is int and item <= INTEGER_MAX):
+        return pack_scalar(item)
+    if not isinstance(item, msgpack.ExtType):
+        return _encode(plain(item, depth), depth)
+    items = _items_in(item, depth)
+    if len(items) >= _FEW:
+        return _encode(_container(item.code, _plain_all(items, depth + 1)), depth)
+    encoded = [_recode(each, depth + 1) for each in items]
+    payload = b"".join(encoded) if item.code == _LIST else _join_pairs(encoded[::2], encoded[1::2])
+    return pack_scalar(item if payload == item.data else msgpack.ExtType(item.code, payload))
 
 
 def canonical_all(items: Sequence[Scalar]) -> list[bytes]:
@@ -221,16 +234,25 @@ def plain(item: Scalar, depth: int = 0) -> PlainValue:
         return cast("PlainValue", item)
     if not isinstance(item, msgpack.ExtType):
         raise CodecError(f"expected a plain value, got {type(item).__name__}")
+    return _container(item.code, _plain_all(_items_in(item, depth), depth + 1))
+
+
+def _items_in(item: msgpack.ExtType, depth: int) -> list[Scalar]:
+    """Returns the items of a list, or a dict's keys and values in turn. Raises `CodecError` if it is neither."""
     if depth >= VALUE_DEPTH_MAX:
         raise CodecError(f"value is nested deeper than {VALUE_DEPTH_MAX}")
-    items = _plain_all(unpack_scalars(item.data), depth + 1)
+    items = unpack_scalars(item.data)
     if item.code == _LIST:
-        return tuple(items)
+        return items
     if item.code == _DICT and len(items) % 2 == 0:
         keys = items[::2]
         if set(map(type, keys)) <= {str} and len(set(keys)) == len(keys):
-            return dict(zip(cast("list[str]", keys), items[1::2], strict=True))
+            return items
     raise CodecError(f"expected a list or a dict with distinct text keys, got ext code {item.code}")
+
+
+def _container(code: int, items: list[PlainValue]) -> PlainValue:
+    return tuple(items) if code == _LIST else dict(zip(cast("list[str]", items[::2]), items[1::2], strict=True))
 
 
 _FEW: Final = 16
@@ -332,4 +354,8 @@ def _encode_pairs(pairs: Mapping[str, PlainValue], depth: int) -> bytes:
     names = [_encode(key, depth) for key in pairs]
     items = list(pairs.values())
     encoded = encode_all(items) if are_scalars(items) else [_encode(item, depth) for item in items]
+    return _join_pairs(names, encoded)
+
+
+def _join_pairs(names: list[bytes], encoded: list[bytes]) -> bytes:
     return b"".join(chain.from_iterable(sorted(zip(names, encoded, strict=True))))
