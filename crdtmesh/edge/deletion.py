@@ -111,8 +111,7 @@ class Removal:
         return [
             key
             for type_name, mark in ((PLACE_TYPE, PLACES_MARK), (OPAQUE_TYPE, ROWS_MARK))
-            for key in replica.marked(type_name, f"{state.key}{mark}")
-            if key.system == state.system and key.key.startswith(f"{state.key}{mark}")
+            for key in replica.companions(EntryKey(state.system, state.key + mark, type_name))
         ]
 
     def _entries(self, actor: ActorAddress) -> list[EntryKey]:

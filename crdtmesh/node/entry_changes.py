@@ -9,7 +9,7 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.node.views import named_entry
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.announcements import is_entry_key
+from crdtmesh.runtime.announcements import ANNOUNCEMENT_TYPE, is_entry_key
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.turns import revisions
@@ -59,7 +59,7 @@ def _runs(replica: Replica) -> dict[bytes, str]:
     They come from the entries in which nodes announce their actors, because each node writes only its own entry.
     """
     found = {}
-    for key in filter(is_entry_key, replica.keys(MESH_SYSTEM)):
+    for key in filter(is_entry_key, replica.ungrouped(MESH_SYSTEM, ANNOUNCEMENT_TYPE)):
         for writer in replica.explain(key).writers:
             if writer.live_count:
                 found[writer.replica_id] = key.key

@@ -52,7 +52,7 @@ from crdtmesh.replication.quorum.voter_lists import VoterLists
 from crdtmesh.replication.quorum.voter_registrations import VoterList
 from crdtmesh.replication.receiver import Receiver
 from crdtmesh.replication.replay import Replay
-from crdtmesh.replication.state import operation_ids
+from crdtmesh.replication.state import operation_ids, searches
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALL_TYPE, CALLS_MARK, DEAD_LETTER_MARK
 from crdtmesh.replication.state.entry import EntryView, Snapshot
 from crdtmesh.replication.state.entry_sizes import value_length_of
@@ -761,17 +761,28 @@ class Replica:
 
         Decodes no entries. Complexity: O(keys).
         """
-        for shard in list(self._systems):  # the caller may pause, and a shard may be added meanwhile
-            names = [name for name in shard.entries.keys_of(type_name) if mark.encode() in name]
-            yield from (EntryKey(shard.system, name.decode(), type_name) for name in names)
+        return searches.marked(self._systems, type_name, mark.encode())
 
     def marked_rows(self, system: str, type_name: str, mark: str) -> Iterator[tuple[str, bytes | None]]:
         """Like `marked` for one system, but yields each key with its entry's row. The row is None if it is decoded."""
-        marked = mark.encode()
+        return searches.marked_rows(self._systems, system, type_name, mark.encode())
+
+    def companions(self, prefix: EntryKey) -> list[EntryKey]:
+        """Returns the keys of an entry's companions that start with a prefix; see `searches.companions`."""
+        return searches.companions(self._systems, prefix)
+
+    def ungrouped(self, system: str, type_name: str) -> list[EntryKey]:
+        """Returns a type's keys, except those of instances and of other groups; see `searches.ungrouped`."""
+        return searches.ungrouped(self._systems, system, type_name)
+
+    def containing(self, type_name: str, data: bytes) -> Iterator[list[EntryKey]]:
+        """Yields, step by step, the keys of the entries that may contain `data`. Complexity: O(entries)."""
+        return searches.containing(self._systems, type_name, data)
+
+    def sorting(self, system: str) -> Iterator[int]:
+        """Sorts a system's keys ahead of its first listing, and yields how many it has sorted after each shard."""
         for shard in self._systems.get(system) or ():
-            for name, number in list(shard.entries.keys_of(type_name).items()):
-                if marked in name:
-                    yield name.decode(), shard.entries.packed(number)
+            yield shard.entries.sort_keys()
 
     def writer_of(self, key: EntryKey, dot: Dot) -> bytes:
         """Returns the replica id of a dot in the entry with this key; empty if the key's shard does not exist."""

@@ -13,6 +13,7 @@ from crdtmesh.common.silence import Silence
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.outputs import (
+    ROW_VERSION,
     ChangesDelayed,
     CommitFailed,
     Committed,
@@ -27,6 +28,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, check_definitions
 from crdtmesh.runtime.durable.scheduled_calls import is_client_call
+from crdtmesh.runtime.durable.stranded_outboxes import is_settled_row
 from crdtmesh.runtime.durable.task import ScheduledCall
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
@@ -684,6 +686,8 @@ class Runtime:
             is_companion or key.type_name == OPAQUE_TYPE
         ):  # the two components below care only about opaque states and their hidden companion entries
             self._scheduler.followed_changed(key)
+            if version == ROW_VERSION and is_settled_row(self._kernel.replica.peek(key)):
+                return  # the checks below would decode each row of a shard transfer
             self._reproposals.changed(key, now_ns=self._kernel.now_ns)
             if not is_companion:
                 self._stranded.changed(key)

@@ -18,7 +18,7 @@ async def is_unknown_site(replica: Replica, name: str) -> bool:
     try:
         async with asyncio.timeout(_SEARCH_S):
             for system in list(replica.systems()):
-                for key in list(replica.keys(system, type_name="LWWRegister")):
+                for key in replica.keys(system, type_name="LWWRegister"):
                     entry = replica.written(key)
                     if entry is not None and has_caller(lineage_in(entry.store).receipts, caller):
                         return False

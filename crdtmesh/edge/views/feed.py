@@ -66,9 +66,8 @@ class TableFeed:
         self._log, self._has_new_state = log, False
         prefix = "" if log is None else row_prefix(self._state, log.epoch)
         if prefix != self._prefix:
-            keys = self._replica.marked(REGISTER_TYPE, prefix) if prefix else ()
-            own = (key.key for key in keys if key.system == self._state.system and key.key.startswith(prefix))
-            self._changed = dict.fromkeys(key.removeprefix(prefix) for key in own)
+            keys = self._replica.companions(EntryKey(self._state.system, prefix, REGISTER_TYPE)) if prefix else ()
+            self._changed = dict.fromkeys(key.key.removeprefix(prefix) for key in keys)
             self._prefix, self._is_cleared, before = prefix, True, None
         # A row that is no longer embedded in the projection's state was either moved to a companion entry, or its write
         # did not take effect.

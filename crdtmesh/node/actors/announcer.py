@@ -10,10 +10,10 @@ from typing import Final
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.levels import NON_VOTERS_KEY, VOTERS_PREFIX
+from crdtmesh.replication.levels import NON_VOTERS_KEY, VOTERS_PREFIX, VOTERS_TYPE
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.abilities import Ability
-from crdtmesh.runtime.announcements import Announcements, announcement, entry_key, is_entry_key
+from crdtmesh.runtime.announcements import ANNOUNCEMENT_TYPE, Announcements, announcement, entry_key, is_entry_key
 from crdtmesh.runtime.definition import MESH_SYSTEM
 
 _LOG: Final = logging.getLogger(__name__)
@@ -55,7 +55,7 @@ class Announcer:
         self._refused = refused
         self._has_announced = False
         self._contradictions = 0
-        for key in sorted(filter(is_entry_key, engine.replica.keys(MESH_SYSTEM))):
+        for key in filter(is_entry_key, engine.replica.ungrouped(MESH_SYSTEM, ANNOUNCEMENT_TYPE)):
             self._read(key)
         self._update_gates()
 
@@ -114,7 +114,7 @@ class Announcer:
     def _members(self) -> tuple[set[str], list[str]]:
         """Returns the voters of all systems, and the non-voters."""
         replica = self._engine.replica
-        lists = [key.key.removeprefix(VOTERS_PREFIX) for key in replica.keys(MESH_SYSTEM, VOTERS_PREFIX)]
+        lists = [key.key.removeprefix(VOTERS_PREFIX) for key in replica.keys(MESH_SYSTEM, VOTERS_PREFIX, VOTERS_TYPE)]
         voters = {name for system in lists for name in replica.voters(system)}
         view = replica.read(NON_VOTERS_KEY)
         return voters, [] if view is None else [str(name) for name in view.value()]  # type: ignore[union-attr]

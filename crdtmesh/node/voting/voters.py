@@ -32,6 +32,7 @@ from crdtmesh.replication.levels import (
     NON_VOTERS_KEY,
     REMOVED_FROM_KEY,
     VOTERS_PREFIX,
+    VOTERS_TYPE,
     voters_key,
 )
 from crdtmesh.replication.outputs import EntryKey
@@ -239,7 +240,9 @@ class Voters:
             self.remove(node)
 
     def _systems(self) -> list[str]:
-        return [view.key.key.removeprefix(VOTERS_PREFIX) for view in self._replica.entries(MESH_SYSTEM, VOTERS_PREFIX)]
+        return [
+            key.key.removeprefix(VOTERS_PREFIX) for key in self._replica.keys(MESH_SYSTEM, VOTERS_PREFIX, VOTERS_TYPE)
+        ]
 
     def _follow(self) -> None:
         versions = self._version_of(voters_key(MESH_SYSTEM)), self._version_of(NON_VOTERS_KEY)

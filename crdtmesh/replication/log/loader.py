@@ -117,12 +117,17 @@ class RowLoader:
             raise CorruptRecord(f"state row {shown(key)} can't be read: {error}; restore a backup") from error
 
     def load_next(self, rows: StateRows) -> bool:
-        """Loads rows in bulk if all are entries in the shard of the previous entry. Returns False if it loads none.
+        """Loads rows in bulk if all are promises, or entries in the shard of the previous entry.
+
+        Returns False if it loads none.
 
         Raises:
             CorruptRecord: a row does not start like an entry, or two rows have the same name.
         """
         keys, contents = rows
+        if keys[0][:1] == PROMISE_KIND and min(keys)[:1] == max(keys)[:1]:
+            self.promises.extend(zip([key[1:] for key in keys], contents, strict=True))
+            return True
         head = keys[0][:-8]
         if self._entries is None or head != self._entry_head or keys[-1][:-8] != head:
             return False

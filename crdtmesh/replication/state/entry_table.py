@@ -26,6 +26,7 @@ from crdtmesh.replication.state.entry import Entry, EntryView
 from crdtmesh.replication.state.events import AnyType, EntryName
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE, with_pieces
 from crdtmesh.replication.state.named_rows import NamedRows
+from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.replication.state.rows import CACHED_ROW_BYTES_MAX, is_bottom_in, name_in, names_in, read_row, write_row
 from crdtmesh.replication.state.sorted_keys import SortedKeys
@@ -461,27 +462,32 @@ class EntryTable:
         self._free += self._dropped.values()
         self._dropped, self._returned = {}, {}
 
-    def sorted(self, prefix: str = "", after: tuple[str, str] = ("", "")) -> Iterator[Entry]:
+    def sorted(
+        self, prefix: str = "", after: tuple[str, str] = ("", ""), *, has_companions: bool = True
+    ) -> Iterator[Entry]:
         """Yields the non-empty entries with a key prefix, ordered by key and type. They must not be changed.
 
         The listing starts after the key and type in `after`.
         """
-        for _, number in self.sorted_names(prefix, after):
+        for _, number in self.sorted_names(prefix, after, has_companions=has_companions):
             entry = self.peek(number)
             if entry is not None and not entry.is_bottom:
                 yield entry
 
     def sorted_names(
-        self, prefix: str = "", after: tuple[str, str] = ("", ""), only: str = ""
+        self, prefix: str = "", after: tuple[str, str] = ("", ""), only: str = "", *, has_companions: bool = True
     ) -> Iterator[tuple[EntryName, int]]:
         """Yields the names and numbers of entries in order, restricted to the type `only` if given. Decodes no entries.
 
         Complexity: O(entries yielded), except that the first listing of a type sorts its keys.
         """
         types = [type_name for type_name in self._by_type if only in ("", type_name)]
-        for name in merge(*[self._names_from(max(prefix, after[0]), type_name) for type_name in types]):
+        first = max(prefix, after[0])
+        for name in merge(*[self._names_from(first, type_name, has_companions=has_companions) for type_name in types]):
             if not name.key.startswith(prefix):
                 return
+            if not has_companions and SEPARATOR in name.key:
+                continue
             number = self._number_of(name)
             if name > after and number is not None:  # None if it was dropped during the iteration
                 yield name, number
@@ -489,9 +495,9 @@ class EntryTable:
     def live_names(self, prefix: str = "", only: str = "") -> Iterator[EntryName]:
         """Yields the names of non-empty entries in order, restricted to the type `only` if given.
 
-        Decodes no entries.
+        Skips companion entries, and decodes no entries.
         """
-        for name, number in self.sorted_names(prefix, only=only):
+        for name, number in self.sorted_names(prefix, only=only, has_companions=False):
             if not self.is_bottom(number):
                 yield name
 
@@ -502,9 +508,26 @@ class EntryTable:
         start = prefix.encode()
         return self._ordered(type_name).between(start, start + b"\xff")  # 0xff never occurs in UTF-8
 
-    def _names_from(self, first: str, type_name: str) -> Iterator[EntryName]:
-        for key in self._ordered(type_name).starting_at(first.encode()):
-            yield EntryName(key.decode(), type_name)
+    def _names_from(self, first: str, type_name: str, *, has_companions: bool) -> Iterator[EntryName]:
+        """Yields a type's names in order. Without `has_companions`, it yields only the first companion of each entry.
+
+        A projection has a companion for each source. The first is still yielded, because a merge would otherwise search
+        through a type that has nothing but companions.
+        """
+        keys = self._ordered(type_name).starting_at(first.encode())
+        while (data := next(keys, None)) is not None:
+            key = data.decode()
+            yield EntryName(key, type_name)
+            if not has_companions and SEPARATOR in key:
+                after_companions = key.partition(SEPARATOR)[0] + "\1"
+                keys = self._ordered(type_name).starting_at(after_companions.encode())
+
+    def sort_keys(self) -> int:
+        """Sorts the keys of each type that has not been listed yet, and returns their number."""
+        unsorted = [type_name for type_name in self._by_type if type_name not in self._orders]
+        for type_name in unsorted:
+            self._ordered(type_name)
+        return sum([len(self._by_type[type_name]) for type_name in unsorted])
 
     def _ordered(self, type_name: str) -> SortedKeys:
         if type_name not in self._orders:

@@ -33,6 +33,8 @@ _TEXT_8: Final = 0xD9
 
 _WRITE_ITEMS: Final = 11
 
+_PACKED_ONE_DOT: Final = pack_scalar(ONE_DOT)
+
 CACHED_ROW_BYTES_MAX: Final = 512
 """A decoded entry keeps a row up to this size until it changes, so that packing it again needs no encoding."""
 
@@ -139,6 +141,11 @@ def is_bottom_in(data: bytes) -> bool:
     return data[_begin(data)[2]] == 0
 
 
+def has_one_dot(data: bytes) -> bool:
+    """Returns True if a row's context has exactly one dot, so that its entry has no concurrent writes."""
+    return data.startswith(_PACKED_ONE_DOT, _begin(data)[2])
+
+
 def canonical_in(data: bytes) -> tuple[tuple[str, str], bytes | None]:
     """Returns a row's name and its canonical store bytes (`unknown_types.canonical`), without decoding the store.
 
@@ -186,6 +193,8 @@ def _begin(data: bytes) -> tuple[str, str, int]:
 
 def _names_at(data: bytes) -> int:
     """Returns the offset of the names, which follow the format and the replica ids."""
+    if (known := _NAMES_AT.get(data[1:4])) is not None and data[0] not in HEADER_SIZES:
+        return known
     at = HEADER_SIZES.get(data[0], 1)
     if data[at] != FORMAT:
         raise CodecError(f"expected format {FORMAT}, got {data[at : at + 1].hex()}")

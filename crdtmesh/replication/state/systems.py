@@ -288,17 +288,16 @@ class Systems:
     def entries(self, system: str, prefix: str, after: tuple[str, str]) -> Iterator[Entry]:
         """Yields the entries with a key prefix, except empty, expired and internal entries; see `Replica.entries`."""
         shards = self._systems.get(system) or ()
-        found = merge(*(shard.entries.sorted(prefix, after) for shard in shards), key=lambda entry: entry.name)
-        for entry in found:
-            if SEPARATOR not in entry.name.key and not entry.is_hidden:
+        by_shard = [shard.entries.sorted(prefix, after, has_companions=False) for shard in shards]
+        for entry in merge(*by_shard, key=lambda entry: entry.name):
+            if not entry.is_hidden:
                 yield entry
 
     def keys(self, system: str, prefix: str, type_name: str) -> Iterator[EntryKey]:
         """Yields the keys with a prefix in order, except those of empty and internal entries. Decodes no entries."""
         found = merge(*(shard.entries.live_names(prefix, type_name) for shard in self._systems.get(system) or ()))
         for name in found:
-            if SEPARATOR not in name.key:
-                yield EntryKey(system, *name)
+            yield EntryKey(system, *name)
 
     def keys_up_to(self, most: int, system: str, prefix: str, type_name: str) -> list[EntryKey] | None:
         """Returns the sorted keys with a prefix, including those of empty entries but not of internal entries.

@@ -172,7 +172,7 @@ class Ownership:
         # By queue: when this node's last write of its owner ended, and whether it failed.
         self._written: dict[str, tuple[int, bool]] = {}
         self._stand_ins: dict[str, set[str]] = {}
-        for key in kernel.replica.keys(MESH_SYSTEM, _STAND_IN_PREFIX):
+        for key in kernel.replica.keys(MESH_SYSTEM, _STAND_IN_PREFIX, _STAND_IN_TYPE):
             self._read_stand_in(key)
 
     def queue_of(self, task_list: TaskList) -> Queue:

@@ -8,7 +8,6 @@ calls of the confirmed value (`outbox_relay`). Cron buckets are repaired by `cro
 """
 
 from collections.abc import Iterator
-from itertools import islice
 from typing import Final, NamedTuple
 
 from crdtmesh.common.keyed_heap import KeyedHeap
@@ -17,6 +16,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.state.packed_entry import PackedEntry
+from crdtmesh.replication.state.rows import has_one_dot
 from crdtmesh.runtime.address import address_of
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.registry.kernel import Kernel, Need
@@ -31,7 +31,7 @@ CHECK_NS: Final = 2_000_000_000
 # picks. If all began at once, their ballots would preempt each other.
 _FALLBACK_CHECKS: Final = 5
 
-# The states that are searched or checked at a time, which takes a few milliseconds, and the pause between searches.
+# The states that are checked at a time, which takes a few milliseconds, and the pause between searches.
 _SLICE: Final = 500
 _SEARCH_PAUSE_NS: Final = 10_000_000
 
@@ -53,9 +53,9 @@ class StrandedOutboxes:
         self._routes = routes
         self._checks: KeyedHeap[EntryKey] = KeyedHeap()
         self._sightings: dict[EntryKey, _Sighting] = {}
-        self._unsearched: Iterator[EntryKey] | None = None
+        self._unsearched: Iterator[list[EntryKey]] | None = None
         if kernel.replica.systems():
-            self._unsearched = kernel.replica.marked(OPAQUE_TYPE, "")
+            self._unsearched = kernel.replica.containing(OPAQUE_TYPE, _TAG)
             kernel.timers.arm_by(TimedTask.RELAY, kernel.now_ns + CHECK_NS)
 
     def changed(self, key: EntryKey) -> None:
@@ -74,10 +74,10 @@ class StrandedOutboxes:
     def tick(self, *, now_ns: int) -> None:
         """Searches some of the states that were stored at the start, and checks the watched states that are due."""
         if self._unsearched is not None:
-            keys = list(islice(self._unsearched, _SLICE))
-            if len(keys) < _SLICE:
+            keys = next(self._unsearched, None)
+            if keys is None:
                 self._unsearched = None
-            for key in keys:
+            for key in keys or ():
                 if key.system != MESH_SYSTEM and SEPARATOR not in key.key:
                     self._watch(key, self._kernel.replica.peek(key))
         for key in self._checks.pop_due(now_ns, _SLICE):
@@ -105,8 +105,13 @@ class StrandedOutboxes:
             kernel.delegate(Need.CONFIRM, key, kernel.now_ns)
 
 
+def is_settled_row(entry: EntryView | None) -> bool:
+    """Whether a state is still packed, and has neither concurrent writes nor embedded calls. Decodes nothing."""
+    return isinstance(entry, PackedEntry) and has_one_dot(entry.row) and not _may_embed_calls(entry)
+
+
 def _may_embed_calls(entry: EntryView) -> bool:
     """Searches a state's bytes for the tag of embedded calls, which is much faster than decoding them."""
     if isinstance(entry, PackedEntry):
-        return _TAG in entry.row
+        return entry.row.find(_TAG) >= 0
     return may_embed_calls(entry.store)

@@ -35,7 +35,7 @@ class TimerRegistry:
         self._candidates: deque[ActorAddress] = deque()
         # The newly spawned instances among the candidates. They are checked although they are not in `_known` yet.
         self._spawned: dict[ActorAddress, None] = {}
-        for key in sorted(replica.keys(MESH_SYSTEM, TIMED_PREFIX)):
+        for key in sorted(replica.keys(MESH_SYSTEM, TIMED_PREFIX, _TYPE)):
             self.changed(key)
 
     def __contains__(self, actor: ActorAddress) -> bool:

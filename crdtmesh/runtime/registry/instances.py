@@ -306,13 +306,14 @@ class Instances:
     def remembered(self, key: EntryKey) -> ActorAddress | None:
         """Returns an instance's address if `key` is the entry that records its template; otherwise None."""
         named = _named_in(key)
-        template = None if named is None else self._recorded(key)
-        return None if named is None or template is None else ActorAddress(*named, template)
+        view = None if named is None else self._replica.peek(key)  # a transfer brings too many to keep them decoded
+        template = None if view is None else view.value()
+        return ActorAddress(*named, template) if named is not None and isinstance(template, str) else None
 
     def forgotten(self, key: EntryKey) -> tuple[str, str] | None:
         """Returns (system, name) if `key` recorded the template of an instance that is now deleted; otherwise None."""
         named = _named_in(key)
-        return named if named is not None and self._recorded(key) is None else None
+        return named if named is not None and self._replica.peek(key) is None else None
 
     def _template(self, system: str, name: str) -> str | None:
         return self._recorded(_key(system, name))
