@@ -20,6 +20,7 @@ type cell struct {
 	isActive   bool  // whether it is in turns.active
 
 	succeededTurn uint64 // the number of its last successful turn
+	isDeleted     bool   // a turn has deleted the instance, so no turn may start until the node sends a state
 
 	// The tasks that the worker has taken, and the index of the next. taken and queue are swapped to avoid allocations.
 	taken []task
@@ -114,6 +115,7 @@ func (c *cell) load(update *wire.StateUpdate) error {
 	case *wire.StateUpdate_Opaque:
 		if state, isOpaque := c.state.(opaqueState); isOpaque {
 			state.loadOpaque(change.Opaque)
+			c.isDeleted = false
 			return nil
 		}
 	}
@@ -123,7 +125,7 @@ func (c *cell) load(update *wire.StateUpdate) error {
 // run runs a turn and answers it. A panic in the handler fails only this turn.
 func (c *cell) run(next *task) {
 	defer c.turns.forget(next)
-	if next.afterTurn != 0 && next.afterTurn != c.succeededTurn {
+	if c.isDeleted || (next.afterTurn != 0 && next.afterTurn != c.succeededTurn) {
 		c.turns.answers.fail(&wire.TurnFailure{Turn: next.turn, IsReturned: true})
 		return
 	}
@@ -227,6 +229,7 @@ func (c *cell) do(next *task, handle *handler) error {
 	}
 	c.state.commit()
 	c.succeededTurn = next.turn
+	c.isDeleted = done.deletes
 	return nil
 }
 

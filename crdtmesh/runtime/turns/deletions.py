@@ -15,7 +15,7 @@ from typing import Final
 
 from crdtmesh.replication.agreement.registers import GONE_MS
 from crdtmesh.replication.state.operation_ids import IdSource
-from crdtmesh.runtime.definition import Kind
+from crdtmesh.runtime.definition import Kind, StateKind
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind
 from crdtmesh.runtime.registry.records import Activation, Turn
@@ -42,6 +42,15 @@ def deletion_refusal(kernel: Kernel, activation: Activation, turn: Turn) -> str 
     else:
         return kernel.gate_0_7.refusal("deleting an instance from its handler")
     return f"actor {definition.address} cannot delete itself, because {cause}"
+
+
+def follows_deletion(returned: Turn) -> bool:
+    """Whether a host has given a turn back because of a deletion, which is its only reason to do so unasked.
+
+    The node may not have applied that deletion yet, for example because its result waits for a majority.
+    """
+    activation = returned.activation
+    return activation is not None and activation.state is StateKind.OPAQUE and not returned.is_recalled
 
 
 def write_deletion(kernel: Kernel, activation: Activation, turn: Turn, lineage: Lineage) -> None:

@@ -27,11 +27,12 @@ from crdtmesh.runtime.registry.unreadable_work import Unreadable
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.turns import event_pipeline, replays
 from crdtmesh.runtime.turns.built_in_turns import is_outdated
-from crdtmesh.runtime.turns.deletions import deletion_refusal
+from crdtmesh.runtime.turns.deletions import deletion_refusal, follows_deletion
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
 from crdtmesh.runtime.turns.first_calls import is_init, only_read_init
 from crdtmesh.runtime.turns.pending_routes import is_of_task
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.results import UNDONE_BY_DELETION
 from crdtmesh.runtime.workflow import Workflow
 
 # Hosts get timeouts in whole milliseconds, so a host's deadline may be this much earlier than the node's.
@@ -239,6 +240,8 @@ class Responses:
         """
         if failure.code is ErrorCode.NO_HOST and turn.origin is Origin.EVENT and host.keeps_state:
             return failure._replace(code=ErrorCode.UNDONE)  # the host gave it back
+        if failure.code is ErrorCode.NO_HOST and host.keeps_state and follows_deletion(turn):
+            return failure._replace(code=ErrorCode.UNDONE, message=UNDONE_BY_DELETION)
         if not failure.is_unreadable:
             return failure
         is_tasks_route = turn.origin is Origin.ROUTE and is_of_task(turn) and self._kernel.gate_0_7.is_open

@@ -43,11 +43,12 @@ class ActorRecord:
         state: the copy of a replicated state; None if the actor has no such state.
         opaque: the copy of an opaque state; None if the actor has no such state.
         is_busy: a turn is suspended at an `await`.
+        is_deleted: a turn has deleted the instance, so no turn may start until the node sends a state.
         succeeded_turn: the number of its last successful turn.
         queue: the turns and state changes that arrived after the suspended turn.
     """
 
-    __slots__ = ("is_busy", "opaque", "queue", "ref", "spec", "state", "succeeded_turn", "user")
+    __slots__ = ("is_busy", "is_deleted", "opaque", "queue", "ref", "spec", "state", "succeeded_turn", "user")
 
     def __init__(self, spec: ActorSpec, ref: ActorRef, user: object | None) -> None:
         self.spec = spec
@@ -56,6 +57,7 @@ class ActorRecord:
         self.state: LiveState | None = None
         self.opaque: OpaqueCopy | None = None
         self.is_busy = False
+        self.is_deleted = False
         self.succeeded_turn = 0
         # This queue needs no limit of its own, because the node limits each mailbox and the turns that it sends to a
         # host.
@@ -77,6 +79,7 @@ class ActorRecord:
         if isinstance(change, OpaqueChange):
             assert self.opaque is not None, "only an actor with an opaque state gets one"
             self.opaque.load(change.state)
+            self.is_deleted = False
             return
         assert self.state is not None, "only an actor with a state gets state changes"
         change.apply_to(self.state)

@@ -102,7 +102,7 @@ class Answers:
         )
 
     def give_back(self, turn: int) -> None:
-        """Reports that a recalled or chained turn has not started, and never will."""
+        """Reports that a turn will never start: it was recalled, or follows a failed event or a deletion."""
         self._failures.append(pb.TurnFailure(turn=turn, is_returned=True))
 
     def report_progress(self, turn: int, fraction: float, text: str) -> None:

@@ -69,6 +69,7 @@ class TurnResults:
                     warn_if_init_wrote(record.spec, context.action)
             if effects is not None and record.opaque is not None:
                 record.opaque.commit()
+                record.is_deleted = effects.deletes_instance
 
     def fail(
         self,

@@ -340,7 +340,7 @@ class Turns:
     ) -> Waiting | None:
         """Runs a handler until it first suspends. Returns the suspended turn, or None if the turn has ended."""
         record = route.record
-        if extra is not None and extra.after_turn and extra.after_turn != record.succeeded_turn:
+        if record.is_deleted or (extra is not None and extra.after_turn not in (0, record.succeeded_turn)):
             self.answers.give_back(turn)
             return None
         context: Context[Any] | None = None

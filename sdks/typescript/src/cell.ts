@@ -53,6 +53,8 @@ export class Cell {
   #isBusy = false
   #fault: unknown
   #succeededTurn = 0n
+  /** A turn has deleted the instance, so no turn may start until the node sends a state. */
+  #isDeleted = false
 
   constructor(
     readonly actor: ActorName,
@@ -122,6 +124,7 @@ export class Cell {
         return // only a full state repairs a faulty copy
       } else if (update.case === 'opaque' && state instanceof Opaque) {
         state.load(update.value)
+        this.#isDeleted = false
       } else {
         throw new TypeError(`received the wrong kind of state for ${this.actor.name}`)
       }
@@ -133,7 +136,7 @@ export class Cell {
 
   /** Runs a turn. An error in the handler fails only this turn. */
   #run(task: Task): Promise<void> | undefined {
-    if (task.afterTurn && task.afterTurn !== this.#succeededTurn) {
+    if (this.#isDeleted || (task.afterTurn && task.afterTurn !== this.#succeededTurn)) {
       this.answers.giveBack(task.turn)
       task.onEnd()
       return undefined
@@ -197,6 +200,7 @@ export class Cell {
       const left = state instanceof Opaque && !deletesInstance ? state.left() : undefined
       this.answers.add(task.turn, encodePayload(result), operations, left, workflow, { ...kept, deletesInstance })
       this.#succeededTurn = task.turn
+      this.#isDeleted = deletesInstance
       if (!(state instanceof Replicated) && !(state instanceof Opaque)) return
       if (left || state instanceof Replicated) state.commit() // also forgets the objects that the handler has read
       if (operations.length && this.hosted) warnOfInitWrite(this.actor.system, this.hosted, task.action)

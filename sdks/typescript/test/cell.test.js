@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as next } from 'node:timers/promises'
-import { actor, PNCounter } from 'crdtmesh'
+import { actor, opaque, PNCounter } from 'crdtmesh'
 import { Cell } from '../dist/cell.js'
 
 test('what a handler changes when its turn has ended is not part of the next one', async () => {
@@ -25,4 +25,18 @@ test('what a handler changes when its turn has ended is not part of the next one
     await next()
   }
   assert.deepEqual(told, [['1', 1], 'spoiled', ['2', 1]])
+})
+
+test('a turn after a deletion is given back until the node sends a state', () => {
+  const seen = []
+  const Cents = opaque(() => 0)
+  const voucher = actor('voucher', Cents, { redeem: () => seen.push('ran') })
+  const answers = { add() {}, giveBack: () => seen.push('given back') }
+  const cell = new Cell({ system: 'shop', name: 'v1', parent: 'voucher' }, voucher, answers)
+  const context = { deletesInstance: true }
+  for (const hasState of [true, false, false, true]) {
+    if (hasState) cell.add({ update: { case: 'opaque', value: { tags: {} } } })
+    cell.add({ turn: 1n, action: 'redeem', typeUrl: '', payload: Buffer.from(''), context, onEnd() {} })
+  }
+  assert.deepEqual(seen, ['ran', 'given back', 'given back', 'ran'])
 })

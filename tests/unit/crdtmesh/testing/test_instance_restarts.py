@@ -176,6 +176,21 @@ async def test_later_turns_in_flight_are_undone_by_a_deletion(kit_of):
         assert ["bag"] == await call(kit, "items")
 
 
+@KITS
+async def test_calls_that_are_queued_after_a_deletion_do_not_start(kit_of):
+    shop = Shop()
+    async with kit_of(shop.system) as kit:
+        await call(kit, "put", "milk")
+        clicks = asyncio.gather(*[call(kit, "close", "waits") for _ in range(3)], return_exceptions=True)
+        while "close" not in shop.seen:  # noqa: ASYNC110 - all calls are sent in the same loop iteration
+            await asyncio.sleep(0)
+        shop.gate.set()
+        _, *later = await clicks
+        assert ["undone", "undone"] == [error.code for error in later]
+        assert ["close"] == shop.seen
+        assert ["bag", "tea"] == await call(kit, "put", "tea")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("ttl", [None, "1h"])
 async def test_record_timers_and_subscriptions_are_gone_when_the_caller_gets_its_reply(ttl):

@@ -101,6 +101,14 @@ def test_deletion_that_loses_to_another_node_deletes_nothing(cluster):
     assert [("mt", True)] * 3 == [(state_at(node), is_recorded(node)) for node in cluster.nodes.values()]
 
 
+def test_turn_that_is_given_back_before_the_deletion_is_applied_fails_as_undone():
+    node, host = shop()
+    begin(node)
+    queued = begin(node)
+    host.answer([], [(host.take()[1].number, "given back", ErrorCode.NO_HOST)])
+    assert ErrorCode.UNDONE == node.failure(queued).code
+
+
 def fail_after_the_deletion(cluster):
     """Node a deletes the instance, and is gone before it learns that a majority has the marker."""
     cluster.hold("ba", "ca")
