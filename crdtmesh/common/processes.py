@@ -119,17 +119,19 @@ class Descendants:
         self._known = {pid: running[pid][2] for pid in found if _RESOURCE_TRACKER not in _read(pid, "cmdline")}
         return list(self._known)
 
-    def end(self, grace_s: float) -> None:
-        """Sends SIGTERM to all, and SIGKILL to those that are left after `grace_s`."""
+    def end(self, grace_s: float) -> list[int]:
+        """Sends SIGTERM to all, and SIGKILL to those that are left after `grace_s`. Returns the ids of the latter."""
         found = self.find()
         if not found:
-            return
+            return []
         send(signal.SIGTERM, found)
         until_s = time.monotonic() + grace_s
         while self._known and time.monotonic() < until_s:
             time.sleep(_POLL_S)
             self._forget_ended()
-        send(KILL, self.find())
+        left = self.find()
+        send(KILL, left)
+        return left
 
     def _matches(self, pid: int, parent: int, session: int, started: int) -> bool:
         if self._known.get(pid) == started:

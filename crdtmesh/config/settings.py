@@ -131,6 +131,8 @@ class NodeConfig:
             `static`, but peers are not remembered).
         actors: `MODULE:SYSTEM` of a Python actor system to host in a child process.
         reload: replace that child process when the actors' files change; for development.
+        host_command: shell commands that each run a host in any language, such as `go run .`. The variable has one
+            command on each line.
         identity_dir: the folder of certificates and keys. Default: `~/.config/crdtmesh/CLUSTER`.
         authority: the cluster's CA certificates, PEM. Default: `IDENTITY_DIR/authority.pem`.
         certificate: this node's certificate, PEM. Default: `IDENTITY_DIR/nodes/NAME.pem`.
@@ -241,6 +243,7 @@ class NodeConfig:
     voter_preferred: bool = False
     fast_failover: bool = False
     strict_contracts: bool = False
+    host_command: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         for key in ("name", "cluster", "system"):
@@ -267,6 +270,7 @@ class NodeConfig:
         if not 0 <= self.drain_timeout_s <= 600:
             raise ConfigError(f"drain_timeout_s: expected 0 to 600 seconds, got {self.drain_timeout_s}")
         _check_actors(self.actors, is_reloaded=self.reload)
+        _check_commands(self.host_command)
         for address in self.join:
             _check_join(address)
         for network in self.callback_allow:
@@ -329,6 +333,11 @@ class NodeConfig:
                     f"{key}: path of {size} bytes exceeds the system's {SOCKET_PATH_SIZE_BYTES_MAX}; "
                     f"set a shorter one by --{key.replace('_', '-')} or --data-dir"
                 )
+
+    @property
+    def starts_hosts(self) -> bool:
+        """Whether the node runs actor hosts as its child processes."""
+        return self.actors is not None or bool(self.host_command)
 
     @property
     def ttl_rules(self) -> tuple[tuple[KeyPattern, int], ...]:
@@ -510,6 +519,12 @@ def _check_actors(actors: str | None, *, is_reloaded: bool) -> None:
         raise ConfigError(f"actors: expected MODULE:SYSTEM, such as shops:system, got {actors!r:.64}")
     if is_reloaded and actors is None:
         raise ConfigError("reload: there are no actors to reload; add --actors MODULE:SYSTEM")
+
+
+def _check_commands(commands: tuple[str, ...]) -> None:
+    for command in commands:
+        if not command.strip() or "\0" in command:
+            raise ConfigError(f"host_command: expected a command, such as 'go run .', got {command!r:.64}")
 
 
 def _check_pool(pool: str | None) -> None:

@@ -186,6 +186,8 @@ def _meant(variable: str, value: str) -> str:
     # These two may be any text. The label must also stay equal on all nodes, including those of earlier versions.
     if key == "gossip_label" or variable == "PROXY_DATABASE_SECRET":
         return value
+    if key == "host_command" and value[:1] in saved_value(value) and value.startswith(("'", '"')):
+        return value  # the quotes are for the shell, as in `"/my app/host" --name "a b"`
     return saved_path(value) if key in _PATHS or variable == CA_VARIABLE else saved_value(value)
 
 
@@ -271,6 +273,14 @@ def _addresses(value: Any) -> tuple[str, ...]:
     return tuple(_text(part) for part in value)
 
 
+def _commands(value: Any) -> tuple[str, ...]:
+    if isinstance(value, str):  # not split at commas, which a command may contain
+        return tuple(line.strip() for line in value.splitlines() if line.strip())
+    if isinstance(value, Mapping):
+        raise TypeError
+    return tuple(map(_text, value))
+
+
 def _rules(value: Any) -> tuple[str, ...]:
     if isinstance(value, Mapping):
         # A duration may be a bare number of seconds.
@@ -342,6 +352,7 @@ _CONVERTERS: Final[Mapping[str, Any]] = {
     **dict.fromkeys((*COUNTS, "voters_max"), _integer),
     **dict.fromkeys(("join", "callback_allow", "gossip_allow", "origin_allow"), _addresses),
     **dict.fromkeys(("ttl", "durability"), _key_rules),
+    "host_command": _commands,
     "types": _rules,
     "remote": _remotes,
     "discovery": _choice(*get_args(Discovery)),
@@ -356,6 +367,7 @@ _EXPECTED: Final[Mapping[str, str]] = {
     "callback_allow": "expected a list of NETWORK:PORT",
     "gossip_allow": "expected a list of networks",
     "origin_allow": "expected a list of origins",
+    "host_command": "expected a list of commands",
     "join": "expected a list of HOST:PORT",
     "discovery": f"expected one of {', '.join(get_args(Discovery))}",
     "remote": "expected a list of SYSTEM=ADDRESS",

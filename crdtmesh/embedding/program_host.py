@@ -19,7 +19,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.embedding.program import Program, User
-from crdtmesh.node.actors.host_process import HostProcess, process_options
+from crdtmesh.node.actors.host_process import HostProcess
+from crdtmesh.node.actors.supervisor import process_options
 from crdtmesh.node.background import end_task
 from crdtmesh.node.data.users_socket import CODE_CURRENT, CODE_FAILED, CODE_WAITING
 from crdtmesh.sdk.host.reporting_host import ReportingHost, forget_bytecode

@@ -25,7 +25,7 @@ from crdtmesh.engine.action_times import Answers
 from crdtmesh.engine.caller_names import CallerNames
 from crdtmesh.engine.commit_tickets import CommitTickets
 from crdtmesh.engine.commits import Commits
-from crdtmesh.engine.own_host import OwnHost
+from crdtmesh.engine.own_host import OwnHosts
 from crdtmesh.engine.ports import CallerSink, Counters, Hooks, HostSink, SubscriberSink
 from crdtmesh.engine.replica_requests import ReplicaRequests
 from crdtmesh.engine.reports import Reports
@@ -146,7 +146,7 @@ class Engine:
         runtime.name_callers(self.caller_names.of)
         self._flushed: list[asyncio.Future[None]] = []
         self._drained = asyncio.Event()
-        self.own_host = OwnHost()
+        self.own_hosts = OwnHosts()
         self._local_hosts: set[HostId] = set()
         self.shutdown_begun = asyncio.Event()
         self._reports = Reports(self.hooks, self.counters)
@@ -268,11 +268,15 @@ class Engine:
             await self.requests.precompute(update)
         self.host_answered(host, (answer,), ())
 
-    def close_host(self, host: HostId) -> None:
-        """Unregisters a host whose stream has ended."""
+    def close_host(self, host: HostId, *, has_vanished: bool = False) -> None:
+        """Unregisters a host whose stream has ended. With `has_vanished`, the node warns about its actors."""
+        record = self.runtime.instances.hosts.get(host)
+        orphans = list(record.definitions) if has_vanished and record is not None else []
         self._local_hosts.discard(host)
         if self._sinks.hosts.pop(host, None) is not None:
             self.woken().host_lost(host)
+        if orphans:
+            self.hooks.host_vanished(orphans)
 
     def relieve(self) -> int:
         """Frees memory by evicting idle actors and expired entries; see `Runtime.relieve` and `Replica.relieve`."""

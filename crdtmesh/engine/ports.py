@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Protocol, get_args
 
 from crdtmesh.replication.outputs import AlarmKind, EntryKey
+from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import ChannelMessage, ReplyColumns, TurnColumns
 
 
@@ -70,6 +71,7 @@ class Hooks:
         caught_up: this node has applied all replication events that a peer had for one actor system.
         reconciled: this node has applied all events, of every system, that a peer had when this node connected.
         offers_changed: the set of actors that this node offers has changed.
+        host_vanished: the host of these actors is gone, and has not announced that it leaves.
         remote_calls_queued: there are calls to send to this system of another mesh.
         read_only: a commit failed, so no further update will be acknowledged.
         identity_needed: the replica needs a new replica id.
@@ -83,6 +85,7 @@ class Hooks:
     caught_up: Callable[[str], None] = lambda system: None
     reconciled: Callable[[], None] = lambda: None
     offers_changed: Callable[[], None] = lambda: None
+    host_vanished: Callable[[list[ActorAddress]], None] = lambda actors: None
     remote_calls_queued: Callable[[str], None] = lambda system: None
     read_only: Callable[[str], None] = lambda reason: None
     identity_needed: Callable[[], None] = lambda: None

@@ -70,7 +70,8 @@ class Gauges(NamedTuple):
         room_bytes: free space on the store's disk; None if that is unknown.
         nodes: number of this mesh's nodes, by state. Unlike `members`, it excludes Serf agents.
         work: the durable work of the whole mesh.
-        is_application_down: the actors of `--actors` were refused, or are not running.
+        is_application_down: the actors of `--actors` or `--host-command` were refused, or are not running.
+        vanished_hosts: number of hosts that vanished without leaving, and that `status` still warns about.
         remotes: the systems of other meshes.
         stranded_rights: the rights that former members hold in all bounded counters.
         hung_handlers: number of abandoned handlers of concurrent actors that still run at this node's hosts.
@@ -94,6 +95,7 @@ class Gauges(NamedTuple):
     remotes: Sequence[RemoteRow] = ()
     stranded_rights: int = 0
     hung_handlers: int = 0
+    vanished_hosts: int = 0
 
 
 class Counts(NamedTuple):
@@ -295,6 +297,11 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
         "crdtmesh_application_down",
         "1 while the node's own actors are refused or not running.",
         int(gauges.is_application_down),
+    )
+    yield GaugeMetricFamily(
+        "crdtmesh_vanished_hosts",
+        "Hosts that vanished without leaving in the last day, and whose actors have not registered here again.",
+        gauges.vanished_hosts,
     )
     yield GaugeMetricFamily(
         "crdtmesh_loop_stall_worst_seconds", "Longest stall of the event loop.", gauges.stall_worst_s

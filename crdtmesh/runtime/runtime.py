@@ -256,6 +256,10 @@ class Runtime:
         """Whether this node is still waiting for its own host process to connect."""
         return self._router.validator.awaits_host
 
+    def await_next_host(self) -> None:
+        """Continues the wait (`awaits_host`) that a registration has just ended, because the node starts more hosts."""
+        self._router.validator.awaits_host = True
+
     def host_connected(
         self,
         host: HostId,

@@ -83,3 +83,6 @@ EFFECTS_MAX: Final = 1_024
 
 NODE_PID_VARIABLE: Final = "_CRDTMESH_NODE_PID"
 """The environment variable by which a node gives its own host the value for `HostBatch.node_pid`."""
+
+COMMAND_ID_VARIABLE: Final = "_CRDTMESH_COMMAND_ID"
+"""The environment variable by which a node gives a command's host the value for `HostBatch.command_id`."""

@@ -12,6 +12,11 @@ groups:
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} takes no calls: it starts, drains, or its disk refused a write."
+      - alert: CrdtmeshHostVanished
+        expr: crdtmesh_vanished_hosts > 0
+        for: 5m
+        annotations:
+          summary: "A host of {{ $labels.instance }} is gone without leaving. crdtmesh status names its actors."
       - alert: CrdtmeshDiskShort
         expr: crdtmesh_disk_free_bytes < 67108864
         for: 1m

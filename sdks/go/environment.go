@@ -22,10 +22,13 @@ func WithCertificate(certificate tls.Certificate, authority *x509.CertPool) Conn
 	return func(o *options) { o.certificates, o.authority = []tls.Certificate{certificate}, authority }
 }
 
+// commandID identifies this program to the node that has started it with --host-command. It is empty in other programs.
+func commandID() string { return os.Getenv("_CRDTMESH_COMMAND_ID") }
+
 // defaultAddress returns the address for a program that names none.
 func defaultAddress(usesEnvironment bool) string {
 	endpoint := cmp.Or(variable("CRDTMESH_ENDPOINT"), DefaultAddress)
-	if usesEnvironment {
+	if usesEnvironment || commandID() != "" {
 		return endpoint
 	}
 	if endpoint != DefaultAddress {

@@ -128,7 +128,7 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	}
 	// The node may refuse the stream before the registration is written. Its reason then comes from receive.
 	err = stream.send(&wire.HostBatch{Register: h.registration(), ReturnsTurns: true, ReportsStarts: true, AppliesParts: true, ChainsTurns: true, Schemas: schemas(h.actors),
-		StateFormats: stateFormats(h.actors)})
+		StateFormats: stateFormats(h.actors), CommandId: commandID()})
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false, err
 	}

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from pathlib import Path
+
+import psutil
 
 from crdtmesh.persistence.node_files import PEERS
 from crdtmesh.sdk.client.client import Client
@@ -43,6 +46,15 @@ async def digests(nodes: list[LocalNode]) -> set[str]:
         systems = {item.system: item.digest for item in (await status(node, digests=True)).systems}
         found.add(systems.get("test", "no such system"))
     return found
+
+
+async def have_ended(processes: list[psutil.Process]) -> bool:
+    """Returns whether all these processes have exited."""
+    for process in processes:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            if process.is_running() and process.status() != psutil.STATUS_ZOMBIE:
+                return False
+    return True
 
 
 def peers_file(node: LocalNode) -> Path:

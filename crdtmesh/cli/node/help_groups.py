@@ -11,7 +11,9 @@ _OTHERS: Final = "Other options"
 
 GROUPS: Final[Mapping[str, tuple[str, ...]]] = {
     "Options": ("name", "cluster", "data_dir", "file", "log_level", "output", "help"),
-    "Actors": ("actors", "reload", "system", "types", "activations_max", "memory_mb_max", "drain_timeout_s"),
+    "Actors": (
+        *("actors", "reload", "host_command", "system", "types", "activations_max", "memory_mb_max", "drain_timeout_s"),
+    ),
     "Finding other nodes": ("join", "discovery", "expected_nodes", "votes", "voters_max", "voter_preferred"),
     "Failover": ("fast_failover",),
     "Other meshes": ("remote", "remote_dir", "remote_backlog_max"),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import os
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -31,6 +30,7 @@ from crdtmesh.edge.grpc_api.state_updates import fill_state, state_message
 from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.engine.action_times import Answers
 from crdtmesh.engine.engine import Engine
+from crdtmesh.engine.own_host import OwnHost
 from crdtmesh.observability import tracing
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
@@ -94,7 +94,8 @@ class HostStream:
         self._is_shutdown_unsent = False
         self._returns_turns = False
         self._leaving: asyncio.Task[None] | None = None
-        self._is_own = False
+        self._has_announced_leave = False
+        self._own: OwnHost | None = None
         self._pump: Pump[TurnColumns] = Pump(context.write, self._batches, passed=passed(context))
         self._spans = tracing.Spans() if tracing.is_on() else None
 
@@ -109,8 +110,8 @@ class HostStream:
             await self._refuse(error)
             return
         except RegistrationRefused as error:
-            if self._is_own:
-                self._engine.own_host.refusal = str(error)
+            if self._own is not None:
+                self._own.refusal = str(error)
             is_conflict = isinstance(error, DefinitionConflict)
             await self._context.write(actors_pb2.TurnBatch(registered=refused(str(error)), is_conflict=is_conflict))
             await self._context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
@@ -143,9 +144,10 @@ class HostStream:
         finally:
             if self._leaving is not None:
                 self._leaving.cancel()
-            self._engine.close_host(host)
-            if self._is_own:
-                self._engine.own_host.streams -= 1
+            # The supervisor of a host that the node has started reports its end.
+            self._engine.close_host(host, has_vanished=self._own is None and not self._has_announced_leave)
+            if self._own is not None:
+                self._own.streams -= 1
             if self._spans is not None:
                 self._spans.close()
 
@@ -203,6 +205,7 @@ class HostStream:
 
     async def _let_go(self, host: HostId) -> None:
         """Stops assigning turns to a host that is leaving, and tells it when the last turn has been sent."""
+        self._has_announced_leave = True
         # Jobs that the host has just answered must be recorded first, or they would start again elsewhere.
         await self._engine.flushed()
         if not (self._returns_turns and self._engine.runtime.has_tasks(host)):
@@ -231,7 +234,7 @@ class HostStream:
     def _register(self, first: actors_pb2.HostBatch) -> HostId:
         if not first.HasField("register"):
             raise RegistrationRefused("the first message of a host must carry `register`")
-        self._is_own = first.node_pid == os.getpid()
+        self._own = self._engine.own_hosts.find(first.node_pid, first.command_id)
         self._returns_turns = first.returns_turns
         self._json_types = self._contract_types if first.wants_json else None
         definitions = [
@@ -247,9 +250,10 @@ class HostStream:
             self._engine.runtime.host_applies_parts(host, applies_edits=first.applies_edits)
         if first.chains_turns:
             self._engine.runtime.host_chains_turns(host)
-        if self._is_own:
-            self._engine.own_host.streams += 1
-            self._engine.own_host.refusal = ""
+        if self._own is not None:
+            self._own.accepted()
+        if self._engine.own_hosts.are_incomplete:
+            self._engine.runtime.await_next_host()
         return host
 
     def _take(self, host: HostId, batch: actors_pb2.HostBatch) -> Awaitable[None] | None:

@@ -173,10 +173,10 @@ class HttpHost:
         self._leave()
         self._function.close()
 
-    def _leave(self) -> None:
+    def _leave(self, *, has_vanished: bool = False) -> None:
         if self._id is not None:
             host, self._id = self._id, None
-            self._engine.close_host(host)
+            self._engine.close_host(host, has_vanished=has_vanished)
 
     # --- turns
 
@@ -344,7 +344,7 @@ class HttpHost:
 
     def _go_away(self) -> None:
         """Withdraws the actors until the user function is back; all turns have ended by then."""
-        self._leave()
+        self._leave(has_vanished=True)
         logs.event(_LOG, logging.WARNING, "host.away", host=self._target.authority, actors=len(self._definitions))
         self._probing = self._loop.create_task(self._probe_until_back(_PROBE_FIRST_S))
 

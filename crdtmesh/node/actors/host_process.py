@@ -13,57 +13,34 @@ import asyncio
 import contextlib
 import logging
 import os
-import random
 import signal
 import socket as sockets
 import sys
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from crdtmesh.node.background import end_task, start_task
+from crdtmesh.node.actors.supervisor import Supervisor, process_options
 from crdtmesh.observability import logs
-from crdtmesh.wire.tags import NODE_PID_VARIABLE
 
 _LOG = logging.getLogger(__name__)
 
-BACKOFF_FIRST_S: Final = 0.5
-BACKOFF_MAX_S: Final = 15.0
 # Exit code of `crdtmesh.sdk.host` if the actors can't be loaded or the node rejected them. A library may exit with the
 # same code, so it stops the node only if the actors have never run.
 REFUSED_CODE: Final = 2
-# A child that lived this long was healthy, so its failure resets the backoff.
-HEALTHY_AFTER_S: Final = 30.0
-# Minimum time for a graceful exit, even if the drain timeout is used up.
-STOP_TIMEOUT_S_MIN: Final = 1.0
 # A blocking handler stalls all actors of the child. One minute is the default timeout of a call.
 BLOCKED_TIMEOUT_S: Final = 60
 
 
-def process_options(environment: Mapping[str, str]) -> dict[str, Any]:
-    """Returns the options of `subprocess.Popen` for a host of this node."""
-    return {
-        "env": {**environment, "PYTHONUNBUFFERED": "1", NODE_PID_VARIABLE: str(os.getpid())},
-        # In its own session, the child does not get the terminal's Ctrl-C. The node stops it gracefully.
-        "start_new_session": True,
-    }
-
-
-class HostProcess:
-    """Keeps one actor host running until stopped.
+class HostProcess(Supervisor):
+    """Keeps the Python host running until stopped.
 
     Args:
         actors: `MODULE:SYSTEM`, imported with the current directory on the path.
         socket: the node's Unix socket.
         log_level: passed on to the child.
-        stop_timeout_s: how long a child may take to finish its turns before it is killed, in seconds.
-        on_refused: called if the actors can't be loaded or the node rejects them, before they have ever run.
         has_registered: returns whether the node has accepted a host since it started.
         follows_files: whether the host is replaced when its files change (`sdk.host.reloading`).
-        keeps_trying: asked before `on_refused`. If it returns True, the child is restarted instead.
-
-    Attributes:
-        failure: how the latest child failed; empty if none has.
     """
 
     def __init__(
@@ -78,28 +55,19 @@ class HostProcess:
         follows_files: bool = False,
         keeps_trying: Callable[[], Awaitable[bool]] | None = None,
     ) -> None:
+        super().__init__(actors, stop_timeout_s, on_refused, keeps_trying)
         self._command = [
             *(sys.executable, "-m", "crdtmesh.sdk.host.reloading" if follows_files else "crdtmesh.sdk.host", actors),
             *("--endpoint", f"unix:{socket}", "--parent-pid", str(os.getpid())),
             *("--log-level", log_level, "--log-format", logs.current_format()),
             *("--blocked-timeout", str(BLOCKED_TIMEOUT_S), "--drain-timeout", str(stop_timeout_s)),
         ]
-        self._stop_timeout_s = stop_timeout_s
-        self._on_refused = on_refused
-        self._keeps_trying = keeps_trying
-        self.failure = ""
         self._has_registered = has_registered
-        self._task: asyncio.Task[None] | None = None
-        self._child: asyncio.subprocess.Process | None = None
+        self._was_loaded = False
         # The socket to a child that waits for `release`.
         self._held: sockets.socket | None = None
         self._is_released = False
         self._is_announced = False
-        self._is_tried = asyncio.Event()
-
-    def start(self) -> None:
-        """Starts the child, and restarts it whenever it exits, unless `on_refused` is called."""
-        self._task = start_task(self._supervise(), name="host-process")
 
     async def tried(self) -> None:
         """Waits until the first child has imported its actors, has exited, or has failed to start."""
@@ -119,22 +87,14 @@ class HostProcess:
             with contextlib.suppress(OSError):
                 self._held.shutdown(sockets.SHUT_WR)
 
-    async def stop(self, *, waited_s: float = 0.0) -> None:
-        """Sends SIGTERM to the child, and kills it if it does not exit in time.
-
-        Args:
-            waited_s: the part of `stop_timeout_s` that has already passed.
-        """
-        if self._task is None:
-            return
-        await end_task(self._task)
+    async def _end_child(self, timeout_s: float) -> None:
         self._close_held()
         child = self._child
         if child is None or child.returncode is not None:
             return
         with contextlib.suppress(ProcessLookupError, PermissionError):
             child.terminate()
-        await self._await_exit(child, max(STOP_TIMEOUT_S_MIN, self._stop_timeout_s - waited_s))
+        await self._await_exit(child, timeout_s)
 
     async def _await_exit(self, child: asyncio.subprocess.Process, timeout_s: float) -> None:
         """Waits for a child that was asked to exit, and kills it after the timeout."""
@@ -186,9 +146,15 @@ class HostProcess:
     async def _exit_code(self) -> int:
         """Waits until the current child has exited. A child that was replaced meanwhile does not count."""
         assert self._child is not None
+        if self._held is None or await self._has_loaded(self._held):
+            self._was_loaded = True
+            self._is_tried.set()
         while self._child.returncode is None:
             await self._child.wait()
         return self._child.returncode
+
+    def _is_refusal(self, code: int) -> bool:
+        return code == REFUSED_CODE and not (self._was_loaded and self._has_registered())
 
     async def _has_loaded(self, child: sockets.socket) -> bool:
         """Waits until a child that may not connect yet has imported its actors.
@@ -199,40 +165,3 @@ class HostProcess:
         with contextlib.suppress(ConnectionError):
             return bool(await asyncio.get_running_loop().sock_recv(child, 1))
         return False
-
-    async def _supervise(self) -> None:
-        loop = asyncio.get_running_loop()
-        backoff_s = BACKOFF_FIRST_S
-        was_loaded = False
-        while True:
-            started = loop.time()
-            try:
-                self._child = await self._start_child()
-            except OSError as error:
-                self.failure = f"its process could not be started: {error}"
-                self._is_tried.set()
-                logs.event(_LOG, logging.ERROR, "host.not_started", reason=str(error), retry_s=round(backoff_s, 1))
-                await asyncio.sleep(backoff_s)
-                backoff_s = min(backoff_s * 2, BACKOFF_MAX_S)
-                continue
-            logs.event(_LOG, logging.INFO, "host.started", pid=self._child.pid)
-            if self._held is None or await self._has_loaded(self._held):
-                was_loaded = True
-                self._is_tried.set()
-            code = await self._exit_code()
-            is_refused = code == REFUSED_CODE and not (was_loaded and self._has_registered())
-            self.failure = f"its process ended with code {code}; the node's log has the reason"
-            if is_refused and self._keeps_trying is not None:
-                is_refused = not await self._keeps_trying()
-            if is_refused:
-                self._on_refused()
-            self._is_tried.set()
-            if is_refused:
-                return
-            if loop.time() - started > HEALTHY_AFTER_S:
-                backoff_s = BACKOFF_FIRST_S
-            logs.event(
-                _LOG, logging.WARNING, "host.ended", pid=self._child.pid, code=code, restart_s=round(backoff_s, 1)
-            )
-            await asyncio.sleep(backoff_s * random.uniform(0.75, 1.25))  # noqa: S311 - jitter, not a secret
-            backoff_s = min(backoff_s * 2, BACKOFF_MAX_S)

@@ -1,18 +1,22 @@
-"""Start of a node's own actors (`up --actors`): from the import of their module to their registration."""
+"""Start of a node's own actors (`--actors` and `--host-command`): from their processes to their registration."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import math
+import secrets
 import time
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.engine.engine import Engine
+from crdtmesh.engine.own_host import OwnHost, OwnHosts
 from crdtmesh.errors import StartError
+from crdtmesh.node.actors.command_host import CommandHost
 from crdtmesh.node.actors.host_process import HostProcess
+from crdtmesh.node.actors.supervisor import Supervisor
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
 
@@ -25,18 +29,21 @@ If the import times out, the node does not wait for the registration. The wait m
 conflicting definition of an actor and only stop once this node is ready.
 """
 
+_UNREGISTERED: Final = "it has not registered its actors"
+_COMMAND_UNREGISTERED: Final = f"{_UNREGISTERED}; it must connect to CRDTMESH_ENDPOINT, with an SDK from version 0.8.0"
+
 Host = TypeVar("Host", bound=HostProcess)
 
 
 class OwnActors:
-    """The actors that a node hosts in a child process. Without `--actors` there are none, and no method waits.
+    """The actors that a node hosts in child processes. If it has none, no method waits.
 
     If the actors fail at the start, a node that is alone exits, because the person who started it is the one to know. A
     member of a mesh keeps serving its state and its vote, but is not ready until the actors run.
 
     Args:
         on_refused: called when the node should exit because its actors can't be loaded, or were rejected.
-        make_host: creates the supervisor of the host, from the arguments of `HostProcess`.
+        make_host: creates the supervisor of the Python host, from the arguments of `HostProcess`.
 
     Attributes:
         are_awaited: the start is still waiting for the actors to register.
@@ -46,11 +53,10 @@ class OwnActors:
     def __init__(
         self, config: NodeConfig, *, on_refused: Callable[[], None], make_host: Callable[..., HostProcess] = HostProcess
     ) -> None:
-        self.are_awaited = config.actors is not None
+        self.are_awaited = config.starts_hosts
         self.refusal = f"--actors {config.actors}: the actors can't be hosted; the reason is in the log above"
         self._is_refused = False
         self._is_late = False
-        self._name = config.actors
         self._has_peers: Callable[[], bool] = bool
         self._knows_peers = asyncio.Event()
         self._on_refused = on_refused
@@ -58,7 +64,10 @@ class OwnActors:
         self._stopping_s: float | None = None
         self._engine: Engine | None = None
         self._host: HostProcess | None = None
+        self._registrations = OwnHosts()
+        self._commands = dict(self._command_host(command, config) for command in config.host_command)
         if config.actors is not None:
+            self._registrations.python = OwnHost()
             self._host = make_host(
                 config.actors,
                 on_refused=self._refused,
@@ -70,15 +79,18 @@ class OwnActors:
     @property
     def problem(self) -> str:
         """The warning for actors that should be running and are not; otherwise empty."""
-        if self._host is None or self._engine is None or self._stopping_s is not None or self._engine.own_host.streams:
+        if self._engine is None or self._stopping_s is not None:
             return ""
-        reason = self._engine.own_host.refusal or self._host.failure
-        if self.are_awaited and not reason:
-            return ""
-        return Condition.ACTORS_NOT_RUNNING.says(actors=self._name, reason=reason or "it has not registered its actors")
+        problems = []
+        for host, seen in self._hosts().items():
+            reason = seen.refusal or host.failure
+            if not seen.streams and (reason or not self.are_awaited):
+                unregistered = _COMMAND_UNREGISTERED if host in self._commands else _UNREGISTERED
+                problems.append(Condition.ACTORS_NOT_RUNNING.says(actors=host.name, reason=reason or unregistered))
+        return "; ".join(problems)
 
     def start(self) -> None:
-        """Starts the host process, which imports the actors and then waits for `release`."""
+        """Starts the Python host, which imports the actors and then waits for `release`."""
         if self._host is not None:
             self._host.start()
 
@@ -90,10 +102,10 @@ class OwnActors:
         Raises:
             StartError: the actors can't be imported.
         """
-        if self._host is None:
-            return
         self._has_peers = has_peers
         self._knows_peers.set()
+        if self._host is None:
+            return
         imported = asyncio.create_task(self._host.tried())
         imported.add_done_callback(lambda _: self.changed())
         await self._wait(imported.done, is_stopping)
@@ -101,19 +113,22 @@ class OwnActors:
         self._check()
 
     def release(self, engine: Engine) -> None:
-        """Lets the actors register."""
+        """Lets the Python actors register. Commands start only now, because they cannot be told to wait."""
         self._engine = engine
+        engine.own_hosts = self._registrations
+        for command in self._commands:
+            command.start()
         if self._host is not None:
             self._host.release()
 
-    async def arrive(self, engine: Engine, *, is_stopping: Callable[[], bool]) -> None:
+    async def arrive(self, *, is_stopping: Callable[[], bool]) -> None:
         """Waits until the actors are registered, the node is asked to stop, or `TIMEOUT_S` has passed.
 
         Raises:
             StartError: the node rejected the actors.
         """
         if self.are_awaited:
-            await self._wait(lambda: engine.own_host.streams > 0, is_stopping)
+            await self._wait(lambda: all(seen.streams for seen in self._hosts().values()), is_stopping)
         self._check()
         self.are_awaited = False
 
@@ -132,13 +147,14 @@ class OwnActors:
 
         # After the wait, nobody could be told of a refusal, so the host is restarted like one that has run.
         host = make_host(config.actors, on_refused=on_refused, has_registered=waited.is_set, **_host_options(config))
-        self._host, self._name, self._is_late = host, config.actors, False
+        self._host, self._is_late = host, False
+        seen = self._registrations.python = OwnHost()
         host.release()
         host.start()
-        await self._wait(lambda: refused.is_set() or engine.own_host.streams > 0, lambda: self._stopping_s is not None)
+        await self._wait(lambda: refused.is_set() or seen.streams > 0, lambda: self._stopping_s is not None)
         waited.set()
         if refused.is_set():
-            self._host = None
+            self._host = self._registrations.python = None
             return None
         return host
 
@@ -166,9 +182,33 @@ class OwnActors:
         self._stopping_s = -math.inf
 
     async def stop(self) -> None:
-        """Ends the child process; stopping twice is harmless."""
-        if self._host is not None:
-            await self._host.stop(waited_s=0.0 if self._stopping_s is None else time.monotonic() - self._stopping_s)
+        """Ends the child processes, all at the same time; stopping twice is harmless."""
+        waited_s = 0.0 if self._stopping_s is None else time.monotonic() - self._stopping_s
+        await asyncio.gather(*(host.stop(waited_s=waited_s) for host in self._hosts()))
+
+    def _hosts(self) -> dict[Supervisor, OwnHost]:
+        if self._host is None or self._registrations.python is None:
+            return self._commands
+        return {self._host: self._registrations.python, **self._commands}
+
+    def _command_host(self, command: str, config: NodeConfig) -> tuple[Supervisor, OwnHost]:
+        command_id = secrets.token_hex(8)  # random, so that a host of the node's previous run does not count
+        seen = self._registrations.commands[command_id] = OwnHost()
+
+        def on_refused() -> None:
+            self.refusal = f"--host-command {command!r} has registered no actors: {seen.refusal or host.failure}"
+            self._refused()
+
+        host = CommandHost(
+            command,
+            command_id,
+            socket=config.socket_path,
+            stop_timeout_s=config.drain_timeout_s,
+            on_refused=on_refused,
+            has_registered=lambda: seen.has_registered,
+            keeps_trying=self._keeps_trying,
+        )
+        return host, seen
 
     async def _wait(self, is_over: Callable[[], bool], is_stopping: Callable[[], bool]) -> None:
         until_s = time.monotonic() + TIMEOUT_S
@@ -189,6 +229,8 @@ class OwnActors:
         return True
 
     def _has_registered(self) -> bool:
+        if self._registrations.python is not None and self._registrations.python.has_registered:
+            return True
         return self._engine is not None and not self._engine.runtime.awaits_host
 
     def _refused(self) -> None:

@@ -202,6 +202,10 @@ class Condition(Enum):
     ACTORS_NOT_RUNNING = _Row(
         "the application {actors:.200} is not running, so this node is not ready: {reason:.500}",
     )
+    HOST_VANISHED = _Row(
+        "the host of {actors:.200} vanished without leaving, so this node cannot run these actors: start the host "
+        "again, or let the node run it with --host-command",
+    )
     WORK_WITHOUT_HOST = _Row(
         "{count} for {target:.200} waiting for up to {age}, because no node has a host for the actor: start a host, or "
         "drop the work with crdtmesh calls drop ID",

@@ -39,6 +39,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.tags import (
+    COMMAND_ID_VARIABLE,
     CRON_TAG,
     EVENT_ONLY_TAG,
     EVENTS_TAG,
@@ -181,6 +182,7 @@ class HostSession:
                 applies_edits=True,
                 chains_turns=True,
                 node_pid=node_pid,
+                command_id=os.environ.get(COMMAND_ID_VARIABLE, ""),
             )
         )
         first = await self._call.read()

@@ -8,10 +8,15 @@ import { warnOnce } from './warnings.js'
 
 const DEFAULT_ADDRESS = '127.0.0.1:9980'
 
+/** Identifies this program to the node that has started it with `--host-command`. It is empty in other programs. */
+export function commandId(): string {
+  return variable('_CRDTMESH_COMMAND_ID')
+}
+
 /** Returns the address for a program that names none. */
 export function defaultAddress(fromEnvironment = false): string {
   const endpoint = variable('CRDTMESH_ENDPOINT') || DEFAULT_ADDRESS
-  if (fromEnvironment) return endpoint
+  if (fromEnvironment || commandId()) return endpoint
   if (endpoint !== DEFAULT_ADDRESS) {
     const advice = 'pass { fromEnvironment: true } to connect'
     warnOnce(`CRDTMESH_ENDPOINT is ${endpoint}, but this client connects to ${DEFAULT_ADDRESS}; ${advice}`)

@@ -6,6 +6,7 @@ import { type Hosted, stateType, wasTag } from './actors.js'
 import { Backoff } from './backoff.js'
 import { concurrencyOf } from './concurrent.js'
 import type { Connection } from './connection.js'
+import { commandId } from './environment.js'
 import { type MeshError, notApplied } from './errors.js'
 import { warnOfInitName } from './init-action.js'
 import { warn } from './logging.js'
@@ -169,7 +170,7 @@ export class Host {
     const closing = setInterval(() => this.mesh.refusal && stream.cancel(), 1_000)
     const schemas = schemasOf(this.actors)
     const register = this.#registration() as never
-    const declared = { register, schemas, stateFormats: stateFormats(this.actors) }
+    const declared = { register, schemas, stateFormats: stateFormats(this.actors), commandId: commandId() }
     const abilities = {
       returnsTurns: true,
       reportsStarts: true,

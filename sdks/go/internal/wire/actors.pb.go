@@ -647,6 +647,8 @@ type HostBatch struct {
 	Finishing bool `protobuf:"varint,12,opt,name=finishing,proto3" json:"finishing,omitempty"`
 	// With `register`: the process id of the node that has started this host, or 0. That node is ready only while it has the host.
 	NodePid uint32 `protobuf:"varint,20,opt,name=node_pid,json=nodePid,proto3" json:"node_pid,omitempty"`
+	// With `register`: the variable `_CRDTMESH_COMMAND_ID`, by which a node recognises the host of a `--host-command`.
+	CommandId string `protobuf:"bytes,21,opt,name=command_id,json=commandId,proto3" json:"command_id,omitempty"`
 	// With `register`: the host understands `recalled`. After `leaving`, it then gets calls until its running durable calls and
 	// messages have ended, because their handlers may call its actors.
 	ReturnsTurns bool `protobuf:"varint,13,opt,name=returns_turns,json=returnsTurns,proto3" json:"returns_turns,omitempty"`
@@ -794,6 +796,13 @@ func (x *HostBatch) GetNodePid() uint32 {
 		return x.NodePid
 	}
 	return 0
+}
+
+func (x *HostBatch) GetCommandId() string {
+	if x != nil {
+		return x.CommandId
+	}
+	return ""
 }
 
 func (x *HostBatch) GetReturnsTurns() bool {
@@ -4666,7 +4675,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
 	"\arefusal\x18\x05 \x01(\tR\arefusal\x12.\n" +
-	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\"\x95\a\n" +
+	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\"\xb4\a\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -4681,7 +4690,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	" \x03(\v2\x19.crdtmesh.v1.ActionSchemaR\aschemas\x12*\n" +
 	"\x05steps\x18\v \x03(\v2\x14.crdtmesh.v1.JobStepR\x05steps\x12\x1c\n" +
 	"\tfinishing\x18\f \x01(\bR\tfinishing\x12\x19\n" +
-	"\bnode_pid\x18\x14 \x01(\rR\anodePid\x12#\n" +
+	"\bnode_pid\x18\x14 \x01(\rR\anodePid\x12\x1d\n" +
+	"\n" +
+	"command_id\x18\x15 \x01(\tR\tcommandId\x12#\n" +
 	"\rreturns_turns\x18\r \x01(\bR\freturnsTurns\x12M\n" +
 	"\rstate_formats\x18( \x03(\v2(.crdtmesh.v1.HostBatch.StateFormatsEntryR\fstateFormats\x12%\n" +
 	"\x0ereports_starts\x18\x1e \x01(\bR\rreportsStarts\x12\x18\n" +

@@ -124,7 +124,7 @@ class CallFailure(_message.Message):
     def __init__(self, id: _Optional[int] = ..., code: _Optional[_Union[_values_pb2.ErrorCode, str]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., message: _Optional[str] = ..., refusal: _Optional[str] = ..., is_invalid_argument: _Optional[bool] = ...) -> None: ...
 
 class HostBatch(_message.Message):
-    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "returns_turns", "state_formats", "reports_starts", "started", "busy_us", "applies_parts", "applies_edits", "chains_turns", "wants_json")
+    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "command_id", "returns_turns", "state_formats", "reports_starts", "started", "busy_us", "applies_parts", "applies_edits", "chains_turns", "wants_json")
     class StateFormatsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -145,6 +145,7 @@ class HostBatch(_message.Message):
     STEPS_FIELD_NUMBER: _ClassVar[int]
     FINISHING_FIELD_NUMBER: _ClassVar[int]
     NODE_PID_FIELD_NUMBER: _ClassVar[int]
+    COMMAND_ID_FIELD_NUMBER: _ClassVar[int]
     RETURNS_TURNS_FIELD_NUMBER: _ClassVar[int]
     STATE_FORMATS_FIELD_NUMBER: _ClassVar[int]
     REPORTS_STARTS_FIELD_NUMBER: _ClassVar[int]
@@ -167,6 +168,7 @@ class HostBatch(_message.Message):
     steps: _containers.RepeatedCompositeFieldContainer[JobStep]
     finishing: bool
     node_pid: int
+    command_id: str
     returns_turns: bool
     state_formats: _containers.ScalarMap[str, str]
     reports_starts: bool
@@ -176,7 +178,7 @@ class HostBatch(_message.Message):
     applies_edits: bool
     chains_turns: bool
     wants_json: bool
-    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., returns_turns: _Optional[bool] = ..., state_formats: _Optional[_Mapping[str, str]] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ..., applies_parts: _Optional[bool] = ..., applies_edits: _Optional[bool] = ..., chains_turns: _Optional[bool] = ..., wants_json: _Optional[bool] = ...) -> None: ...
+    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., command_id: _Optional[str] = ..., returns_turns: _Optional[bool] = ..., state_formats: _Optional[_Mapping[str, str]] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ..., applies_parts: _Optional[bool] = ..., applies_edits: _Optional[bool] = ..., chains_turns: _Optional[bool] = ..., wants_json: _Optional[bool] = ...) -> None: ...
 
 class ActionSchema(_message.Message):
     __slots__ = ("actor", "action", "argument", "answer", "summary", "reads_requests")

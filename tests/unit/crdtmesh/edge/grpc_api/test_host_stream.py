@@ -12,6 +12,7 @@ import pytest
 
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.edge.grpc_api.host_stream import HostStream, _done
+from crdtmesh.engine.own_host import OwnHosts
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallExtra, StateUpdate, TurnColumns
 from crdtmesh.wire.columns import BATCH_ITEMS_MAX, BATCH_SIZE_BYTES_MAX, HANDLES_MAX
@@ -81,9 +82,9 @@ async def test_host_that_disconnects_while_its_registration_is_acknowledged_is_c
     async def requests() -> AsyncIterator[actors_pb2.HostBatch]:
         yield actors_pb2.HostBatch(register=protocol_pb2.RegistrationRequest())
 
-    engine = Mock(replica=Mock(replica_id=bytes(16)))
+    engine = Mock(replica=Mock(replica_id=bytes(16)), own_hosts=OwnHosts())
     engine.runtime.instances.aliases.encoded.return_value = {}
     engine.runtime.node_name = "a"
     with pytest.raises(asyncio.CancelledError):
         await HostStream(engine, Mock(write=AsyncMock(side_effect=asyncio.CancelledError))).run(requests())
-    engine.close_host.assert_called_once_with(engine.open_host.return_value)
+    engine.close_host.assert_called_once_with(engine.open_host.return_value, has_vanished=True)

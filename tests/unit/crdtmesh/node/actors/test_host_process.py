@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.node.actors import host_process
+from crdtmesh.node.actors import supervisor
 from crdtmesh.node.actors.host_process import HostProcess
 
 
@@ -27,7 +27,7 @@ async def test_a_host_that_can_not_be_started_now_is_started_later(monkeypatch: 
         return await start("sleep", "60", **settings)
 
     monkeypatch.setattr(asyncio, "create_subprocess_exec", short_of_descriptors)
-    monkeypatch.setattr(host_process, "BACKOFF_FIRST_S", 0.001)
+    monkeypatch.setattr(supervisor, "BACKOFF_FIRST_S", 0.001)
     host = HostProcess("x:y", socket=Path("none"), log_level="info", stop_timeout_s=5, on_refused=lambda: None)
     host.start()
     async with asyncio.timeout(10):
