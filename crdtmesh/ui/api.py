@@ -35,7 +35,7 @@ from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import ArgumentRejected, Unary
 from crdtmesh.ui import files, openapi, views, work
-from crdtmesh.ui.feed import Feed, Source
+from crdtmesh.ui.feed import Feed, Source, Watched
 from crdtmesh.ui.inputs import IgnoredInputs, Inputs
 from crdtmesh.ui.rates import rates
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import KeptCallIds
@@ -251,18 +251,20 @@ class MeshApi:
         systems = [*dict.fromkeys(request.repeated("system"))]
         last_id = request.headers.get("Last-Event-ID", request.query.get("after", ""))
         in_batches = "batch" in request.query
+        key = request.query.get("entry_key", "")
+        entry = Watched(request.query.get("entry_system", ""), key) if key else None
         if request.method == "HEAD":
             return Reply(200, _EVENTS, b"")
         if len(systems) > SYSTEMS_MAX:
             raise Unusable(400, f"at most {SYSTEMS_MAX} systems expected, got {len(systems)}")
         if self._streams >= STREAMS_MAX:
             raise Unusable(429, f"{STREAMS_MAX} streams are open; close a page", reason="streams_full")
-        return Reply(200, _EVENTS, b"", self._stream(systems, last_id, in_batches=in_batches))
+        return Reply(200, _EVENTS, b"", self._stream(systems, entry, last_id, in_batches=in_batches))
 
-    async def _stream(self, systems: list[str], last_id: str, *, in_batches: bool) -> Any:
+    async def _stream(self, systems: list[str], entry: Watched | None, last_id: str, *, in_batches: bool) -> Any:
         self._streams += 1
         try:
-            async for message in self._feed.messages(systems, last_id, in_batches=in_batches):
+            async for message in self._feed.messages(systems, last_id, in_batches=in_batches, entry=entry):
                 yield message
         finally:
             self._streams -= 1

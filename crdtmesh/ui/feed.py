@@ -2,6 +2,9 @@
 
     event: node    {"node", "is_reached", "status", "members"}     for each queried node, about once a second
     event: state   {"node", "kind", "system", "key", "type", "value"}     a snapshot, then changes; see `State.Watch`
+    event: entry   the same for one selected key, which starts with a snapshot on every connection
+
+If a system is too large to watch, its only `state` event has the kind "refused" and an "error".
 
 A reader that requests batches gets all queued events as one message, `event: batch` with a list of [name, content],
 because a browser spends a tenth of a millisecond on each message, regardless of its size.
@@ -18,14 +21,14 @@ import contextlib
 import json
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 from urllib.parse import parse_qsl, urlencode
 
 from crdtmesh.sdk.client.cluster import members_of, status_of
 from crdtmesh.sdk.client.watch import WatchEvent
 from crdtmesh.sdk.entries.json_values import plain_json
 from crdtmesh.sdk.entries.message_fields import FindTypes, MessageFields, no_types
-from crdtmesh.sdk.errors import CallError, InvalidRequest
+from crdtmesh.sdk.errors import CallError, InvalidRequest, LimitReached
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
@@ -40,12 +43,22 @@ SILENCE_S_MAX: Final = 15.0
 # A node that does not respond within this time is shown as unreachable.
 ANSWER_TIMEOUT_S: Final = 2.0
 
+# The pause after a watch has met a limit. Each attempt counts the system's keys up to that limit.
+_REFUSED_PAUSE_S: Final = 10.0
+
+
+class Watched(NamedTuple):
+    """A whole system, or the entries under one of its keys."""
+
+    system: str
+    key: str | None = None
+
 
 class Watch(Protocol):
     """Watches replicated state, like `Client.watch`."""
 
-    def __call__(self, system: str, *, token: str = "") -> AsyncGenerator[WatchEvent, None]:
-        """Yields the events of a system, resuming after a token if one is given."""
+    def __call__(self, system: str, key: str | None = None, *, token: str = "") -> AsyncGenerator[WatchEvent, None]:
+        """Yields the events of a system or of one key, resuming after a token if one is given."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +103,7 @@ class Feed:
         self._others = others
 
     async def messages(
-        self, systems: Sequence[str], last_id: str = "", *, in_batches: bool = False
+        self, systems: Sequence[str], last_id: str = "", *, in_batches: bool = False, entry: Watched | None = None
     ) -> AsyncGenerator[bytes, None]:
         """Yields the stream of one reader. Close it when the reader has gone.
 
@@ -98,6 +111,7 @@ class Feed:
             systems: the systems whose state is watched.
             last_id: the id of the last event that the reader has; empty to start with a snapshot.
             in_batches: whether queued events are sent as one message.
+            entry: a key that is watched on its own.
         """
         tokens = dict(parse_qsl(last_id))
         queue: Queue = asyncio.Queue(WAITING_MAX)
@@ -105,7 +119,9 @@ class Feed:
             for name, source in self._sources.items():
                 _begin(stack, self._ask(name, source, queue))
                 for system in systems:
-                    _begin(stack, _follow(name, source, system, tokens.get(f"{name}/{system}", ""), queue))
+                    _begin(stack, _follow(name, source, Watched(system), tokens.get(f"{name}/{system}", ""), queue))
+                if entry is not None:
+                    _begin(stack, _follow(name, source, entry, "", queue))
             for other in self._others:
                 _begin(stack, other(queue))
             yield b"retry: 1000\n\n"
@@ -118,8 +134,8 @@ class Feed:
                 while in_batches and not queue.empty():
                     told.append(queue.get_nowait())
                 line = b""
-                for _, content, token in told:
-                    if token:
+                for kind, content, token in told:
+                    if token and kind == "state":
                         tokens[f"{content['node']}/{content['in']}"] = token
                         line = b"id: %b\n" % urlencode(tokens).encode()
                 name, data = told[0][:2] if not in_batches else ("batch", [each[:2] for each in told])
@@ -148,12 +164,14 @@ def _begin(stack: contextlib.AsyncExitStack, work: Awaitable[None]) -> None:
     stack.push_async_callback(end)
 
 
-async def _follow(name: str, source: Source, system: str, token: str, queue: Queue) -> None:
-    """Queues the state changes of one system on one node."""
+async def _follow(name: str, source: Source, watched: Watched, token: str, queue: Queue) -> None:
+    """Queues the state changes of one system or key on one node."""
+    system, key = watched
+    kind = "state" if key is None else "entry"
     while True:
         fields = MessageFields(source.find_types)
         try:
-            async with contextlib.aclosing(source.watch(system, token=token)) as events:
+            async with contextlib.aclosing(source.watch(system, key, token=token)) as events:
                 async for event in events:
                     token = event.token
                     told = views.event(event)
@@ -162,7 +180,10 @@ async def _follow(name: str, source: Source, system: str, token: str, queue: Que
                         entry = await StateClient(source.unary).get(system, event.key, event.type_name)
                         told["value"] = None if entry is None else plain_json(entry.value)
                     await fields.add(told)
-                    await queue.put(("state", {"node": name, "in": system, **told}, token))
+                    await queue.put((kind, {"node": name, "in": system, **told}, token))
+        except LimitReached as error:
+            await queue.put((kind, {"node": name, "in": system, "kind": "refused", "error": str(error)}, ""))
+            await asyncio.sleep(_REFUSED_PAUSE_S)
         except InvalidRequest:
             if token:  # the node does not accept the token, so start with a snapshot
                 token = ""

@@ -166,6 +166,8 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "actor": {**_TEXT, "description": "SYSTEM/NAME of a declared actor or a template, or else of instances"},
     "action": _TEXT,
     "offset": {**_INTEGER, "minimum": 0, "description": "the number of matching rows to skip"},
+    "entry_system": _TEXT,
+    "entry_key": {**_TEXT, "description": "a key of `entry_system` that is watched on its own, as `entry` events"},
     "batch": {**_TEXT, "description": "if present, queued events are sent as one message: [[name, content], ...]"},
 }
 _HEADERS: Final[Mapping[str, Schema]] = {
@@ -289,8 +291,8 @@ def _parameter(name: str) -> Schema:
 
 
 def _events() -> Schema:
-    summary = "Server-sent events: each node's status, and the state of the systems that are named; 64 streams at once"
-    operation = _operation(summary, {}, ("system", "after", "batch"))
+    summary = "Server-sent events: each node's status, and the state of the named systems or key; 64 streams at once"
+    operation = _operation(summary, {}, ("system", "entry_system", "entry_key", "after", "batch"))
     operation["responses"]["200"]["content"] = {"text/event-stream": {"schema": _TEXT}}
     return {"get": operation}
 

@@ -80,14 +80,14 @@ class OwnPage:
         require_success(response, context.trailers)
         return response
 
-    def _watch(self, system: str, *, token: str = "") -> AsyncGenerator[WatchEvent, None]:
-        """Watches a system in this process, like `Client.watch`."""
+    def _watch(self, system: str, key: str | None = None, *, token: str = "") -> AsyncGenerator[WatchEvent, None]:
+        """Watches a system or a key in this process, like `Client.watch`."""
         from crdtmesh.sdk.client.watch import watch_events, watch_request
 
         async def open_call(request: Any, _: CallError | None) -> _Stream:
             return _Stream(self._methods.found["State.Watch"], request)
 
-        request = watch_request(system, None, prefix="", type_name="", interval_ms=None, token=token)
+        request = watch_request(system, key, prefix="", type_name="", interval_ms=None, token=token)
         return watch_events(open_call, request)
 
 

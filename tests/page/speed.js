@@ -1,4 +1,4 @@
-// Measures the page with a large mesh, from a recorded stream: 100 nodes, and 10,000 keys that go on changing.
+// Measures the page with a large mesh, from a recorded stream: 100 nodes, and a page of keys whose first goes on changing.
 //     node tests/page/speed.js [mesh|state [RUNS [FOLDER]]]
 // FOLDER has another version of the page, to compare. Each run has an empty cache; told are the median and the range. Processor time is that of the page's main thread.
 
@@ -23,7 +23,7 @@ const BATCH = 256;
 /** Messages as a node sends them: what came together, up to what waits for one reader. */
 const send = (...told) => Array.from({ length: Math.ceil(told.length / BATCH) }, (_, at) => `event: batch\ndata: ${JSON.stringify(told.slice(at * BATCH, (at + 1) * BATCH))}\n\n`).join("");
 const key = (at) => `shop-${at % 100}/${at}`;
-const entry = (kind, at, value) => ["state", { node: names[0], in: "shop", kind, system: "shop", key: key(at), type: "PNCounter", value }];
+const entry = (kind, at, value) => ["entry", { node: names[0], in: "shop", kind, system: "shop", key: key(at), type: "PNCounter", value }];
 
 function status() {
   const peers = names.slice(1).map((name) => ({ name, is_linked: true, awaits_repair: false, queued_bytes: 0 }));
@@ -37,14 +37,14 @@ function status() {
 /** The stream: a snapshot, then 100 changes ten times in a second. */
 function stream(request, answer) {
   answer.setHeader("Content-Type", "text/event-stream");
-  const isFollowed = request.url.includes("system=shop");
-  const mark = (kind) => ["state", { node: names[0], in: "shop", kind }];
-  const whole = isFollowed ? [mark("snapshot"), ...Array.from({ length: KEYS }, (_, at) => entry("present", at, at)), mark("complete")] : [];
+  const isFollowed = request.url.includes("entry_key=");
+  const mark = (kind) => ["entry", { node: names[0], in: "shop", kind }];
+  const whole = isFollowed ? [mark("snapshot"), entry("present", 0, 0), mark("complete")] : [];
   answer.write(send(status(), ...whole));
   let round = 0;
   const timer = setInterval(() => {
     round++;
-    const changes = isFollowed ? Array.from({ length: 100 }, (_, at) => entry("changed", (at * 97 + round) % KEYS, round)) : [];
+    const changes = isFollowed ? Array.from({ length: 100 }, () => entry("changed", 0, round)) : [];
     answer.write(send(...(round % 10 ? [] : [status()]), ...changes));
   }, 100);
   answer.on("close", () => clearInterval(timer));
@@ -54,6 +54,10 @@ async function serve(request, answer) {
   const path = new URL(request.url, "http://page").pathname;
   const json = { "/mesh/v1/": { nodes: [names[0]], trial: [] }, "/mesh/v1/types": { types: { PNCounter: { increment: ["amount=1"] } } } }[path];
   if (path === "/mesh/v1/events") return stream(request, answer);
+  if (path === "/mesh/v1/state/shop") {
+    const entries = Array.from({ length: 200 }, (_, at) => ({ system: "shop", key: key(at), type: "PNCounter", value: at }));
+    return answer.end(JSON.stringify({ entries, next: "more" }));
+  }
   if (path.startsWith("/mesh/v1/")) return answer.end(JSON.stringify(json ?? { writers: [], changes: [], revisions: [], actors: [], found: true }));
   const file = path.replace("/mesh/ui/", "") || "index.html";
   answer.setHeader("Content-Type", TYPES[file.split(".").pop()]);

@@ -192,7 +192,7 @@ def canonical(item: Scalar) -> bytes:
 
 
 def _recode(item: Scalar, depth: int) -> bytes:
-    """Returns the same as `_encode(plain(item))`. It builds no small containers, which halves the time for a state."""
+    """Returns the same as `_encode(plain(item))`. It builds no small containers, which saves a third of the time."""
     if type(item) is str or type(item) is bytes or (type(item) is int and item <= INTEGER_MAX):
         return pack_scalar(item)
     if not isinstance(item, msgpack.ExtType):

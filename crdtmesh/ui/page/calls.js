@@ -3,6 +3,7 @@
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
 import { useAnswer } from "./answer.js";
 import { nodeNames, speaker } from "./graph.js";
+import { usePolling } from "./polling.js";
 import { route, select, useDefault } from "./route.js";
 import { Rows } from "./rows.js";
 import { ask, store } from "./store.js";
@@ -10,10 +11,6 @@ import { Box, counted, payload, short, Value } from "./value.js";
 import { Counts } from "./work.js";
 
 const enc = encodeURIComponent;
-// A thousand calls take a node a tenth of a second, so a long list is polled less often.
-const POLL_MS = 2000;
-const POLL_MS_MAX = 10_000;
-const REST = 20;
 // Ids in one request to retry: few enough for the request's timeout, and for progress to show.
 const RETRY_BATCH = 100;
 
@@ -23,30 +20,6 @@ const KINDS = { "": "All", job: "Jobs", call: "Durable calls", message: "Message
 const NO_FILTER = { phase: "", kind: "", actor: "", action: "" };
 
 const listPath = (node, filters) => `kept-calls?${new URLSearchParams({ node, ...filters })}`;
-
-/** Polls a list. Returns the latest response, {calls, count, may_change, path}, and a function that polls at once. */
-function useCalls(path) {
-  const [response, show] = useState(null);
-  const wanted = useRef();
-  wanted.current = path;
-  const poll = () => ask(path).then(
-    (found) => wanted.current === path && show({ ...found, path }),
-    (error) => show((before) => ({ ...before, problem: error.message })),
-  );
-  useEffect(() => {
-    let isOver = false;
-    (async () => {
-      while (!isOver) {
-        const began = performance.now();
-        if (!document.hidden) await poll();
-        const pause = Math.min(POLL_MS_MAX, Math.max(POLL_MS, REST * (performance.now() - began)));
-        await new Promise((resolve) => setTimeout(resolve, pause));
-      }
-    })();
-    return () => (isOver = true);
-  }, [path]);
-  return [response, poll];
-}
 
 const nameOf = (call) => `${call.system}/${call.parent && `${call.parent}/`}${call.actor} ${call.action}`;
 const titleOf = (call) => (call.argument === null ? nameOf(call) : `${nameOf(call)} ${short(payload(call.argument))}`.slice(0, 100));
@@ -177,11 +150,11 @@ function Work({ node }) {
   const { id, ...parameters } = route().parameters;
   const filters = Object.fromEntries(Object.keys(NO_FILTER).map((field) => [field, parameters[field] ?? ""]));
   const path = listPath(node, filters);
-  const [response, poll] = useCalls(path);
+  const [response, poll] = usePolling(() => ask(path), path);
   const [text, search] = useState("");
   const last = useRef(); // the chosen call stays on the page when it leaves the list
   const filter = (wanted) => select("calls", wanted);
-  const isCurrent = response?.path === path;
+  const isCurrent = response?.query === path;
   const { calls = [], count = 0, may_change: mayChange } = isCurrent ? response : {};
   useDefault("calls", !id && calls[0] && { id: calls[0].id });
   const found = calls.filter((call) => matches(call, text));

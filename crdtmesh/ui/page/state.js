@@ -1,60 +1,17 @@
-// State: keys as a tree, and one entry with its value on every node, who wrote it, and its operations.
+// State: a page of keys, and one entry with its value on every node, who wrote it, and its operations.
 
-import { html, useEffect, useMemo, useRef, useState } from "./vendor/preact.js";
+import { html, useEffect, useRef, useState } from "./vendor/preact.js";
 import { useAnswer } from "./answer.js";
 import { Events } from "./events.js";
 import { hueOf, meshNames, nodeNames, speaker } from "./graph.js";
 import { History } from "./history.js";
+import { Keys, usePage } from "./keys.js";
 import { route, select, useDefault } from "./route.js";
-import { Rows } from "./rows.js";
-import { ask, follow, operationsOf, pathOf, readableKey, store } from "./store.js";
+import { ask, nameOf, operationsOf, pathOf, readableKey, store, watchKey } from "./store.js";
 import { Box, OPAQUE, readable, short, typed, Value } from "./value.js";
 
 const enc = encodeURIComponent;
-const nameOf = (entry) => `${entry.system}/${entry.key}\n${entry.type}`;
 const parametersOf = ({ system, key, type }) => ({ system, key, type });
-
-/** Folders and entries as rows, in order; what is in a closed folder is left out. */
-export function rowsOf(entries, opened, wanted) {
-  const rows = [];
-  const seen = new Set();
-  for (const entry of entries) {
-    const key = readableKey(entry.key);
-    if (wanted && !key.toLowerCase().includes(wanted)) continue;
-    const folders = key.split("/").slice(0, -1);
-    let path = "";
-    let isShown = true;
-    folders.forEach((folder, depth) => {
-      path += `${folder}/`;
-      if (isShown && !seen.has(path)) rows.push({ path, name: `${folder}/`, depth });
-      seen.add(path);
-      isShown &&= Boolean(wanted) || opened.has(path);
-    });
-    if (isShown) rows.push({ entry, name: key.slice(path.length) || key, depth: folders.length });
-  }
-  return rows;
-}
-
-function Tree({ names, entries, chosen, revealed, choose }) {
-  const [opened, open] = useState(new Set());
-  const [wanted, search] = useState("");
-  const rows = useMemo(() => rowsOf(names.map((each) => entries.get(each)), opened, wanted.toLowerCase()), [names, opened, wanted]);
-  useEffect(() => {
-    const folders = readableKey(revealed ?? "").split("/").slice(0, -1);
-    open((before) => new Set([...before, ...folders.map((_, depth) => `${folders.slice(0, depth + 1).join("/")}/`)]));
-  }, [revealed]);
-  const toggle = (path) => {
-    const next = new Set(opened);
-    if (!next.delete(path)) next.add(path);
-    open(next);
-  };
-  const drawn = useMemo(() => rows.map(({ path, entry, name, depth }) => (path
-    ? { key: path, name, depth, isOpen: opened.has(path) || Boolean(wanted), choose: () => toggle(path) }
-    : { key: entry.key + entry.type, name, depth, isChosen: nameOf(entry) === chosen, choose: () => choose(entry),
-        value: () => short(readable(entry.type, entries.get(nameOf(entry))?.value)).slice(0, 80) })), [rows, chosen]);
-  return html`<input type="search" placeholder="Find a key" aria-label="Find a key" value=${wanted} onInput=${(event) => search(event.target.value)} />
-    <${Rows} rows=${drawn} label=${`${names.length} entries`} />`;
-}
 
 // Each is asked again whenever the entry changes, which in a large mesh is for those to want who need it.
 const PEERS_AT_FIRST = 8;
@@ -85,7 +42,7 @@ function compared(sides) {
 }
 
 function Sides({ entry }) {
-  const held = Object.values(store.entries).map((entries) => entries.get(entry.name));
+  const held = nodeNames().map((node) => store.selected?.entries[node]?.get(entry.name));
   const [isWhole, askAll] = useState(false);
   const heard = useRef({}).current; // the last answer of each node stays until the next one is there
   const all = peersAsked();
@@ -104,7 +61,7 @@ function Sides({ entry }) {
   return html`<h3>On each node ${result && html`<span class=${`pill ${result.isBad ? "cut" : ""}`}>${result.text}</span>`}</h3>
     <ul class="sides">${sides.map((side) => html`<${Box} as="li" key=${side.node} class=${hueOf(side.node)}>
       <h4>${side.node}</h4>
-      ${side.error ? html`<p class="quiet">${side.error}</p>` : side.found ? html`<${Value} value=${readable(entry.type, (store.entries[side.node]?.get(entry.name) ?? side).value)} />` : html`<p class="quiet">no such entry</p>`}
+      ${side.error ? html`<p class="quiet">${side.error}</p>` : side.found ? html`<${Value} value=${readable(entry.type, (store.selected?.entries[side.node]?.get(entry.name) ?? side).value)} />` : html`<p class="quiet">no such entry</p>`}
       ${writersOf(side).length > 0 && html`<p class="quiet small">written by ${[...new Set(writersOf(side))].join(", ")}</p>`}
     </${Box}>`)}</ul>
     ${peers.length < all.length && html`<button onClick=${() => askAll(true)}>Ask the other ${all.length - peers.length} nodes, too</button>`}`;
@@ -154,32 +111,39 @@ export function State() {
   operationsOf(""); // they come while the entries do
   const node = speaker();
   if (!node) return html`<p class="wait">Loading…</p>`;
-  return html`<${Entries} node=${node} />`;
+  const systems = (store.nodes[node]?.status?.systems ?? []).map((each) => each.system);
+  const current = route().parameters.system ?? store.systems[0] ?? systems.find((each) => !each.startsWith("_")) ?? systems[0];
+  if (!current) return html`<p class="wait">Nothing here yet.</p>`;
+  return html`<${Entries} key=${current} node=${node} systems=${systems} current=${current} />`;
 }
 
-function Entries({ node }) {
-  const systems = (store.nodes[node]?.status?.systems ?? []).map((each) => each.system);
-  const { system, key, type } = route().parameters;
-  const current = system ?? store.systems[0] ?? systems.find((each) => !each.startsWith("_")) ?? systems[0];
-  useEffect(() => current && follow([...new Set([...store.systems, current])]), [current]);
-  const entries = store.entries[node] ?? new Map();
-  const all = store.names(node);
-  const names = useMemo(() => all.filter((each) => entries.get(each).system === current), [all, current]);
-  const isWhole = Boolean(entries.whole?.has(current));
-  // The selected entry stays on the page when it is deleted. A URL may omit its type.
-  const first = entries.get(key && !type ? names.find((each) => entries.get(each).key === key) : names[0]);
-  const picked = key && { system: current, key, type: type ?? first?.type ?? "" };
-  useDefault("state", isWhole && !key && first && parametersOf(first));
-  const last = useRef(); // shown while the entries are loaded again
-  const found = picked ? entries.get(nameOf(picked)) ?? (isWhole ? { ...picked, isGone: true } : last.current?.key === key && last.current) : first;
-  last.current = found;
+/** Watches the selected key, and returns its entry, which stays on the page when it is deleted. A URL may omit the type. */
+function useEntry(node, { system, key, type }, listed) {
+  useEffect(() => watchKey(system, key), [system, key]);
+  useEffect(() => () => watchKey(), []);
+  const last = useRef(); // shown while the watch starts again
+  const isWanted = (entry) => entry && entry.key === key && (!type || entry.type === type);
+  const { selected } = store;
+  const watched = selected?.system === system && selected.key === key ? selected.entries[node] : undefined;
+  last.current = watched?.isWhole
+    ? [...watched.values()].find(isWanted) ?? { system, key, type: type ?? "", isGone: true }
+    : [last.current, ...listed].find(isWanted);
+  return last.current;
+}
+
+function Entries({ node, systems, current }) {
+  const { key, type } = route().parameters;
+  const page = usePage(node, current);
+  const [first] = page.entries;
+  useDefault("state", !key && first && parametersOf(first));
+  const found = useEntry(node, { system: current, key, type }, page.entries);
   const chosen = found && { ...found, name: nameOf(found) };
   // An opaque state gets no form: a plain value in its place would be unreadable for its actor.
   const isOpaque = chosen?.type === OPAQUE && typeof chosen.value?.["@type"] === "string";
   return html`<div class="state">
     <section class="card keys" aria-label="Keys">
       <label>System<select value=${current} onChange=${(event) => select("state", { system: event.target.value })}>${systems.map((each) => html`<option value=${each}>${each}</option>`)}</select></label>
-      <${Tree} names=${names} entries=${entries} chosen=${chosen?.name} revealed=${key} choose=${(entry) => select("state", parametersOf(entry))} />
+      <${Keys} page=${page} chosen=${chosen} choose=${(entry) => select("state", parametersOf(entry))} />
     </section>
     ${chosen && html`<section class="card entry" aria-label=${readableKey(chosen.key)}>
       <header><h2>${readableKey(chosen.key)}</h2><span class="pill">${isOpaque ? "single-writer state" : chosen.type}</span></header>

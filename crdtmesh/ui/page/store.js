@@ -2,13 +2,13 @@
 
 import { parse, stringify } from "./json.js";
 
-const NOTHING = [];
-
 export const store = {
   /** Nodes that can be asked here, by name: {is_reached, status, members, heard}. */
   nodes: {},
   /** Entries by node, then by system/key/type. */
   entries: {},
+  /** The key that is watched on its own, {system, key, entries}, with its entries in the same form; or null. */
+  selected: null,
   /** Faults and load of a trial cluster; null for any other. */
   trial: null,
   /** Whether this is the page of a trial cluster; null until that is known, and `problem` says why it isn't. */
@@ -22,12 +22,6 @@ export const store = {
   types: null,
   /** Grows with everything that comes. */
   version: 0,
-  /** Names of a node's entries in order: the same list until one comes or goes. */
-  names(node) {
-    const entries = store.entries[node];
-    if (!entries) return NOTHING;
-    return (entries.names ??= [...entries.keys()].sort());
-  },
 };
 
 const readers = new Set();
@@ -59,29 +53,27 @@ async function draw() {
   restUntil = performance.now() + REST * (performance.now() - began);
 }
 
+export const nameOf = (entry) => `${entry.system}/${entry.key}\n${entry.type}`;
+
+/** Applies an event of a watch to its node's entries. They are `isWhole` once the snapshot has ended. */
+function apply(byNode, event) {
+  const entries = (byNode[event.node] ??= new Map());
+  if (event.kind === "snapshot") {
+    for (const [name, entry] of entries) if (entry.system === event.in) entries.delete(name);
+    entries.isWhole = false;
+  } else if (event.kind === "complete") entries.isWhole = true;
+  else if (event.kind === "deleted" || event.kind === "absent") entries.delete(nameOf(event));
+  else if (event.key) entries.set(nameOf(event), event);
+}
+
 const take = {
   node(told) {
     const before = store.nodes[told.node];
     const heard = told.is_reached ? Date.now() : before?.heard;
     store.nodes[told.node] = told.is_reached ? { ...told, heard } : { ...before, ...told, heard };
   },
-  state(told) {
-    const entries = (store.entries[told.node] ??= new Map());
-    if (!["changed", "present"].includes(told.kind)) entries.names = null;
-    if (told.kind === "snapshot") {
-      for (const [name, entry] of entries) if (entry.system === told.in) entries.delete(name);
-      entries.whole?.delete(told.in);
-    } else if (told.kind === "complete") {
-      (entries.whole ??= new Set()).add(told.in);
-    } else if (told.key) {
-      const name = `${told.system}/${told.key}\n${told.type}`;
-      if (told.kind === "deleted" || told.kind === "absent") entries.delete(name);
-      else {
-        if (!entries.has(name)) entries.names = null;
-        entries.set(name, told);
-      }
-    }
-  },
+  state: (event) => apply(store.entries, event),
+  entry: (event) => apply(store.selected.entries, event),
   trial(told) {
     store.trial = told;
   },
@@ -98,6 +90,10 @@ export function follow(systems) {
   if (document.hidden) return;
   const query = new URLSearchParams(systems.map((system) => ["system", system]));
   if (lastId) query.set("after", lastId);
+  if (store.selected) {
+    query.set("entry_system", store.selected.system);
+    query.set("entry_key", store.selected.key);
+  }
   query.set("batch", "");
   source = new EventSource(`/mesh/v1/events?${query}`);
   source.onopen = () => {
@@ -113,6 +109,14 @@ export function follow(systems) {
     for (const [name, told] of parse(event.data)) take[name]?.(told);
     changed();
   });
+}
+
+/** Watches one key on its own, in place of the previous one. Without a key, it ends that watch. */
+export function watchKey(system, key) {
+  if (!key && !store.selected) return;
+  store.selected = key ? { system, key, entries: {} } : null;
+  rest();
+  follow(store.systems);
 }
 
 export function rest() {
