@@ -55,6 +55,7 @@ from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.events import CallsQueued, DefinitionsConflict, RateIgnored, TurnAbandoned
 from crdtmesh.runtime.messages import CallerId, CallFailure, HostId, Operations, Outgoing, ToPeer
 from crdtmesh.runtime.messaging.subscribers import Topic
+from crdtmesh.runtime.registry.state_entries import StateEntries
 from crdtmesh.runtime.runtime import Runtime
 
 _LOG: Final = logging.getLogger(__name__)
@@ -126,8 +127,9 @@ class Engine:
         self.hooks = Hooks()
         self.counters = Counters()
         self.commits = Commits(write, self._commit_ended, self.counters, wait_s=commit_wait_s)
+        self.entries = StateEntries(replica, runtime.instances)
         self.watches = WatchStreams(
-            Watches(replica, WatchOptions(), run=replica.replica_id.hex()),
+            Watches(replica, WatchOptions(), run=replica.replica_id.hex(), skips=self.entries.holds_only_preempted),
             barrier=replica.barrier,
             wake=self.wake,
             clock_ns=clock_ns,

@@ -304,10 +304,9 @@ def named_entry(engine: Engine, key: EntryKey, *, system: str) -> EntryKey:
     Raises:
         TypeUnclear: the key has no type, and there is not exactly one entry under it.
     """
-    replica, system = engine.replica, key.system or system
+    system = key.system or system
     key = key._replace(key=engine.runtime.instances.aliases.key(system, key.key))
-    known = (EntryKey(system, key.key, name) for name in replica.types_of(system, key.key))
-    types = [key.type_name] if key.type_name else [each.type_name for each in known if replica.read(each)]
+    types = [key.type_name] if key.type_name else [view.key.type_name for view in engine.entries.under(system, key.key)]
     if len(types) != 1:
         several = f"several types under this key ({', '.join(types)}); name one"
         raise TypeUnclear(several if types else f"no state under {entry_text(system, key.key)}")

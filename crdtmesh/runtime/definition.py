@@ -292,6 +292,12 @@ class ActorDefinition:
         return self.snapshot_interval_ms if self.snapshot_interval_ms > 0 else SNAPSHOT_INTERVAL_MS
 
     @property
+    def asks_majority(self) -> bool:
+        """Whether its state is opaque, and is loaded from a majority and written under a ballot."""
+        is_local = self.write_level is not None and self.write_level.is_local
+        return self.state is StateKind.OPAQUE and not (self.is_available or is_local)
+
+    @property
     def runs_concurrently(self) -> bool:
         """Whether the actor's turns run concurrently, as those of concurrent actors and stateless TASK actors do."""
         return self.is_concurrent or (self.kind is Kind.TASK and self.state is StateKind.NONE)

@@ -102,7 +102,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
             found = self._engine.replica.read(EntryKey(system, key, request.key.type))
             views = [found] if found is not None else []
         else:
-            views = self._types_of(system, key)
+            views = self._engine.entries.under(system, key)
         if len(views) > 1:
             names = ", ".join(view.key.type_name for view in views)
             raise Failed(ErrorCode.INVALID_REQUEST, f"several types under this key ({names}); name one")
@@ -254,7 +254,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         """Removes an entry."""
         self._warn_if_remote(request.key.system, context)
         level = level_from_proto(request.level, request.level_options)
-        if not request.key.type and not self._types_of(*self._stored(request.key)):
+        if not request.key.type and not self._engine.entries.under(*self._stored(request.key)):
             key, removal = EntryKey(*self._stored(request.key), ""), None
         else:
             key, _ = await self._entry_update(request.key, values_pb2.Mutations())
@@ -344,7 +344,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         if not key or SEPARATOR in key:
             raise Failed(ErrorCode.INVALID_REQUEST, "key is empty or holds NUL; name the entry to change")
         if not type_name:
-            known = self._types_of(system, key)
+            known = self._engine.entries.under(system, key)
             if len(known) != 1:
                 names = ", ".join(each.key.type_name for each in known)
                 there = f"several types under this key ({names})" if known else "nothing under this key yet"
@@ -408,10 +408,8 @@ class StateServicer(state_pb2_grpc.StateServicer):
             raise Failed(ErrorCode.TIMEOUT, "the watch has not caught up in time") from None
         return state_pb2.FlushWatchResponse(found=messages is not None, messages=messages)
 
-    def _types_of(self, system: str, key: str) -> list[EntryView]:
-        replica = self._engine.replica
-        found = (replica.read(EntryKey(system, key, name)) for name in replica.types_of(system, key))
-        return [view for view in found if view is not None]
+    def _is_listed(self, view: EntryView) -> bool:
+        return not (is_private(view.key.system, view.key.key) or self._engine.entries.holds_only_preempted(view))
 
     async def _add_page(
         self, response: state_pb2.ListStateResponse, system: str, prefix: str, after: tuple[str, str], size: int
@@ -421,7 +419,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         while not is_last:
             count = len(entries)
             found = self._engine.replica.entries(system, prefix, after)
-            views = (view for view in found if not is_private(system, view.key.key))
+            views = (view for view in found if self._is_listed(view))
             sizes, is_last = await add_entries(
                 entries, views, count_max=size + 1 - count, size_bytes_max=PAGE_BYTES_MAX
             )

@@ -14,7 +14,7 @@ The module is long because opening, filling, parking and ending a watch maintain
 """
 
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary
@@ -127,9 +127,13 @@ class Watches:
         source: provides the entries.
         options: the limits.
         run: a unique alphanumeric id of this process, used in resume tokens.
+        skips: returns whether an entry counts as absent for the watches that name no type.
     """
 
-    def __init__(self, source: Source, options: WatchOptions, *, run: str) -> None:
+    def __init__(
+        self, source: Source, options: WatchOptions, *, run: str, skips: Callable[[EntryView], bool] | None = None
+    ) -> None:
+        self._skips = skips
         self._source = source
         self._options = options
         self._run = run
@@ -401,6 +405,8 @@ class Watches:
         # newly decoded copy would be reported as a change.
         is_yjs = key.type_name == Y_DOCUMENT.name
         view = self._source.read(key) if is_yjs else self._source.peek(key)
+        if view is not None and not watch.selection.type_name and self._skips is not None and self._skips(view):
+            view = None
         if is_latest and not is_yjs and view is not None:
             return self._latest(watch, key, view, is_lagged=is_lagged)
         old = watch.shown.get(key)

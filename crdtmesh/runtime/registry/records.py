@@ -413,9 +413,7 @@ class Activation:
         self.deferred_init: Operations | None = None
         self.write_level = definition.write_level or (MAJORITY if definition.state is StateKind.OPAQUE else None)
         self.unconfirmed: EventRun | None = None
-        level = self.write_level
-        is_opaque = definition.state is StateKind.OPAQUE and not definition.is_available
-        self.asks_majority = is_opaque and level is not None and not level.is_local
+        self.asks_majority = definition.asks_majority
         self.claim = Claim(asks_majority=self.asks_majority)
         self.embedded_calls: tuple[DurableCall, ...] = ()
         self.archive: ArchiveProgress | None = None
