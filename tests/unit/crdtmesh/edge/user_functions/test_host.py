@@ -36,7 +36,7 @@ class Engine:
         self.is_offered = True
         return 1
 
-    def close_host(self, host: int) -> None:
+    def close_host(self, host: int, *, has_vanished: bool) -> None:
         self.is_offered = False
 
     async def take_large(self, host: int, answer: Any) -> None:
