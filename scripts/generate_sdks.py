@@ -46,15 +46,26 @@ def generate(target: Path, languages: Sequence[str] = LANGUAGES) -> None:
             # Generate one Go package. Its files then import none of ours, so they do not contain the module path.
             package = ",".join(f"M{name}=crdtmesh/wire" for name in FILES)
             _protoc(target / GO, f"--plugin={plugin}", f"--go_opt={package}", "--go_opt=module=crdtmesh/wire", out="go")
+            _generate_test_messages(target, plugin, Path(folder))
     if "typescript" in languages:
         plugin = str(SDKS / "typescript" / "node_modules" / ".bin" / "protoc-gen-es")
         _protoc(target / TYPESCRIPT, f"--plugin={plugin}", "--es_opt=target=ts,import_extension=js", out="es")
 
 
-def _protoc(target: Path, *options: str, out: str) -> None:
+def _generate_test_messages(target: Path, plugin: str, scratch: Path) -> None:
+    """Generates the messages of Go's tests with both APIs. One program links both, so each gets its own package."""
+    source = (SDKS / "conformance" / "payments.proto").read_text()
+    for api in ("open", "opaque"):
+        name = f"{api}.proto"
+        (scratch / name).write_text(source.replace("package payments;", f"package {api};"))
+        options = f"--go_opt=M{name}=testpb/{api},default_api_level=API_{api.upper()}"
+        _protoc(target / GO.parent, f"-I{scratch}", f"--plugin={plugin}", options, out="go", files=[name])
+
+
+def _protoc(target: Path, *options: str, out: str, files: Sequence[str] = FILES) -> None:
     target.mkdir(parents=True, exist_ok=True)
     well_known = str(resources.files("grpc_tools") / "_proto")
-    if protoc.main(["protoc", f"-I{SOURCES}", f"-I{well_known}", *options, f"--{out}_out={target}", *FILES]) != 0:
+    if protoc.main(["protoc", f"-I{SOURCES}", f"-I{well_known}", *options, f"--{out}_out={target}", *files]) != 0:
         sys.exit("protoc refused the sources above")
 
 

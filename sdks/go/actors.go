@@ -67,7 +67,8 @@ type handler struct {
 }
 
 // NewActor defines an actor. The state is [PNCounter], [GCounter], [BoundedCounter], [ORSet], [LWWRegister], [LWWMap],
-// [EWFlag], [Own] or [Stateless], with its element type if it has one: NewActor("shopping", crdtmesh.ORSet[string]).
+// [PNCounterMap], [EWFlag], [Own] or [Stateless], with its element type if it has one:
+// NewActor("shopping", crdtmesh.ORSet[string]).
 func NewActor[S State](name string, state func() S) *ActorType[S] {
 	return &ActorType[S]{name: name, newState: state, handlers: map[string]*handler{}}
 }

@@ -134,7 +134,8 @@ func (c *cell) run(next *task) {
 		if reason := recover(); reason != nil || !hasReturned {
 			next.context.Logger().Error("crdtmesh: a handler panicked", "reason", reason, "stack", string(debug.Stack()))
 			failure := &wire.TurnFailure{Message: describe(reason)}
-			if next.context.progress != nil { // a job
+			_, failure.IsUnreadable = reason.(unreadable) // the methods of a CRDT return no errors
+			if next.context.progress != nil {             // a job
 				failure.Traceback = string(debug.Stack())
 			}
 			c.fail(next, failure)

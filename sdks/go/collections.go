@@ -61,6 +61,46 @@ func (e *entries) rollBack() {
 	e.commit()
 }
 
+// keyedState is a state whose keys the node can update one by one.
+type keyedState interface {
+	changeKeys(parts *wire.ChangedParts) error
+}
+
+// loadKeys loads the full state of a map.
+func (e *entries) loadKeys(value *wire.Data) error {
+	if value.GetKind() != nil && value.GetMap() == nil {
+		return fmt.Errorf("expected a map, got %v", fromData(value))
+	}
+	e.now = make(map[string]*wire.Data, len(value.GetMap().GetEntries()))
+	maps.Copy(e.now, value.GetMap().GetEntries())
+	e.commit()
+	return nil
+}
+
+// applyKeys applies other writers' changes to a map.
+func (e *entries) applyKeys(parts *wire.ChangedParts) error {
+	e.rollBack() // drops changes that were made outside of a turn, as loading a full state does
+	for _, object := range parts.GetObjects() {
+		if len(object.GetPath()) > 0 {
+			return fmt.Errorf("expected keys of a map, got a change at %q", object.GetPath())
+		}
+		for _, key := range object.GetRemoved() {
+			delete(e.now, key)
+		}
+		maps.Copy(e.now, object.GetChanged())
+	}
+	return nil
+}
+
+func (e *entries) removeKey(key string) bool {
+	_, isThere := e.now[key]
+	if isThere {
+		e.record("remove", mustHold(key))
+		e.drop(key)
+	}
+	return isThere
+}
+
 // Set is the state of an [ORSet].
 type Set[T any] struct{ entries }
 
@@ -123,71 +163,53 @@ func (s *Set[T]) Values() []T {
 }
 
 // Map is the state of an [LWWMap].
-type Map[V any] struct{ entries }
+type Map[V any] struct {
+	entries
+	reads readKeys[V]
+}
 
 // LWWMap makes the state of an actor a map from strings to values. If a key is written concurrently, the later write
-// wins.
-func LWWMap[V any]() *Map[V] { return &Map[V]{entries{now: map[string]*wire.Data{}}} }
+// wins. A struct is stored as a map with the keys of its JSON.
+func LWWMap[V any]() *Map[V] { return &Map[V]{entries: entries{now: map[string]*wire.Data{}}} }
 
 func (*Map[V]) typeName() string { return "LWWMap" }
 
-func (m *Map[V]) load(value *wire.Data) error {
-	if value.GetKind() != nil && value.GetMap() == nil {
-		return fmt.Errorf("expected a map for an LWWMap, got %v", fromData(value))
-	}
-	m.now = make(map[string]*wire.Data, len(value.GetMap().GetEntries()))
-	maps.Copy(m.now, value.GetMap().GetEntries())
-	m.commit()
-	return nil
+func (m *Map[V]) load(value *wire.Data) error { return m.loadKeys(value) }
+
+func (m *Map[V]) changeKeys(parts *wire.ChangedParts) error { return m.applyKeys(parts) }
+
+func (m *Map[V]) commit() {
+	m.entries.commit()
+	m.reads.keys = nil
 }
 
-// keyedState is a state whose keys the node can update one by one.
-type keyedState interface {
-	changeKeys(parts *wire.ChangedParts) error
+func (m *Map[V]) rollBack() {
+	m.entries.rollBack()
+	m.reads.keys = nil
 }
 
-func (m *Map[V]) changeKeys(parts *wire.ChangedParts) error {
-	m.rollBack() // drops changes that were made outside of a turn, as loading a full state does
-	for _, object := range parts.GetObjects() {
-		if len(object.GetPath()) > 0 {
-			return fmt.Errorf("expected keys of an LWWMap, got a change at %q", object.GetPath())
-		}
-		for _, key := range object.GetRemoved() {
-			delete(m.now, key)
-		}
-		maps.Copy(m.now, object.GetChanged())
-	}
-	return nil
-}
-
-// Put sets the value of a key. It panics, which fails the turn, if the mesh can't hold the value.
+// Put sets the value of a key. If the turn has read that key, a struct keeps the stored fields that it does not declare.
+// Put panics, which fails the turn, if the mesh can't hold the value.
 func (m *Map[V]) Put(key string, value V) {
-	data := mustHold(value)
+	data := m.reads.replacement(key, m.now[key], value)
 	m.record("put", mustHold(key), data)
 	m.put(key, data)
 }
 
 // Remove removes a key, and reports whether it was there. A concurrent write survives.
-func (m *Map[V]) Remove(key string) bool {
-	_, isThere := m.now[key]
-	if isThere {
-		m.record("remove", mustHold(key))
-		m.drop(key)
-	}
-	return isThere
-}
+func (m *Map[V]) Remove(key string) bool { return m.removeKey(key) }
 
 // Get returns the value of a key, and whether the key is present.
 func (m *Map[V]) Get(key string) (V, bool) {
 	data, isThere := m.now[key]
-	return mustRead[V](data), isThere
+	return m.reads.read(key, data), isThere
 }
 
 // All iterates over the keys and values in key order.
 func (m *Map[V]) All() iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		for _, key := range sortedKeys(m.now) {
-			if !yield(key, mustRead[V](m.now[key])) {
+			if !yield(key, m.reads.read(key, m.now[key])) {
 				return
 			}
 		}

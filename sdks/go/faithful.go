@@ -4,7 +4,6 @@ package crdtmesh
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
@@ -22,7 +21,7 @@ const exactFloatMax = 1 << 53
 
 // encodeJSON returns the payload for an argument or result.
 func encodeJSON(value any) ([]byte, error) {
-	text, err := json.Marshal(value)
+	text, err := marshalJSON(value)
 	if err == nil && bytes.Contains(text, []byte(`\ufffd`)) {
 		err = checkParts(reflect.ValueOf(value), checkText)
 	}
@@ -111,6 +110,15 @@ func checkText(value reflect.Value) error {
 		return fmt.Errorf("the string %.64q is not UTF-8; use []byte", value.String())
 	}
 	return nil
+}
+
+// storableJSON returns the JSON of a state. It takes a pointer, or a field such as a big.Int would be written as {}.
+func storableJSON(pointer any) ([]byte, error) {
+	text, err := marshalJSON(pointer)
+	if err != nil {
+		return nil, err
+	}
+	return text, checkParts(reflect.ValueOf(pointer), checkStorable)
 }
 
 // checkStorable refuses a part of a state that would be lost or changed when the state is next loaded.

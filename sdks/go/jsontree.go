@@ -2,6 +2,7 @@ package crdtmesh
 
 import (
 	"bytes"
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"iter"
@@ -34,8 +35,7 @@ func parseJSON(text []byte, at int) *jsonNode {
 				_ = json.Unmarshal(child.text, &key) // a valid string
 				child = parseJSON(text, child.end())
 			}
-			node.keys = append(node.keys, key)
-			node.children[key] = child
+			node.put(key, child)
 			at = skipSeparators(text, child.end())
 		}
 		at++
@@ -62,6 +62,19 @@ func skipSeparators(text []byte, at int) int {
 func (n *jsonNode) end() int { return n.start + len(n.text) }
 
 func (n *jsonNode) isObject() bool { return n != nil && n.text[0] == '{' }
+
+func (n *jsonNode) isNull() bool { return n != nil && n.text[0] == 'n' }
+
+// emptyObject returns an object that is not a part of any text.
+func emptyObject() *jsonNode { return &jsonNode{text: []byte("{}"), children: map[string]*jsonNode{}} }
+
+// put adds or replaces a member or item. It does not change the text.
+func (n *jsonNode) put(key string, child *jsonNode) {
+	if n.children[key] == nil {
+		n.keys = append(n.keys, key)
+	}
+	n.children[key] = child
+}
 
 // child returns a member or item, or nil. The node may be nil.
 func (n *jsonNode) child(key string) *jsonNode {
@@ -101,10 +114,11 @@ func spliced(text []byte, splices []splice) []byte {
 	return append(result, text[at:]...)
 }
 
-// jsonField is a field that encoding/json reads and writes.
+// jsonField is a field that marshalJSON writes.
 type jsonField struct {
 	reflect.StructField
 	key, options string
+	protos       []protoField // in a protobuf message: the field itself, or the members of a oneof
 }
 
 var jsonFieldsByType sync.Map
@@ -119,21 +133,30 @@ func jsonFields(kind reflect.Type) []jsonField {
 	slices.SortStableFunc(fields, func(a, b reflect.StructField) int { return len(a.Index) - len(b.Index) })
 	var found []jsonField
 	for _, field := range fields {
-		key, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-		isEmbedded := field.Anonymous && isStruct(field.Type)
-		isPromoted := isEmbedded && key == "" // its fields are listed separately
-		if field.Tag.Get("json") == "-" || !(field.IsExported() || isEmbedded) || isPromoted || isWithinNamed(kind, field.Index) {
-			continue
-		}
-		if key == "" {
-			key = field.Name
-		}
-		if !slices.ContainsFunc(found, func(each jsonField) bool { return each.key == key }) {
-			found = append(found, jsonField{field, key, options})
+		made, isWritten := describeField(kind, field)
+		isTaken := slices.ContainsFunc(found, func(each jsonField) bool { return each.key == made.key })
+		if isWritten && !isTaken && !isWithinNamed(kind, field.Index) {
+			found = append(found, made)
 		}
 	}
 	jsonFieldsByType.Store(kind, found)
 	return found
+}
+
+// describeField describes a visible field of a struct, and reports whether it has a key of its own.
+func describeField(kind reflect.Type, field reflect.StructField) (jsonField, bool) {
+	owner := kind.FieldByIndex(ownerIndex(field)).Type
+	if owner.Kind() == reflect.Pointer {
+		owner = owner.Elem()
+	}
+	if isMessage(owner) {
+		return messageField(owner, field)
+	}
+	key, options, _ := strings.Cut(field.Tag.Get("json"), ",")
+	isEmbedded := field.Anonymous && isStruct(field.Type)
+	isPromoted := isEmbedded && key == "" // its fields are listed separately
+	isWritten := field.Tag.Get("json") != "-" && (field.IsExported() || isEmbedded) && !isPromoted
+	return jsonField{StructField: field, key: cmp.Or(key, field.Name), options: options}, isWritten
 }
 
 // concrete follows pointers and interfaces. It returns the zero Value for nil.
@@ -160,7 +183,12 @@ func partsOf(value reflect.Value) iter.Seq2[string, reflect.Value] {
 		switch value.Kind() {
 		case reflect.Struct:
 			for _, field := range jsonFields(value.Type()) {
-				if part, err := value.FieldByIndexErr(field.Index); err == nil && !yield(field.key, part) {
+				part, err := value.FieldByIndexErr(field.Index)
+				isSet := err == nil
+				if isSet && field.isHidden() {
+					part, isSet = hiddenPart(value, field)
+				}
+				if isSet && !yield(field.key, part) {
 					return
 				}
 			}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"reflect"
 
 	"google.golang.org/protobuf/types/known/anypb"
 
@@ -31,7 +30,8 @@ type Opaque[T any] struct {
 }
 
 // Own makes the state of an actor your own type, such as a struct. It must round-trip through encoding/json: a turn
-// fails if it sets an unexported field that is not tagged `json:"-"`. Stored fields that T lacks are preserved.
+// fails if it sets an unexported field that is not tagged `json:"-"`. Stored fields that T lacks are preserved. T may be
+// or contain a generated protobuf message, of either API.
 func Own[T any]() *Opaque[T] { return &Opaque[T]{isUnloaded: true} }
 
 func (*Opaque[T]) typeName() string { return "" }
@@ -71,7 +71,7 @@ func (o *Opaque[T]) begin() error {
 		return err
 	}
 	// Re-encode for later comparisons, because other code may have encoded an equal state differently.
-	if o.known, err = json.Marshal(&o.Value); err != nil {
+	if o.known, err = marshalJSON(&o.Value); err != nil {
 		return err
 	}
 	o.before, o.rewritten, o.isUnloaded = nil, nil, false
@@ -93,8 +93,19 @@ func (o *Opaque[T]) hasGenerated() bool {
 	if _, err := again.decode(); err != nil {
 		return false
 	}
-	text, err := json.Marshal(&again.Value)
+	text, err := marshalJSON(&again.Value)
 	return err == nil && !bytes.Equal(text, o.known)
+}
+
+// checkReadable returns an error if the next activation could not read the committed state. Value is unchanged.
+func (o *Opaque[T]) checkReadable() error {
+	if o.typeURL == "" {
+		return nil
+	}
+	if err := unmarshalJSON(o.text, new(T)); err != nil {
+		return fmt.Errorf("the stored state cannot be read back into %T: %w", o.Value, err)
+	}
+	return nil
 }
 
 // decode migrates the stored state and reads it into Value. It returns the migrated JSON, or nil if nothing is stored.
@@ -109,7 +120,7 @@ func (o *Opaque[T]) decode() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(text, &o.Value); err != nil {
+	if err := unmarshalJSON(text, &o.Value); err != nil {
 		return nil, fmt.Errorf("the state doesn't fit %T: %w; it was written by another version of the code", o.Value, err)
 	}
 	return text, nil
@@ -117,10 +128,7 @@ func (o *Opaque[T]) decode() ([]byte, error) {
 
 // left returns the state and tags to send to the node, or nil if the turn changed neither.
 func (o *Opaque[T]) left() (*wire.ActorState, error) {
-	text, err := json.Marshal(&o.Value) // by pointer, or a field such as a big.Int would be written as {}
-	if err == nil {
-		err = checkParts(reflect.ValueOf(&o.Value), checkStorable)
-	}
+	text, err := storableJSON(&o.Value)
 	if err != nil {
 		return nil, fmt.Errorf("the state that the handler left has no JSON form: %w", err)
 	}
@@ -165,6 +173,7 @@ type opaqueState interface {
 	loadOpaque(state *wire.ActorState)
 	addUpcasters(upcasters []Upcaster)
 	begin() error
+	checkReadable() error
 	left() (*wire.ActorState, error)
 	format() string
 	whole() (json.RawMessage, error)

@@ -1,7 +1,6 @@
 package crdtmesh
 
 import (
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"strings"
@@ -42,7 +41,11 @@ func decodePayload(typeURL string, payload []byte, target any) error {
 			return err
 		}
 		offsets, _ := bytesField(payload, nilsField)
-		return json.Unmarshal(withNils(text, offsets), target)
+		return unmarshalJSON(withNils(text, offsets), target)
+	}
+	name := typeURL[strings.LastIndexByte(typeURL, '/')+1:]
+	if message, isMessage := target.(proto.Message); isMessage && message.ProtoReflect().IsValid() && string(proto.MessageName(message)) == name {
+		return proto.Unmarshal(payload, message)
 	}
 	if found := reflect.ValueOf(target).Elem(); found.Kind() == reflect.Pointer {
 		if message, isMessage := reflect.New(found.Type().Elem()).Interface().(proto.Message); isMessage {
@@ -61,7 +64,7 @@ func decodePayload(typeURL string, payload []byte, target any) error {
 			return err
 		}
 	}
-	return fmt.Errorf("expected a %v, got a %s", reflect.TypeOf(target).Elem(), typeURL[strings.LastIndexByte(typeURL, '/')+1:])
+	return fmt.Errorf("expected a %v, got a %s", reflect.TypeOf(target).Elem(), name)
 }
 
 func isJSON(typeURL string) bool {

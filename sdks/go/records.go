@@ -19,6 +19,7 @@ var unmarshalerType = reflect.TypeFor[json.Unmarshaler]()
 type record struct {
 	kind     reflect.Type
 	written  *jsonNode     // its JSON, as this release writes it
+	stored   *jsonNode     // the JSON that it was read from, or nil
 	pointee  reflect.Value // the struct, if its parent holds a pointer to it
 	place    place
 	parent   *record
@@ -71,7 +72,8 @@ func (r *record) visit(at place, value reflect.Value, written, stored *jsonNode)
 	}
 	parent, source := r, stored.child
 	if value.Kind() == reflect.Struct && written.isObject() {
-		parent = &record{kind: value.Type(), written: written, place: at, parent: r}
+		stored, _ = withGoNames(value.Type(), stored) // the value was read from it, so this cannot fail
+		parent = &record{kind: value.Type(), written: written, stored: stored, place: at, parent: r}
 		if isPointer && value.CanAddr() {
 			parent.pointee = value
 		}
@@ -89,13 +91,18 @@ func (r *record) findUnknown(stored *jsonNode) {
 		return
 	}
 	for _, name := range stored.keys {
-		isDeclared := func(field jsonField) bool { return strings.EqualFold(field.key, name) }
-		if r.written.child(name) == nil && !slices.ContainsFunc(jsonFields(r.kind), isDeclared) {
+		declared, isDeclared := fieldNamed(r.kind, name)
+		if !isDeclared && r.written.child(name) == nil || r.isUnsetOneof(name) && declared.hasUnknownMember(stored.child(name)) {
 			if field := (member{name, string(stored.child(name).text)}); !r.isReadByMethod(field) {
 				r.unknown = append(r.unknown, field)
 			}
 		}
 	}
+}
+
+func (r *record) isUnsetOneof(name string) bool {
+	field, _ := fieldNamed(r.kind, name)
+	return field.isOneof() && (r.written.child(field.key) == nil || r.written.child(field.key).isNull())
 }
 
 // isReadByMethod reports whether the type's UnmarshalJSON reads an undeclared field, as one that renames a field does.
@@ -155,28 +162,48 @@ func (r *record) firstUnknown() string {
 func withUnknown(before *record, value any, text []byte) ([]byte, error) {
 	after := recordsIn(value, text, nil)
 	if unclear := matchRecords(before, after); unclear != nil {
-		return nil, unreadable{fmt.Errorf("another release has stored %.200s, which %T does not declare, and it is unclear "+
-			"where it belongs after this turn; give its object an id field; if the field was removed permanently, "+
-			"run crdtmesh actors migrate --drop", unclear.firstUnknown(), value)}
+		return nil, unclearPlace(unclear, value, "run crdtmesh actors migrate --drop")
 	}
 	var additions []splice
 	for _, each := range after.descendants() {
-		if each.match == nil {
-			continue
-		}
 		closing, separator := each.written.end()-1, ","
 		if len(each.written.keys) == 0 {
 			separator = ""
 		}
-		for _, field := range each.match.unknown {
-			if each.written.child(field.name) == nil && !each.isReadByMethod(field) {
+		for _, field := range each.inherited() {
+			if null := each.written.child(field.name); null != nil {
+				additions = append(additions, splice{null.start, null.end(), field.value})
+			} else {
 				additions = append(additions, splice{closing, closing, separator + field.String()})
 				separator = ","
-				warnOfGuess(each.match, each)
 			}
 		}
 	}
 	return spliced(text, additions), nil
+}
+
+// unclearPlace returns the error for a record that matchRecords doubts. remedy says how to drop its unknown fields.
+func unclearPlace(unclear *record, value any, remedy string) error {
+	return unreadable{fmt.Errorf("another release has stored %.200s, which %T does not declare, and it is unclear "+
+		"where it belongs after this turn; give its object an id field; if the field was removed permanently, %s",
+		unclear.firstUnknown(), value, remedy)}
+}
+
+// inherited returns the unknown fields that a record takes from its match. An unknown member of a oneof stays until a
+// handler sets another member.
+func (r *record) inherited() (fields []member) {
+	if r.match == nil {
+		return nil
+	}
+	for _, field := range r.match.unknown {
+		_, isDeclared := fieldNamed(r.kind, field.name)
+		isFree := !isDeclared && r.written.child(field.name) == nil || r.isUnsetOneof(field.name)
+		if isFree && !r.isReadByMethod(field) {
+			fields = append(fields, field)
+			warnOfGuess(r.match, r)
+		}
+	}
+	return fields
 }
 
 // guessedTypes has the types for which warnOfGuess has logged its warning.
@@ -200,7 +227,7 @@ func refuseUnknown(typeURL string, payload []byte, value any) error {
 	if !isJSON(typeURL) || !json.Valid(sent) {
 		return nil
 	}
-	written, err := json.Marshal(value)
+	written, err := marshalJSON(value)
 	if err != nil {
 		return nil // a type that can only be read decides for itself
 	}

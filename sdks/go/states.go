@@ -11,8 +11,8 @@ import (
 )
 
 // State is the actor's state as a handler gets it: *[Counter], *[GrowingCounter], *[Set], *[Register], *[Map], *[Flag],
-// *[Opaque] or *[None]. It shows the state at the start of the turn plus the turn's own changes. These are committed if
-// the handler returns no error, and otherwise rolled back.
+// *[CounterMap], *[Opaque] or *[None]. It shows the state at the start of the turn plus the turn's own changes. These are
+// committed if the handler returns no error, and otherwise rolled back.
 type State interface {
 	// typeName returns the name of the data type, or "" if the state is not a CRDT.
 	typeName() string
@@ -171,7 +171,10 @@ func (f *Flag) Disable() {
 }
 
 // Register is the state of an [LWWRegister].
-type Register[T any] struct{ scalar[*wire.Data] }
+type Register[T any] struct {
+	scalar[*wire.Data]
+	reads readKeys[T]
+}
 
 // LWWRegister makes the state of an actor a single value. If it is written concurrently, the later write wins.
 func LWWRegister[T any]() *Register[T] { return &Register[T]{} }
@@ -183,13 +186,24 @@ func (r *Register[T]) load(value *wire.Data) error {
 	return nil
 }
 
+func (r *Register[T]) commit() {
+	r.scalar.commit()
+	r.reads.keys = nil
+}
+
+func (r *Register[T]) rollBack() {
+	r.scalar.rollBack()
+	r.reads.keys = nil
+}
+
 // Value returns the current value, or the zero value if the register was never set or was cleared. It panics, which
 // fails the turn, if the value is not a T.
-func (r *Register[T]) Value() T { return mustRead[T](r.value) }
+func (r *Register[T]) Value() T { return r.reads.read("", r.value) }
 
-// Set writes a value. It panics if the mesh can't hold the value.
+// Set writes a value. If the turn has read the register, a struct keeps the stored fields that it does not declare.
+// Set panics if the mesh can't hold the value.
 func (r *Register[T]) Set(value T) {
-	data := mustHold(value)
+	data := r.reads.replacement("", r.value, value)
 	r.record("set", data)
 	r.value = data
 }

@@ -42,7 +42,8 @@ func NewTestActor[S State](system string, actor *ActorType[S]) *TestActor[S] {
 }
 
 // Call runs one turn. Options such as [WithOperationID] and [WithJobID] set its metadata. If the turn fails, the error
-// is the [*Error] that a caller would get, and wraps the handler's error.
+// is the [*Error] that a caller would get, and wraps the handler's error. Call also fails if the turn has stored an
+// [Own] state that a restarted host could not decode.
 func (a *TestActor[S]) Call(ctx context.Context, action string, argument any, options ...CallOption) (TestTurn, error) {
 	typeURL, payload, err := encodePayload(argument)
 	if err != nil {
@@ -71,6 +72,11 @@ func (a *TestActor[S]) Call(ctx context.Context, action string, argument any, op
 	}
 	if failure != nil {
 		return TestTurn{}, callersError(failure, returned.Err)
+	}
+	if opaque, isOpaque := State(a.State).(opaqueState); isOpaque {
+		if err := opaque.checkReadable(); err != nil {
+			return TestTurn{}, err
+		}
 	}
 	return testTurnOf(&running.Turn, returned.Value), nil
 }

@@ -2,7 +2,6 @@ package crdtmesh
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"math"
 	"math/big"
@@ -18,7 +17,7 @@ import (
 const valueDepthMax = 28
 
 // toData converts a value to its protobuf message. States can hold nil, bool, 64-bit integers, floats, strings, []byte,
-// and slices and string-keyed maps of these.
+// and slices, string-keyed maps and structs of these.
 func toData(value any, depth int) (*wire.Data, error) {
 	switch found := value.(type) {
 	case nil:
@@ -32,6 +31,9 @@ func toData(value any, depth int) (*wire.Data, error) {
 		return &wire.Data{Kind: &wire.Data_Binary{Binary: found}}, nil
 	}
 	reflected := reflect.ValueOf(value)
+	if reflected.Kind() == reflect.Pointer || contentsOf(reflected.Type()).structs {
+		return structData(reflected, depth)
+	}
 	switch reflected.Kind() {
 	case reflect.Bool:
 		return &wire.Data{Kind: &wire.Data_Boolean{Boolean: reflected.Bool()}}, nil
@@ -55,7 +57,7 @@ func toData(value any, depth int) (*wire.Data, error) {
 		}
 		return containerToData(reflected, depth+1)
 	}
-	return nil, fmt.Errorf("expected nil, bool, integer, float, text, []byte, slice or map, got %T", value)
+	return nil, fmt.Errorf("expected nil, bool, integer, float, text, []byte, slice, map or struct, got %T", value)
 }
 
 func containerToData(value reflect.Value, depth int) (*wire.Data, error) {
@@ -174,9 +176,9 @@ func As[T any](value any) (T, error) {
 		return found, nil
 	}
 	var found T
-	text, err := json.Marshal(value)
+	text, err := marshalJSON(value)
 	if err == nil {
-		err = json.Unmarshal(text, &found)
+		err = unmarshalJSON(text, &found)
 	}
 	if err != nil {
 		if state, isState := jsonState(value); isState {

@@ -3,6 +3,7 @@ package crdtmesh
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"reflect"
 	"strings"
@@ -50,6 +51,8 @@ func newState(kind string) State {
 		return LWWRegister[any]()
 	case "LWWMap":
 		return LWWMap[any]()
+	case "PNCounterMap":
+		return PNCounterMap()
 	case "EWFlag":
 		return EWFlag()
 	}
@@ -157,6 +160,8 @@ func read(state State) *wire.Data {
 			entries[key] = item
 		}
 		value = entries
+	case *CounterMap:
+		value = maps.Collect(state.All())
 	case *Flag:
 		value = state.Value()
 	}

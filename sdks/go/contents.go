@@ -1,0 +1,50 @@
+package crdtmesh
+
+import (
+	"reflect"
+	"sync"
+)
+
+// contents says what the values of a type can hold at any depth, so that plain values skip the work for other ones.
+type contents struct {
+	structs      bool
+	messages     bool
+	hiddenFields bool // of the Opaque API, which any interface may hold too
+}
+
+var contentsByType sync.Map
+
+func contentsOf(kind reflect.Type) contents {
+	if known, isKnown := contentsByType.Load(kind); isKnown {
+		return known.(contents)
+	}
+	var found contents
+	found.add(kind, map[reflect.Type]bool{})
+	contentsByType.Store(kind, found)
+	return found
+}
+
+func (c *contents) add(kind reflect.Type, seen map[reflect.Type]bool) {
+	if seen[kind] {
+		return
+	}
+	seen[kind] = true
+	switch kind.Kind() {
+	case reflect.Interface:
+		c.hiddenFields = true
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		c.add(kind.Elem(), seen)
+	case reflect.Struct:
+		c.structs = true
+		for _, field := range jsonFields(kind) {
+			if field.protos == nil {
+				c.add(field.Type, seen)
+			}
+			for _, declared := range field.protos {
+				c.messages = true
+				c.hiddenFields = c.hiddenFields || field.isHidden()
+				c.add(declared.kind, seen)
+			}
+		}
+	}
+}
