@@ -87,6 +87,18 @@ STEPS: Final[dict[tuple[str, str], list[tuple[Any, ...]]]] = {
         ("fails", ("clear",)),
         ("parts", {}, ["", "bread", "jam", "milk"]),
     ],
+    ("PNCounterMap", "counts under text keys"): [
+        ("turn", ("increment", "north", 5), ("decrement", "south", 2), ("increment", "east", 0)),
+        ("fails", ("increment", "north", 1), ("remove", "south"), ("increment", "west", 1)),
+        ("turn", ("increment", "north", 1), ("decrement", "north", -1)),
+        ("turn", ("increment", "north", 1.5)),
+        ("turn", ("increment", 7, 1)),
+        ("turn", ("decrement", "north", 5)),
+        ("parts", {"south": 4, "": 1}, ["north"]),
+        ("turn", ("remove", "south"), ("remove", "west"), ("increment", "south", 1)),
+        ("state", {"north": 9}),
+        ("turn", ("clear",), ("clear",)),
+    ],
     ("EWFlag", "is on or off"): [
         ("turn", ("enable",)),
         ("fails", ("disable",)),

@@ -108,8 +108,8 @@ const PERIOD_MS_MAX = 2 ** 31 - 1 // the protocol's limit
  *
  * The node runs an action named `init`, `Init`, `setup` or `Setup` by itself, each time it activates the actor.
  *
- * @param State `PNCounter`, `GCounter`, `BoundedCounter`, `ORSet`, `LWWRegister`, `LWWMap`, `EWFlag`, `opaque(...)` or
- *   `Stateless`, with its element type if it has one: `ORSet<string>`.
+ * @param State `PNCounter`, `GCounter`, `BoundedCounter`, `ORSet`, `LWWRegister`, `LWWMap`, `PNCounterMap`, `EWFlag`,
+ *   `opaque(...)` or `Stateless`, with its element type if it has one: `ORSet<string>`.
  */
 export function actor<S extends AnyState>(
   name: string,

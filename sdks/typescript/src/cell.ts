@@ -5,7 +5,7 @@ import type { Answers } from './answers.js'
 import { argumentOf, deferInvalid, type Input, UnreadableArgument } from './arguments.js'
 import { BLOCKED_MS, catchUp } from './blocked.js'
 import { codeNamesOf } from './code-names.js'
-import { LWWMap } from './collections.js'
+import { Keyed } from './collections.js'
 import { MeshError, Refused } from './errors.js'
 import { logFailure, NotStarted } from './failure-log.js'
 import type { ActorName } from './handles.js'
@@ -119,7 +119,7 @@ export class Cell {
         state.load(fromData(update.value.data))
       } else if (update.case === 'set' && state instanceof Replicated) {
         state.change(update.value.added.map(fromData), update.value.removed.map(fromData))
-      } else if (update.case === 'parts' && state instanceof LWWMap) {
+      } else if (update.case === 'parts' && state instanceof Keyed) {
         state.changeKeys(update.value)
         return // only a full state repairs a faulty copy
       } else if (update.case === 'opaque' && state instanceof Opaque) {

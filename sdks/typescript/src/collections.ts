@@ -1,10 +1,10 @@
 /** Replicated sets and maps. An undo log makes the cost of a turn depend only on its changes. */
-import { Replicated } from './states.js'
+import { countAfter, countAsNumber, Replicated } from './states.js'
 import { UndoMap } from './undo-map.js'
-import { fromData, identity, type Value } from './values.js'
+import { fromData, identity, type Storable, type Value } from './values.js'
 import type { ChangedParts } from './wire/crdtmesh/v1/actors_pb.js'
 
-abstract class Entries<T extends Value> extends Replicated {
+abstract class Entries<T> extends Replicated {
   protected now = new UndoMap<T>()
   /** The statements that store an edited value. */
   protected abstract readonly storing: string
@@ -38,7 +38,7 @@ abstract class Entries<T extends Value> extends Replicated {
 }
 
 /** A set in which an add wins over concurrent removals. */
-export class ORSet<T extends Value = Value> extends Entries<T> implements Iterable<T> {
+export class ORSet<T extends Storable<T> = Value> extends Entries<T> implements Iterable<T> {
   readonly typeName = 'ORSet'
   protected readonly storing = 'call state.remove(element) before the change, and state.add(element) after it'
 
@@ -84,32 +84,10 @@ export class ORSet<T extends Value = Value> extends Entries<T> implements Iterab
   }
 }
 
-/** A map from strings to values. If a key is written concurrently, the later write wins. */
-export class LWWMap<T extends Value = Value> extends Entries<T> implements Iterable<[string, T]> {
-  readonly typeName = 'LWWMap'
-  protected readonly storing = 'call state.put(key, value) after the change'
-
-  get value(): Record<string, T> {
-    return Object.fromEntries(this)
-  }
-
-  [Symbol.iterator](): Iterator<[string, T]> {
-    return this.now.entries()
-  }
-
+/** Base of the maps, whose keys the node can update one by one. */
+export abstract class Keyed<T> extends Entries<T> {
   has(key: string): boolean {
     return this.now.has(key)
-  }
-
-  get(key: string): T | undefined {
-    return this.now.get(key)
-  }
-
-  /** Sets the value of a key. */
-  put(key: string, value: T): void {
-    if (typeof key !== 'string') throw new TypeError(`expected text as a key, got a ${typeof key}`)
-    this.record('put', key, value)
-    this.now.set(key, value)
   }
 
   /** Removes a key, and returns whether it was present. A concurrent write survives. */
@@ -131,11 +109,81 @@ export class LWWMap<T extends Value = Value> extends Entries<T> implements Itera
   changeKeys(parts: ChangedParts): void {
     this.rollBack() // drops changes that were made outside of a turn
     for (const { path, changed, removed } of parts.objects) {
-      if (path.length) throw new TypeError(`expected keys of an LWWMap, got a change at ${JSON.stringify(path)}`)
+      if (path.length) throw new TypeError(`expected keys of a map, got a change at ${JSON.stringify(path)}`)
       for (const key of removed) this.now.delete(key)
       for (const [key, data] of Object.entries(changed)) this.now.set(key, fromData(data) as T)
     }
     this.now.sort()
     this.commit()
   }
+}
+
+/** A map from strings to values. If a key is written concurrently, the later write wins. */
+export class LWWMap<T extends Storable<T> = Value> extends Keyed<T> implements Iterable<[string, T]> {
+  readonly typeName = 'LWWMap'
+  protected readonly storing = 'call state.put(key, value) after the change'
+
+  get value(): Record<string, T> {
+    return Object.fromEntries(this)
+  }
+
+  [Symbol.iterator](): Iterator<[string, T]> {
+    return this.now.entries()
+  }
+
+  get(key: string): T | undefined {
+    return this.now.get(key)
+  }
+
+  /** Sets the value of a key. */
+  put(key: string, value: T): void {
+    checkKey(key)
+    this.record('put', key, value)
+    this.now.set(key, value)
+  }
+}
+
+/** A map from strings to counters. The updates of all nodes add up. A count of zero stays until its key is removed. */
+export class PNCounterMap extends Keyed<number | bigint> implements Iterable<[string, number]> {
+  readonly typeName = 'PNCounterMap'
+  protected readonly storing = 'call state.increment(key, amount)'
+
+  get value(): Record<string, number> {
+    return Object.fromEntries(this)
+  }
+
+  *[Symbol.iterator](): Iterator<[string, number]> {
+    for (const [key] of this.now.entries()) yield [key, this.get(key)]
+  }
+
+  /** The count of a key; 0 if it is absent. Throws beyond 2^53; use `exact` for such counts. */
+  get(key: string): number {
+    return countAsNumber(this.exact(key))
+  }
+
+  exact(key: string): bigint {
+    return BigInt(this.now.get(key) ?? 0)
+  }
+
+  /** Adds an amount of 0 or more to the count of a key. */
+  increment(key: string, amount: number | bigint = 1): void {
+    this.#add('increment', key, amount, 1n)
+  }
+
+  /** Subtracts an amount of 0 or more from the count of a key. */
+  decrement(key: string, amount: number | bigint = 1): void {
+    this.#add('decrement', key, amount, -1n)
+  }
+
+  #add(name: string, key: string, amount: number | bigint, sign: bigint): void {
+    checkKey(key)
+    const count = countAfter(this.exact(key), name, amount, sign)
+    if (!amount) return
+    this.record(name, key, amount)
+    this.now.set(key, count)
+  }
+}
+
+function checkKey(key: string): void {
+  if (typeof key !== 'string') throw new TypeError(`expected text as a key, got a ${typeof key}`)
 }

@@ -1,7 +1,7 @@
 export type { ActionTypes } from './action-types.js'
 export { type ActorOptions, actor, type Hosted, Stateless } from './actors.js'
 export { BoundedCounter } from './bounded.js'
-export { LWWMap, ORSet } from './collections.js'
+export { LWWMap, ORSet, PNCounterMap } from './collections.js'
 export type { Entries, EntryName, NamedEntry, WatchEvent } from './entries.js'
 export {
   InsufficientRights,
@@ -42,5 +42,5 @@ export type { KeptMessage, Message } from './subscribe.js'
 export { TestActor, type TestActorOptions, type TestCall, type TestCallOptions, type TestTurn } from './testing.js'
 export type { BroadcastOptions, NestedCallOptions, Turn } from './turn.js'
 export { type Validator, validated } from './validation.js'
-export { Float, type Value } from './values.js'
+export { Float, type Storable, type Value } from './values.js'
 export { VERSION } from './version.js'

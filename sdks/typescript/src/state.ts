@@ -21,6 +21,9 @@ import { type Data, Level } from './wire/crdtmesh/v1/values_pb.js'
 /** An operation and its arguments, such as `['add', 'milk']`. docs/reference/types lists them for each type. */
 export type Operation = readonly [name: string, ...values: Value[]]
 
+/** Like `Operation`, but a value may also have the type of an interface. */
+type RecordOperation = readonly [name: string, ...values: (Value | object)[]]
+
 /** The name of a data type. Other strings are allowed too, because newer nodes may have more types. */
 export type TypeName =
   | 'BoundedCounter'
@@ -118,14 +121,14 @@ export class StateEntry {
   }
 
   /** Resolves to whether a set has an element, or a map has a key, without fetching the others. */
-  async has(element: Value, options: StateOptions = {}): Promise<boolean> {
+  async has(element: Value | object, options: StateOptions = {}): Promise<boolean> {
     const found = (await this.#read([element], options)) ?? []
     if (Array.isArray(found)) return found.map(identity).includes(identity(element))
     return typeof found === 'object' && typeof element === 'string' && Object.hasOwn(found, element)
   }
 
   /** If elements or keys are named, only an older node sends the others. */
-  async #read(wanted: Value[], options: StateOptions): Promise<Value | undefined> {
+  async #read(wanted: (Value | object)[], options: StateOptions): Promise<Value | undefined> {
     let parts: Data[]
     try {
       parts = wanted.map((part) => toData(part))
@@ -148,7 +151,7 @@ export class StateEntry {
   }
 
   /** Applies operations atomically, and resolves to the entry's new value. */
-  async update(type: TypeName, operations: readonly Operation[], options: UpdateOptions = {}): Promise<Value> {
+  async update(type: TypeName, operations: readonly RecordOperation[], options: UpdateOptions = {}): Promise<Value> {
     let done: unknown[]
     try {
       done = operations.map(([name, ...values]) => ({ name, arguments: values.map((value) => toData(value)) }))
@@ -179,12 +182,12 @@ export class StateEntry {
    * Writes a linearizable register if it has the expected value; null means no value. The entry is an `LWWRegister`,
    * and each write needs a majority.
    */
-  compareAndSet(expected: Value, value: Value, options: SwapOptions = {}): Promise<Swapped> {
+  compareAndSet(expected: Value | object, value: Value | object, options: SwapOptions = {}): Promise<Swapped> {
     return this.#swap(State.method.compareAndSet, { expected, value }, options)
   }
 
   /** Like `compareAndSet`, but replaces any current value. */
-  swap(value: Value, options: SwapOptions = {}): Promise<Swapped> {
+  swap(value: Value | object, options: SwapOptions = {}): Promise<Swapped> {
     return this.#swap(State.method.swap, { value }, options)
   }
 
@@ -203,7 +206,7 @@ export class StateEntry {
 
   async #swap<I extends DescMessage>(
     method: DescMethodUnary<I, typeof SwapResponseSchema>,
-    values: Record<string, Value>,
+    values: Record<string, Value | object>,
     options: SwapOptions,
   ): Promise<Swapped> {
     const { key, withoutToken } = this.#terms(options)
@@ -245,7 +248,7 @@ function ttlOf({ ttl }: { ttl?: number }): { ttlMs?: bigint } {
 }
 
 /** Converts values to protobuf messages. Throws a MeshError if the mesh can't hold a value. */
-function dataOf(values: Record<string, Value>): Record<string, unknown> {
+function dataOf(values: Record<string, Value | object>): Record<string, unknown> {
   try {
     return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, toData(value)]))
   } catch (reason) {

@@ -3,7 +3,8 @@
  * These are committed if the handler returns, and rolled back if it throws.
  */
 import { mutation } from './mutations.js'
-import type { Value } from './values.js'
+import { UndoMap } from './undo-map.js'
+import type { Storable, Value } from './values.js'
 
 const INTEGER_MAX = 2n ** 63n - 1n
 
@@ -37,8 +38,8 @@ export abstract class Replicated {
     return this.value
   }
 
-  protected record(name: string, ...values: Value[]): void {
-    this.done.push(mutation(name, values))
+  protected record(name: string, ...values: unknown[]): void {
+    this.done.push(mutation(name, values as Value[])) // throws for anything else
   }
 }
 
@@ -74,9 +75,7 @@ abstract class Counter extends Scalar<bigint> {
 
   /** The count. Throws beyond 2^53; use `exact` for such counts. */
   get value(): number {
-    const count = Number(this.now)
-    if (!Number.isSafeInteger(count)) throw new RangeError(`${this.now} is no exact number; read \`exact\``)
-    return count
+    return countAsNumber(this.now)
   }
 
   get exact(): bigint {
@@ -99,18 +98,30 @@ abstract class Counter extends Scalar<bigint> {
   }
 
   protected add(name: string, amount: number | bigint, sign: bigint): void {
-    if (typeof amount !== 'bigint' && !Number.isSafeInteger(amount)) {
-      throw new TypeError(`${name}: expected a whole number, got ${amount}`)
-    }
-    const change = BigInt(amount)
-    if (change < 0n) throw new RangeError(`${name}: expected 0 or more, got ${amount}`)
-    const count = this.now + sign * change
-    if (count > INTEGER_MAX || count < -INTEGER_MAX - 1n) {
-      throw new RangeError(`${name}: ${amount} takes the count beyond 64 bits`)
-    }
-    if (change) this.record(name, change)
+    const count = countAfter(this.now, name, amount, sign)
+    if (amount) this.record(name, amount)
     this.now = count
   }
+}
+
+/** Returns a count after the operation `name`. Throws if the amount is invalid or takes the count beyond 64 bits. */
+export function countAfter(before: bigint, name: string, amount: number | bigint, sign: bigint): bigint {
+  if (typeof amount !== 'bigint' && !Number.isSafeInteger(amount)) {
+    throw new TypeError(`${name}: expected a whole number, got ${amount}`)
+  }
+  if (amount < 0) throw new RangeError(`${name}: expected 0 or more, got ${amount}`)
+  const count = before + sign * BigInt(amount)
+  if (count > INTEGER_MAX || count < -INTEGER_MAX - 1n) {
+    throw new RangeError(`${name}: ${amount} takes the count beyond 64 bits`)
+  }
+  return count
+}
+
+/** Returns a count as a number. Throws beyond 2^53. */
+export function countAsNumber(exact: bigint): number {
+  const count = Number(exact)
+  if (!Number.isSafeInteger(count)) throw new RangeError(`${exact} is no exact number; read \`exact\``)
+  return count
 }
 
 /** A counter that any node can increment and decrement, without losing updates. */
@@ -151,28 +162,49 @@ export class EWFlag extends Scalar<boolean> {
   }
 }
 
+const REGISTER_KEY = ''
+
 /** A single value. If it is written concurrently, the later write wins. */
-export class LWWRegister<T extends Value = Value> extends Scalar<T | null> {
+export class LWWRegister<T extends Storable<T> = Value> extends Replicated {
   readonly typeName = 'LWWRegister'
+  /** A map with one key, because it gives handlers copies, whose edits a failed turn can discard. */
+  protected now = new UndoMap<T>()
 
-  constructor() {
-    super(null)
-  }
-
-  /** The value; null for a register that was never set, or cleared. Don't change it in place. */
+  /** The value; null for a register that was never set, or cleared. An edit in place is stored only by `set`. */
   get value(): T | null {
-    return this.now
+    return this.now.get(REGISTER_KEY) ?? null
   }
 
   /** Writes a value. */
   set(value: T): void {
     this.record('set', value)
-    this.now = value
+    this.now.set(REGISTER_KEY, value)
   }
 
   /** Removes the value. A concurrent write survives. */
   clear(): void {
     this.record('clear')
-    this.now = null
+    this.now.delete(REGISTER_KEY)
+  }
+
+  load(value: Value): void {
+    this.now = new UndoMap([[REGISTER_KEY, value as T]])
+    this.commit()
+  }
+
+  override lostEdit(): string | undefined {
+    if (!this.now.hasUnstoredEdit) return undefined
+    const storing = 'call state.set(value) after the change'
+    return `the value of an LWWRegister was changed in place, which does not change the state; ${storing}`
+  }
+
+  override commit(): void {
+    super.commit()
+    this.now.commit()
+  }
+
+  rollBack(): void {
+    this.now.rollBack()
+    this.commit()
   }
 }

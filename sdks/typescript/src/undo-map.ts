@@ -1,5 +1,5 @@
 /** The entries of a set or map in a host. An undo log makes the cost of a turn depend only on what it touches. */
-import { copyOf, isUnchanged, type Value } from './values.js'
+import { copyOf, isUnchanged } from './values.js'
 
 interface Slot<T> {
   readonly value: T
@@ -8,7 +8,7 @@ interface Slot<T> {
 }
 
 /** A map that can undo its changes since the last commit. It restores its order lazily, at the next iteration. */
-export class UndoMap<T extends Value> {
+export class UndoMap<T> {
   #slots = new Map<string, Slot<T>>()
   #undo: [key: string, former: Slot<T> | undefined][] = []
   /** The objects that this turn's handler holds. They are not the stored ones, because it may change them in place. */

@@ -4,12 +4,12 @@ import { type Data, DataSchema } from './wire/crdtmesh/v1/values_pb.js'
 
 /**
  * A floating-point number with a whole value. The mesh distinguishes 2 from 2.0, so a value that was read as a `Float`
- * must be passed back as a `Float`, for example to remove it from a set. `valueOf` lets it act as a number.
+ * must be passed back as a `Float`, for example to remove it from a set. It has the methods of a number, but it is
+ * an object: use `Number(price)` before `===` or a test for zero.
  */
-export class Float {
-  constructor(readonly value: number) {}
-  valueOf(): number {
-    return this.value
+export class Float extends Number {
+  constructor(readonly value: number) {
+    super(value)
   }
   toJSON(): number {
     return this.value
@@ -20,11 +20,20 @@ export class Float {
 export type Value =
   null | boolean | number | bigint | Float | string | Uint8Array | readonly Value[] | { readonly [key: string]: Value }
 
+/**
+ * The constraint `T extends Storable<T>` accepts a `Value`, and also an interface of values, which is not assignable to
+ * `Value` because it has no index signature. A field that is `undefined` is not stored.
+ */
+export type Storable<T> = Value | (object & Fields<T>)
+
+type Fields<T> = { readonly [K in keyof T]: Field<T[K]> }
+type Field<T> = T extends Value | undefined ? T : T extends symbol | ((...values: never) => unknown) ? never : Fields<T>
+
 const DEPTH_MAX = 28
 const INTEGER_MAX = 2n ** 63n - 1n
 
 /** Converts a value to its protobuf message. Throws a TypeError or RangeError if the mesh can't hold it. */
-export function toData(value: Value, depth = 0): Data {
+export function toData(value: Value | object, depth = 0): Data {
   return create(DataSchema, { kind: kindOf(value, depth) as Data['kind'] })
 }
 
@@ -37,7 +46,7 @@ type Kind =
   | { case: undefined }
 
 /** Returns the `kind` field of a value's protobuf message. */
-export function kindOf(value: Value, depth: number): Kind {
+export function kindOf(value: Value | object, depth: number): Kind {
   switch (typeof value) {
     case 'string':
       if (!value.isWellFormed()) throw new TypeError('text must be valid Unicode; it has a lone surrogate')
@@ -58,7 +67,8 @@ export function kindOf(value: Value, depth: number): Kind {
 }
 
 function objectKind(value: object, depth: number): Kind {
-  if (value instanceof Float) return { case: 'number', value: value.value + 0 }
+  // `structuredClone` turns a Float into a Number object.
+  if (value instanceof Number) return { case: 'number', value: Number(value) + 0 }
   if (value instanceof Uint8Array) return { case: 'binary', value }
   if (depth > DEPTH_MAX) throw new RangeError(`value is nested deeper than ${DEPTH_MAX}`)
   if (Array.isArray(value)) return { case: 'list', value: { items: value.map((item) => toData(item, depth)) } }
@@ -66,8 +76,13 @@ function objectKind(value: object, depth: number): Kind {
   if (prototype !== Object.prototype && prototype !== null) {
     throw new TypeError(`expected a plain object, got a ${value.constructor?.name}; convert it first`)
   }
-  const entries = Object.entries(value).map(([key, item]) => [key, toData(item, depth)])
+  const entries = fieldsOf(value).map(([key, item]) => [key, toData(item, depth)])
   return { case: 'map', value: { entries: Object.fromEntries(entries) } }
+}
+
+/** Returns the fields of an object that are stored. Like JSON, it leaves out those that are `undefined`. */
+function fieldsOf(value: object): [string, Value][] {
+  return Object.entries(value).filter(([, item]) => item !== undefined)
 }
 
 /** Converts a protobuf message to a value. */
@@ -95,27 +110,27 @@ export function fromData(data: Data | undefined): Value {
 }
 
 /** Returns a deep copy of a value. */
-export function copyOf<T extends Value>(value: T): T {
+export function copyOf<T>(value: T): T {
   if (typeof value !== 'object' || value === null || value instanceof Float) return value
-  if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value) as Value as T
-  if (Array.isArray(value)) return value.map(copyOf) as Value as T
-  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, copyOf(item)])) as T
+  if (value instanceof Number) return new Float(Number(value)) as T
+  if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value) as T
+  if (Array.isArray(value)) return value.map(copyOf) as T
+  return Object.fromEntries(fieldsOf(value).map(([key, item]) => [key, copyOf(item)])) as T
 }
 
 /** Whether a result of `copyOf` is still equal to its original. */
-export function isUnchanged(copy: unknown, original: Value): boolean {
+export function isUnchanged(copy: unknown, original: unknown): boolean {
   if (copy === original) return true
-  if (typeof copy !== 'object' || typeof original !== 'object' || copy === null || original === null) {
-    // A handler's arithmetic turns a Float into a number.
-    return original instanceof Float && original.value === copy
-  }
+  // A handler's arithmetic turns a Float into a number.
+  if (original instanceof Float) return original.value === (copy instanceof Number ? Number(copy) : copy)
+  if (typeof copy !== 'object' || typeof original !== 'object' || copy === null || original === null) return false
   if (original instanceof Uint8Array) return copy instanceof Uint8Array && Buffer.compare(copy, original) === 0
   if (Array.isArray(original)) {
     const isAlike = Array.isArray(copy) && copy.length === original.length
     return isAlike && original.every((item, index) => isUnchanged(copy[index], item))
   }
   const entries = Object.entries(original)
-  if (Array.isArray(copy) || Object.keys(copy).length !== entries.length) return false
+  if (Array.isArray(copy) || fieldsOf(copy).length !== entries.length) return false
   return entries.every(([key, item]) => isUnchanged((copy as Record<string, unknown>)[key], item))
 }
 
@@ -125,14 +140,14 @@ function whole(value: bigint): number | bigint {
 }
 
 /** Returns a key that distinguishes values as the mesh does: `true`, 1, 1.0 and `"1"` all differ. */
-export function identity(value: Value): string {
+export function identity(value: Value | object): string {
   if (typeof value === 'string') return `t${value}`
   if (typeof value === 'bigint' || Number.isSafeInteger(value)) return `i${value}`
   if (typeof value === 'number') return `n${value}`
   if (typeof value === 'boolean' || value === null) return String(value)
-  if (value instanceof Float) return `n${value.value + 0}`
+  if (value instanceof Number) return `n${Number(value) + 0}`
   if (value instanceof Uint8Array) return `y${Buffer.from(value).toString('hex')}`
   if (Array.isArray(value)) return JSON.stringify(value.map(identity))
-  const entries = Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1))
+  const entries = fieldsOf(value).sort(([a], [b]) => (a < b ? -1 : 1))
   return `{${JSON.stringify(entries.map(([key, item]) => [key, identity(item)]))}`
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { actor, LWWMap, ORSet, setLogger, TestActor } from 'crdtmesh'
+import { actor, Float, LWWMap, LWWRegister, ORSet, PNCounterMap, setLogger, TestActor } from 'crdtmesh'
 import { fromData, toData } from '../dist/values.js'
 
 function loaded(value) {
@@ -78,4 +78,54 @@ test('an edit of an element of a set warns', async (t) => {
   const fill = (state) => state.add({ cents: 100 })
   const [warning] = await warningsOf(t, ORSet, fill, (state) => (state.value[0].cents += 1))
   assert.match(warning, /state\.remove\(element\) before the change/)
+})
+
+test('a failed turn leaves nothing in a register', () => {
+  const state = new LWWRegister()
+  const first = { discount: 10, tags: [] }
+  state.set(first)
+  state.commit()
+  first.discount = 20
+  state.value.tags.push('sale')
+  state.rollBack()
+  state.set(Object.assign(state.value, { discount: 90 }))
+  state.rollBack()
+  assert.deepEqual(state.value, { discount: 10, tags: [] })
+})
+
+test('an edit of a register that is not set warns', async (t) => {
+  const fill = (state) => state.set({ cents: 100 })
+  const [warning] = await warningsOf(t, LWWRegister, fill, (state) => (state.value.cents += 1))
+  assert.match(warning, /state\.set\(value\)/)
+})
+
+test('a field that is undefined is left out, without a warning', () => {
+  const line = { dish: 'tea', note: undefined }
+  const [map, set] = [new LWWMap(), new ORSet()]
+  map.put('tea', line)
+  set.add(line)
+  assert.equal(map.lostEdit(), undefined)
+  map.commit()
+  assert.deepEqual(map.get('tea'), { dish: 'tea' })
+  assert.deepEqual(toData(line), toData({ dish: 'tea' }))
+  assert.ok(set.has({ dish: 'tea' }))
+})
+
+test('a whole float has the methods of a number, and stays a float in a clone', () => {
+  const tea = { kilos: new Float(3), image: Uint8Array.of(1) }
+  const state = loaded({ tea })
+  assert.equal(state.get('tea').kilos.toFixed(2), '3.00')
+  state.put('tea', structuredClone(state.get('tea')))
+  assert.equal(state.lostEdit(), undefined)
+  state.commit()
+  assert.deepEqual(state.get('tea'), tea)
+  assert.deepEqual(toData(structuredClone(tea)), toData(tea))
+})
+
+test('a count of a map is exact up to 64 bits', () => {
+  const state = new PNCounterMap()
+  state.increment('north', 2n ** 63n - 1n)
+  assert.throws(() => state.increment('north'), /beyond 64 bits/)
+  assert.throws(() => state.get('north'), /exact/)
+  assert.equal(state.exact('north'), 2n ** 63n - 1n)
 })

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { fromBinary, fromJson } from '@bufbuild/protobuf'
-import { EWFlag, GCounter, LWWMap, LWWRegister, ORSet, PNCounter } from 'crdtmesh'
+import { EWFlag, GCounter, LWWMap, LWWRegister, ORSet, PNCounter, PNCounterMap } from 'crdtmesh'
 import { fromData, identity } from '../dist/values.js'
 import { ChangedPartsSchema } from '../dist/wire/crdtmesh/v1/actors_pb.js'
 import { DataSchema, MutationsSchema } from '../dist/wire/crdtmesh/v1/values_pb.js'
 
-const states = { EWFlag, GCounter, LWWMap, LWWRegister, ORSet, PNCounter }
+const states = { EWFlag, GCounter, LWWMap, LWWRegister, ORSet, PNCounter, PNCounterMap }
 const vectors = JSON.parse(readFileSync(new URL('../../conformance/types.json', import.meta.url), 'utf8'))
 
 const read = (data) => fromData(fromJson(DataSchema, data))
@@ -47,7 +47,7 @@ for (const { name, type, steps } of vectors) {
       else if (step.change) state.change(step.change.added.map(read), step.change.removed.map(read))
       else if (step.parts) state.changeKeys(fromJson(ChangedPartsSchema, step.parts))
       else turn(state, step)
-      assert.deepEqual(reading(state.exact ?? state.value), reading(read(step.reads)))
+      assert.deepEqual(reading(typeof state.exact === 'bigint' ? state.exact : state.value), reading(read(step.reads)))
     }
   })
 }
