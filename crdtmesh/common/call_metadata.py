@@ -126,8 +126,14 @@ ATTEMPT_METADATA: Final = "crdtmesh.attempt"
 ROUTED_METADATA: Final = "crdtmesh.routed"
 """Sent when a task repeats its pipe or forward: the time of the first attempt, in Unix milliseconds."""
 
+NESTED_ROUTE_METADATA: Final = "crdtmesh.nested-route"
+"""Marks a route by which stateless actors pass a nested call on. Its value is a `NestedCall` with the route's id."""
+
 WORK_METADATA: Final = "crdtmesh.work"
 """The key of a call's `WorkTag` on its way to a peer. The peer removes it."""
+
+PROJECTION_METADATA: Final = "crdtmesh.projection"
+"""Marks the nested calls for which an event's handler waits. Its value is the projection, as `system/name`."""
 
 FORCED_METADATA: Final = "crdtmesh.forced"
 """Tells another mesh that an operator has forced the retry of this durable call."""
@@ -232,6 +238,7 @@ HEIRS: Final[Mapping[str, Heirs]] = {
     FORCED_METADATA: Heirs.NONE,
     JOB_ANSWERS_METADATA: Heirs.NONE,
     NESTED_METADATA: Heirs.NONE,
+    NESTED_ROUTE_METADATA: Heirs.NONE,
     NODE_METADATA: Heirs.NONE,
     OPERATION_METADATA: Heirs.NONE,
     RECEIPT_METADATA: Heirs.NONE,
@@ -259,6 +266,7 @@ HEIRS: Final[Mapping[str, Heirs]] = {
     MESSAGE_METADATA: Heirs.ROUTES,
     NO_ARGUMENT_METADATA: Heirs.ROUTES,
     OMITTED_METADATA: Heirs.ROUTES,
+    PROJECTION_METADATA: Heirs.ROUTES,
     QUERY_METADATA: Heirs.ROUTES,
     RAISED_METADATA: Heirs.ROUTES,
     ROUTED_METADATA: Heirs.ROUTES,

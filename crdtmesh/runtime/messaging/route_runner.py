@@ -7,8 +7,16 @@ retry repeats it.
 
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import JOB_METADATA, RAISED_METADATA, ROUTED_METADATA, SCOPE_METADATA, inherited
+from crdtmesh.common.call_metadata import (
+    JOB_METADATA,
+    NESTED_ROUTE_METADATA,
+    RAISED_METADATA,
+    ROUTED_METADATA,
+    SCOPE_METADATA,
+    inherited,
+)
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
+from crdtmesh.common.nested_calls import NestedCall
 from crdtmesh.replication.state.operation_ids import PENDING_ROUTE, Answer
 from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
@@ -19,7 +27,7 @@ from crdtmesh.runtime.registry.records import Caller, Turn
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes, is_of_task, is_stateful, route_id
 from crdtmesh.runtime.turns.piped_results import PIPED_BYTES_MAX
-from crdtmesh.runtime.turns.replays import replayed
+from crdtmesh.runtime.turns.replays import nested_route, replayed
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.waiting_routes import Wait, as_waiting, is_unreadable, wait_in
 from crdtmesh.runtime.workflow import REPEAT_ROUTE, Route, RouteCall
@@ -102,6 +110,8 @@ class RouteRunner:
         if call.operation_id and turn.origin is Origin.NESTED and not is_stateful(turn):
             # A nested call does not say whether an attempt has raised, so an action with `repeat_calls` must assume it.
             metadata[RAISED_METADATA] = f"{self._kernel.replica.replica_id.hex()}/{turn.number}"
+        if call.operation_id and not is_stateful(turn) and (nested := turn.nested or nested_route(turn)) is not None:
+            metadata[NESTED_ROUTE_METADATA] = NestedCall(call.operation_id, is_command=nested.is_command).encoded()
         if is_stored:
             self._retries.setdefault(call.operation_id, [])
         if call.first_ms:

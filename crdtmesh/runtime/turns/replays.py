@@ -3,13 +3,26 @@
 A client's retry always gets the first reply; a large one comes from `retry_records`. A nested call
 (`common.nested_calls`) differs in three ways: a read is not recorded, a larger result is stored with the id itself, and
 the type URL of the reply tells the calling host what happened.
+
+A *nested route* is a pipe or forward by which stateless actors pass a nested call on. It counts as a read only if it
+returns a value, because the caller does not know the target's signature.
 """
 
 import re
 from typing import Final
 
+from crdtmesh.common.call_metadata import NESTED_ROUTE_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
-from crdtmesh.common.nested_calls import DIVERGED, FAMILY_CHARS, NOT_STORED, REPLAYED, RESULT_BYTES_MAX, WRITTEN
+from crdtmesh.common.nested_calls import (
+    DIVERGED,
+    FAMILY_CHARS,
+    NOT_STORED,
+    REPLAYED,
+    RESULT_BYTES_MAX,
+    WRITTEN,
+    NestedCall,
+    parse_nested,
+)
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import (
@@ -22,21 +35,42 @@ from crdtmesh.replication.state.operation_ids import (
     held_since_ms,
     ids_key,
 )
-from crdtmesh.runtime.messages import STATE_REPEATED
+from crdtmesh.runtime.messages import NO_PAYLOAD, NOOP_URL, STATE_REPEATED, STREAM_ITEM
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.records import Turn
 
 # The format of the ids that nodes and hosts generate, which no two sites share.
 _GENERATED_ID: Final = re.compile("[0-9a-f]{24,}")
 
+# The results by which the SDKs and contracts return nothing.
+_EMPTY_URLS: Final = (NO_PAYLOAD, NOOP_URL, "type.googleapis.com/google.protobuf.Empty")
+_JSON_NULL: Final = b"\n\x04null"
+
+
+def nested_route(turn: Turn) -> NestedCall | None:
+    """Returns the description of a nested route; None for any other call."""
+    if turn.origin is not Origin.ROUTE:
+        return None
+    return parse_nested(turn.metadata.get(NESTED_ROUTE_METADATA, ""), turn.operation_id)
+
 
 def must_record(turn: Turn) -> bool:
     """Whether a turn that left the state unchanged still has to record its operation id."""
     if not turn.operation_id:
         return False
-    nested = turn.nested
-    is_command = not turn.is_query if nested is None else nested.is_command
-    return is_command or turn.workflow is not None or bool(turn.outbox_calls)
+    return _is_command(turn) or turn.workflow is not None or bool(turn.outbox_calls)
+
+
+def _is_command(turn: Turn) -> bool:
+    if (nested := turn.nested) is not None:
+        return nested.is_command
+    if (route := nested_route(turn)) is not None:
+        return route.is_command or _is_empty(turn.answer)
+    return not turn.is_query
+
+
+def _is_empty(result: Answer) -> bool:
+    return result.type_url in _EMPTY_URLS or (result.type_url.endswith("JSONType") and result.payload == _JSON_NULL)
 
 
 def may_store(replica: Replica, turn: Turn, type_url: str, payload: bytes) -> bool:
@@ -80,7 +114,8 @@ def known_ids(turn: Turn) -> list[str]:
 
 def replayed(turn: Turn, answer: Answer) -> tuple[str, bytes]:
     """Returns the reply to a call that an earlier attempt has applied."""
-    if turn.nested is None:
+    # The sender of a route recognises a stored status by its type URL, so that gets no mark.
+    if turn.nested is None and (nested_route(turn) is None or answer.type_url == STREAM_ITEM):
         return answer.type_url, answer.payload
     return NOT_STORED if answer.type_url == STATE_REPEATED else REPLAYED + answer.type_url, answer.payload
 
