@@ -176,7 +176,7 @@ class Parts:
         self.scheduler.projections.sources.observers.append(self.views.changed)
         store = JobStore(kernel, self.scheduler.add_dead_letter)
         kernel.replica.hold_ids(partial(work.jobs_ms, store.index), work.can_run)
-        kernel.replica.lifetimes.hold_values(partial(is_needed, kernel.replica))
+        kernel.replica.lifetimes.hold_values(partial(is_needed, kernel.replica), on_held=self.expiry.value_held)
         pacing = Pacing(kernel, self.remote_offers, self.requests, self.routes)
         self.jobs = Jobs(
             kernel,

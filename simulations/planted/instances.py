@@ -40,7 +40,7 @@ def take_an_answer_for_a_catch_up(patch: Patch) -> None:
 
 def remove_a_value_with_open_work(patch: Patch) -> None:
     """Violates: an expired single-writer value stays while open work has a pin or hold in it."""
-    patch.setattr(Lifetimes, "hold_values", lambda *_: None)
+    patch.setattr(Lifetimes, "hold_values", lambda *_, **__: None)
 
 
 def expire_an_instance_by_the_own_clock(patch: Patch) -> None:

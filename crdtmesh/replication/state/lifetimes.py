@@ -75,9 +75,19 @@ class Lifetimes:
         self.ttls = ttls
         self._last_ttls.update(ttls)
 
-    def hold_values(self, is_needed: Callable[[EntryKey, int], bool]) -> None:
-        """Sets the function that says whether a hidden register must stay, because a retry needs its records."""
-        self._expiry.is_needed = is_needed
+    def hold_values(self, is_needed: Callable[[EntryKey, int], bool], *, on_held: Callable[[EntryKey], None]) -> None:
+        """Sets the function that says whether a hidden register must stay, because a retry needs its records.
+
+        `on_held` is called each time that this postpones a removal.
+        """
+
+        def holds(state: EntryKey, wall_ms: int) -> bool:
+            is_held = is_needed(state, wall_ms)
+            if is_held:
+                on_held(state)
+            return is_held
+
+        self._expiry.is_needed = holds
 
     def watch_ends(self, *, on_hidden: Callable[[EntryKey], None], on_removed: Callable[[EntryKey], None]) -> None:
         """Reports each instance's state that becomes hidden, or that any node removes because it has expired.

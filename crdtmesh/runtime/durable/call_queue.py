@@ -1,7 +1,7 @@
 """Queues the durable and delayed calls that are due, by target actor, until the dispatcher takes them."""
 
 from collections import OrderedDict
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from crdtmesh.common.keyed_heap import KeyedHeap
@@ -16,8 +16,12 @@ from crdtmesh.runtime.durable.task import ScheduledCall, TaskList, due_time_of, 
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import CallKind
+from crdtmesh.runtime.turns.task_pins import pin_of
 
 _DAY_MS: Final = 24 * 3_600_000
+
+# How many of a list's oldest calls `move_applied` examines. Applied calls are among the oldest, because they ran first.
+_EXAMINED_MAX: Final = 1_024
 
 
 class _Target(NamedTuple):
@@ -118,6 +122,15 @@ class CallQueue:
         keys = [] if ready is None else ready.heap.front(most)
         return [key for key in keys if self.by_action[self._due[key][2]][key] < before_ms]
 
+    def move_applied(self, task_list: TaskList, instance: ActorAddress, pins: Container[bytes]) -> None:
+        """Moves the waiting calls that have one of an instance's pins from the list of its bare name to its own."""
+        ready = self._ready.get(task_list)
+        for key in [] if ready is None else ready.heap.front(_EXAMINED_MAX):
+            if pin_of(key) in pins:
+                _, _, (_, action) = self._due[key]
+                self.remove(key)
+                self.add(key, instance, action)
+
     # --- `Source`
 
     def take_woken(self) -> Iterable[TaskList]:
@@ -154,7 +167,7 @@ class CallQueue:
                 ready.foreign.append((order_ms, key))
             else:
                 self._taken.add(key)
-                found.append(call)
+                found.append(call._replace(actor=task_list.actor) if task_list.actor.parent else call)  # `move_applied`
         return found
 
     def started(self, task_list: TaskList, task: ScheduledCall) -> Mapping[str, str]:
@@ -168,7 +181,10 @@ class CallQueue:
         """Requeues a call that `take` has handed out, unless the call has been removed since."""
         if task.key in self._taken:
             self._taken.remove(task.key)
-            self._ready[task_list].heap.put(task.key, self._due[task.key][1])
+            own_list, order_ms, _ = self._due[task.key]
+            self._ready[own_list].heap.put(task.key, order_ms)
+            if own_list != task_list:  # it was moved after its first failure
+                self._woken[own_list] = None
 
     def is_open(self, task: ScheduledCall) -> bool:
         """Whether a call is still stored at this node."""

@@ -33,6 +33,7 @@ from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.durable.attempts import Attempts, Failures
 from crdtmesh.runtime.durable.call_index import id_of
+from crdtmesh.runtime.durable.call_queue import CallQueue
 from crdtmesh.runtime.durable.completions import Completions, Removed
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
@@ -53,7 +54,7 @@ from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.state.receipts import Attempt
 from crdtmesh.runtime.turns.site_receipts import listing_in, policy_in
-from crdtmesh.runtime.turns.task_pins import pin_of
+from crdtmesh.runtime.turns.task_pins import pin_of, pinned_owners
 from crdtmesh.runtime.turns.waiting_routes import wait_in
 
 # The most durable calls and messages (*tasks*) in flight for one actor, and in total. Both limits are far below the
@@ -413,6 +414,10 @@ class Dispatcher:
     def _serve(self, task_list: TaskList) -> int:
         """Starts as many of an actor's due tasks as ownership and the in-flight limits allow. Returns how many."""
         source = self._sources[task_list.kind]
+        if isinstance(source, CallQueue):
+            # A bare name no longer stands for an instance that has ended, but a retry must still reach its pin.
+            for instance, lineage in self._instances.ended(task_list.actor).items():
+                source.move_applied(task_list, instance, set(pinned_owners(lineage.pins)))
         if not source.has_tasks(task_list) or self._kernel.replica.is_read_only or not self._kernel.takes_tasks:
             return 0
         queue = self._ownership.queue_of(task_list)

@@ -16,7 +16,7 @@ which compares them and repairs the difference:
 | obsolete | any | any | lift the lifetime (`Lifetimes.is_obsolete`) |
 | expires | yes | none | store the deadline |
 | does not expire | yes | yes | remove the deadline |
-| none, or deleted | any | has passed | end the instance |
+| none, deleted, or expired and held (`held_values`) | any | has passed | end the instance |
 | governed by the ttl | none | any | record the instance again, with its timers and subscriptions |
 
 The last two steps first read the state from a majority, which fetches a state that this node lacks and confirms a
@@ -46,6 +46,7 @@ from crdtmesh.replication.state.expiry import EXPIRY_TYPE, expiring_key, expiry_
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as, state_key
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
+from crdtmesh.runtime.durable.held_values import is_needed
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import RuntimeRefusal
 from crdtmesh.runtime.messaging.channels import Channels
@@ -191,13 +192,25 @@ class InstanceExpiry:
         replica = self._replica
         entry = replica.written(state)
         if entry is not None and not entry.is_hidden:
-            return False
+            # A node hides nothing in its first seconds, but must not record an ended instance again for its held value.
+            return self._is_held(state) and not self._instances.is_recorded(address_of(state.system, state.key))
         if replica.lifetimes.of(state) is not None:
             return entry is not None
         if entry is None and replica.expires_ms(state) is not None:
             return False
         deadline = self._deadline(address_of(state.system, state.key))
         return deadline is not None and 0 < deadline.end_ms <= self._kernel.agreed_ms
+
+    def value_held(self, state: EntryKey) -> None:
+        """Queues the end of an instance whose state expiry would now remove, if open work did not hold it."""
+        if INSTANCE_SEPARATOR in state.key and self._instances.is_recorded(address_of(state.system, state.key)):
+            self._queue(state)
+
+    def _is_held(self, state: EntryKey) -> bool:
+        """Whether a single-writer state has expired, and is stored only for its deduplication records."""
+        if state.type_name != OPAQUE_TYPE or (expires_ms := self._replica.expires_ms(state)) is None:
+            return False
+        return expires_ms <= self._kernel.agreed_ms and is_needed(self._replica, state, self._kernel.wall_ms)
 
     # --- deletions
 
@@ -354,6 +367,8 @@ class InstanceExpiry:
             return None  # another entry has the state's key
         if deadline is not None and self._is_removal_marker(state):  # `held_values` may keep the marker for long
             return self._end_at(deadline, state)
+        if deadline is not None and self._is_held(state) and self._has_ended(state):
+            return self._end_at(deadline, state)
         is_recorded = self._instances.is_recorded(instance)
         if is_recorded and deadline is not None and expires_ms is not None:
             if now_ms < expires_ms < deadline.end_ms:  # an explicit ttl is shorter than that of the template
@@ -362,7 +377,7 @@ class InstanceExpiry:
         has_lifetime = replica.lifetimes.of(state) is not None
         is_governed = has_lifetime or (expires_ms is not None and bool(replica.lifetimes.ttl_of(state)))
         if not is_recorded and (is_governed or state in self._ended) and replica.peek(state) is not None:
-            return _Step.RESTORE
+            return None if self._has_ended(state) else _Step.RESTORE
         if deadline is None:
             if is_recorded and is_governed and expires_ms is not None:
                 self._store(instance, _Deadline(0, expires_ms, state.type_name))

@@ -20,6 +20,7 @@ from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, NAMESAKE_PREFIX, SPAW
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, Kind, StateKind, check_name
 from crdtmesh.runtime.errors import SpawnRefused
@@ -32,6 +33,7 @@ from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 from crdtmesh.runtime.registry.remote_systems import RemoteSystems, only_local, remote_address
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
+from crdtmesh.runtime.state.state_lineage import Lineage
 
 _TYPE: Final = "FWWRegister"
 
@@ -66,12 +68,13 @@ class Instances:
         self.hosts = hosts
         self.remote_offers = remote_offers
 
-    def resolve(self, address: ActorAddress, operation_id: str = "") -> ActorAddress:
+    def resolve(self, address: ActorAddress, operation_id: str = "", owner: bytes = b"") -> ActorAddress:
         """Returns an actor's canonical address, or `address` itself if the actor is unknown.
 
         The result has stored names (`aliases`). For a bare name, a declared actor takes precedence over an instance. A
         template can be called by its own name. For a pool, each call returns the next member in turn. With the
-        `operation_id` of a call, a bare name also reaches a deleted instance that has applied that call.
+        `operation_id` of a call, a bare name also reaches a deleted instance that has applied that call. If that
+        instance holds the id for the stored work `owner`, it takes precedence over a namesake that has the name now.
         """
         address = self.aliases.actor(address)
         system, name, parent = address
@@ -86,6 +89,10 @@ class Instances:
             return bare
         if parent:
             return address
+        if owner:
+            for instance, lineage in self.ended(bare).items():
+                if lineage.holds(operation_id, owner):
+                    return instance
         template = self._template(system, name) or self._pending_template(system, name)
         template = template or self._template_by_state(bare, operation_id)
         return self.aliases.actor(ActorAddress(system, name, template)) if template else address
@@ -102,21 +109,38 @@ class Instances:
     def _template_by_state(self, bare: ActorAddress, operation_id: str) -> str | None:
         """Returns the template of an instance that has an opaque state but no record. Complexity: O(templates).
 
-        A reply waits until a majority has the state. The record may come later, or be lost with its node.
+        A reply waits until a majority has the state. The record may come later, or be lost with its node. An expired
+        state that open work holds has lost its record too, and comes last.
         """
+        expired: str | None = None
+        for instance, entry in self._opaque_states(bare).items():
+            has_value = not is_nothing(opaque.current(entry.store))
+            is_retry = bool(operation_id) and opaque.lineage_in(entry.store).has_done(operation_id, wall_ms=0)
+            if is_retry or (has_value and not entry.is_hidden):
+                return None if self.is_recorded(instance) else instance.parent
+            if has_value and not self.is_recorded(instance):
+                expired = expired or instance.parent
+        return expired
+
+    def ended(self, bare: ActorAddress) -> dict[ActorAddress, Lineage]:
+        """Returns the deleted and expired instances of this name whose deduplication records are still stored."""
+        if bare.parent or self.kind(bare) is not None:
+            return {}
+        states = self._opaque_states(bare)
+        return {instance: opaque.lineage_in(entry.store) for instance, entry in states.items() if entry.is_hidden}
+
+    def _opaque_states(self, bare: ActorAddress) -> dict[ActorAddress, EntryView]:
+        """Returns the opaque states of the instances of this name, also hidden ones. Complexity: O(templates)."""
+        found: dict[ActorAddress, EntryView] = {}
         for template in sorted(self.hosts.templates | self.remote_offers.templates):
             if template.system != bare.system:
                 continue
             instance = bare._replace(parent=template.name)
             with suppress(UnicodeEncodeError):  # no entry can have such a name
-                key = EntryKey(bare.system, state_key(instance), OPAQUE_TYPE)
-                if self._is_stored(key, StateKind.OPAQUE) or (operation_id and self._has_applied(key, operation_id)):
-                    return None if self.is_recorded(instance) else template.name
-        return None
-
-    def _has_applied(self, state: EntryKey, operation_id: str) -> bool:
-        entry = self._replica.written(state)
-        return entry is not None and opaque.lineage_in(entry.store).has_done(operation_id, wall_ms=0)
+                entry = self._replica.written(EntryKey(bare.system, state_key(instance), OPAQUE_TYPE))
+                if entry is not None:
+                    found[instance] = entry
+        return found
 
     def provisional_subscribers(self) -> list[ActorDefinition]:
         """Returns the definitions of the activations in `subscribing`, after removing those whose turn has ended."""
@@ -134,7 +158,8 @@ class Instances:
             return True
         if self.is_recorded(address):
             return activation.key is None or not self.has_ended(activation.key)
-        return activation.key is not None and self._is_stored(activation.key, activation.state)
+        key = activation.key
+        return key is not None and self._is_stored(key, activation.state) and not self.has_ended(key)
 
     def _is_stored(self, key: EntryKey, state: StateKind) -> bool:
         entry = self._replica.read(key)

@@ -360,7 +360,7 @@ class Router:
         if turn.actor.system in self._kernel.remote_systems.names:
             self._place_remote(turn, now_ns)
             return
-        address = turn.actor = self._instances.resolve(turn.actor, turn.operation_id)
+        address = turn.actor = self._instances.resolve(turn.actor, turn.operation_id, turn.work.owner)
         turn.action = self._instances.aliases.action(address, turn.action)
         if self._holds_or_refuses(turn, address, now_ns):
             return

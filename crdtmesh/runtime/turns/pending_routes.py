@@ -216,7 +216,7 @@ class PendingRoutes:
     def _at_most_once(self, turn: Turn, call: RouteCall, record: _Record) -> RouteCall | CallFailure:
         """Returns the repetition of a route that is not a task's, if its target would recognise a duplicate."""
         actor = call.actor
-        offer = self._instances.described(self._resolved(actor))
+        offer = self._instances.described(self._resolved(actor, call.operation_id))
         state = StateKind.NONE if offer is None or offer.kind is Kind.POOLED else offer.state
         if state is StateKind.OPAQUE:
             return call
@@ -300,9 +300,9 @@ class PendingRoutes:
         actor = self._instances.spawned(ActorAddress(turn.actor.system, route.actor, route.parent), route.templates)
         return self._instances.called_by(turn.actor, actor, route.action)
 
-    def _resolved(self, actor: ActorAddress) -> ActorAddress:
+    def _resolved(self, actor: ActorAddress, operation_id: str = "") -> ActorAddress:
         """Returns an actor's canonical address, without advancing the round robin of a pool."""
-        return actor if self._instances.kind(actor) is Kind.POOLED else self._instances.resolve(actor)
+        return actor if self._instances.kind(actor) is Kind.POOLED else self._instances.resolve(actor, operation_id)
 
     def _expected_node(self, actor: ActorAddress) -> str:
         """Returns the node that will run a call of a CRDT actor; empty if there is a choice among peers."""
