@@ -19,14 +19,16 @@ from crdtmesh.replication.outputs import (
     ShardTaken,
 )
 from crdtmesh.runtime.events import (
+    Advice,
     CallsQueued,
     DefinitionsConflict,
     Event,
+    EventIdsShared,
+    EventWriteNested,
     ExpiryStopped,
     OffersChanged,
     OneWayCallFailed,
     PeerLost,
-    RateIgnored,
     RemoteCallsQueued,
     RemoteWriteNested,
     StateConflict,
@@ -110,7 +112,7 @@ class Reports:
             fields = call_fields(event.actor, event.action, event.metadata)
             if self._may_log_call(fields, "abandoned"):
                 logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message, **fields)
-        elif isinstance(event, CallsQueued | RateIgnored | RemoteWriteNested | ExpiryStopped):
+        elif isinstance(event, Advice):
             _log_advice(event)
         elif isinstance(event, PeerLost):
             if self._limit():
@@ -128,7 +130,7 @@ class Reports:
                 logs.event(_LOG, logging.WARNING, "invocation.rejected", peer=event.peer, reason=event.reason)
 
 
-def _log_advice(event: CallsQueued | RateIgnored | RemoteWriteNested | ExpiryStopped) -> None:
+def _log_advice(event: Advice) -> None:
     if isinstance(event, ExpiryStopped):
         detail = "a host without the ttl has stopped the expiry; each instance expires again from its next change"
         logs.event(_LOG, logging.WARNING, "actor.expiry_stopped", actor=str(event.template), detail=detail)
@@ -136,6 +138,10 @@ def _log_advice(event: CallsQueued | RateIgnored | RemoteWriteNested | ExpirySto
         logs.event(_LOG, logging.WARNING, "actor.calls_queued", actor=str(event.actor), detail=event.message)
     elif isinstance(event, RemoteWriteNested):
         logs.event(_LOG, logging.WARNING, "actor.nested_remote_write", actor=str(event.actor), detail=event.message)
+    elif isinstance(event, EventWriteNested):
+        logs.event(_LOG, logging.WARNING, "actor.nested_event_write", actor=str(event.actor), detail=event.message)
+    elif isinstance(event, EventIdsShared):
+        logs.event(_LOG, logging.WARNING, "actor.shared_event_ids", actor=str(event.actor), detail=event.message)
     else:
         logs.event(_LOG, logging.WARNING, "actor.rate_ignored", actor=str(event.actor), detail=event.message)
 

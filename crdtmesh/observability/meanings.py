@@ -296,6 +296,14 @@ actor.nested_remote_write
     A durable call, message or job wrote to another cluster through `ctx.actor`. A late retry would write again.
   > Use a durable call, as in `ctx.effect(..., keep=True)`.
 
+actor.nested_event_write
+    A projection's handler wrote through `ctx.actor`. If its event is retried after ten minutes, it writes again.
+  > Use `ctx.effect(..., keep=True)`, which is committed with the event.
+
+actor.shared_event_ids
+    Two projections get the same `ctx.operation_id` for an event, so an external service may drop one's requests.
+  > Add `ctx.ref` to the idempotency key, while no event is failing. New and rebuilt projections have distinct ids.
+
 actor.expiry_stopped
     A host has declared a template without its ttl, which stops the [expiry of its
     instances](reference/instance-expiry.md#releases).

@@ -104,6 +104,20 @@ class RemoteWriteNested(NamedTuple):
     message: str
 
 
+class EventWriteNested(NamedTuple):
+    """An event's handler in the projection `actor` has written by a nested call, which a late retry would repeat."""
+
+    actor: ActorAddress
+    message: str
+
+
+class EventIdsShared(NamedTuple):
+    """The projection `actor` gets the same operation ids as another projection."""
+
+    actor: ActorAddress
+    message: str
+
+
 class OneWayCallFailed(NamedTuple):
     """A call that has no waiting caller has failed: a side effect, a topic's message, a timer or a delayed call."""
 
@@ -120,15 +134,15 @@ class RemoteCallsQueued(NamedTuple):
     system: str
 
 
+Advice = CallsQueued | RateIgnored | ExpiryStopped | RemoteWriteNested | EventWriteNested | EventIdsShared
+"""The warnings about a program. Their sources limit how often they occur."""
+
 Event = (
     OffersChanged
     | RemoteCallsQueued
     | DefinitionsConflict
     | TurnAbandoned
-    | CallsQueued
-    | RateIgnored
-    | ExpiryStopped
-    | RemoteWriteNested
+    | Advice
     | PeerRejected
     | PeerLost
     | StateConflict

@@ -21,6 +21,7 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, Follow
 from crdtmesh.runtime.durable.projection_adoption import StoredOffsets
+from crdtmesh.runtime.durable.projection_shared_ids import SharedIdAdvice
 from crdtmesh.runtime.durable.projection_tracks import (
     FOLLOWS_MARK,
     TRACKS_MARK,
@@ -133,6 +134,7 @@ class ProjectionSources:
         self._by_source: dict[tuple[str, str], list[ProjectionSource]] = {}
         self.requests = MajorityRequests()
         self.tracks = Tracks(kernel.replica)
+        self._shared_ids = SharedIdAdvice(kernel, self.tracks)
         self.owned: dict[ActorAddress, OwnedProjection] = {}
         self.observers: list[Callable[[EntryKey], None]] = []
         self.on_reset: Callable[[ActorAddress], None] = lambda _: None
@@ -387,6 +389,7 @@ class ProjectionSources:
         self._index()
         for following in owned.followings:
             self._schedules.schedule_at(0, following.since)
+        self._shared_ids.check(actor, running)
         self._arm()
 
 

@@ -7,7 +7,7 @@ from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Caller, Turn
-from crdtmesh.runtime.turns import site_work
+from crdtmesh.runtime.turns import event_writes, site_work
 from crdtmesh.runtime.turns.late_attempts import is_late
 
 
@@ -24,8 +24,10 @@ def tagged(kernel: Kernel, caller: Caller, extra: CallExtra) -> CallExtra:
     if FORCED_METADATA in metadata and RECEIPT_METADATA in metadata:
         return extra._replace(work=WorkTag(is_forced=True))
     waiting = _waiting_turn(kernel, metadata[WAITING_METADATA]) if WAITING_METADATA in metadata else None
-    if waiting is None or not waiting.work.owner:
+    if waiting is None:
         return extra
+    if not waiting.work.owner:
+        return event_writes.marked(extra, waiting)
     if waiting.is_site_work:
         site_work.keep_open(kernel, waiting)
     return extra._replace(work=_nested_tag(waiting))

@@ -193,7 +193,7 @@ def _step_offsets(
     if progress is None or progress.life != generation_of(places):
         progress = activation.offsets = OffsetProgress(generation_of(places))
     places, copied = progress.step(activation.key, places)
-    return places, [*copied, *generations.recording(replica, activation.key, progress.life)]
+    return places, [*copied, *generations.recording(replica, activation.key, progress.life, is_first=is_first)]
 
 
 def _undo_steps(activation: Activation) -> None:

@@ -29,6 +29,7 @@ from crdtmesh.runtime.turns import event_pipeline, replays
 from crdtmesh.runtime.turns.built_in_turns import is_outdated
 from crdtmesh.runtime.turns.deletions import deletion_refusal, follows_deletion
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
+from crdtmesh.runtime.turns.event_writes import EventWriteAdvice
 from crdtmesh.runtime.turns.first_calls import is_init, only_read_init
 from crdtmesh.runtime.turns.pending_routes import is_of_task
 from crdtmesh.runtime.turns.replies import Replies
@@ -59,6 +60,7 @@ class Responses:
         self._first_calls = turns.first_calls
         self._rights = turns.results.rights
         self._state_access = turns.state_access
+        self._event_writes = EventWriteAdvice(kernel)
 
     def answered(self, host: Host, answers: Iterable[tuple[int, str, bytes, Operations]], *, now_ns: int) -> None:
         """Handles the results of turns, in the order in which the host sent them."""
@@ -137,7 +139,8 @@ class Responses:
                 self._turns.unblock(host, now_ns=now_ns)
 
     def _mark(self, turn: Turn, key: EntryKey, now_ns: int) -> str:
-        """Returns the mark for a turn's reply, and records a nested write that has diverged."""
+        """Returns the mark for a turn's reply, and records a nested write that has diverged or is an event's."""
+        self._event_writes.applied(turn)
         mark = replays.mark_of(self._kernel.replica, turn, key)
         if mark == DIVERGED:
             self._kernel.diverged.add(turn, now_ns)
