@@ -53,9 +53,8 @@ class StoredOffsets:
         known = {ProjectionSource(self._actor, track.follow).since for track in tracks}
         prefix = f"{state_of(self._actor).key}{FOLLOWS_MARK}"
         times: list[int] = []
-        for key in self._replica.marked(SINCE_TYPE, prefix):
-            is_orphan = key.system == self._actor.system and key.key.startswith(prefix) and key not in known
-            entry = self._replica.read(key) if is_orphan else None
+        for key in self._replica.companions(EntryKey(self._actor.system, prefix, SINCE_TYPE)):
+            entry = None if key in known else self._replica.read(key)
             if entry is not None and isinstance(since_ms := entry.value(), int):
                 times.append(since_ms)
         return min(times) if times else None

@@ -40,6 +40,7 @@ class _Backlog:
         marked: the sources that must be counted again, in order.
         behind: the sources with unapplied events, by the name under which their offset is stored.
         unrecorded: the sources that have a state but no history.
+        is_scanned: every source has been marked once.
     """
 
     def __init__(self, replica: Replica, following: ProjectionSource) -> None:
@@ -51,7 +52,7 @@ class _Backlog:
         self.behind: dict[bytes, tuple[EntryKey, Unapplied]] = {}
         self.unrecorded: set[EntryKey] = set()
         self._unseen = iter(following.sources(replica))
-        self._is_scanned = False
+        self.is_scanned = False
         self._embedded: dict[tuple[bytes, int], int] = {}
         # If the handler wants only the events of some actions: their counts in the whole blocks of each source, by the
         # history's generation and the sequence number before the block. Such a block never changes.
@@ -61,7 +62,7 @@ class _Backlog:
     @property
     def is_complete(self) -> bool:
         """Whether every source has been counted since it last changed."""
-        return self._is_scanned and not self.marked
+        return self.is_scanned and not self.marked
 
     def advance(self, name: bytes, offset: int) -> None:
         """Subtracts the events that a source's new offset may cover, so that the total stays a lower bound."""
@@ -78,10 +79,10 @@ class _Backlog:
         for (name, life), offset in self._embedded.items():
             if offset != before.get((name, life)):
                 self.advance(name, offset)
-        while not self._is_scanned and len(self.marked) < STEP_COST_MAX:
+        while not self.is_scanned and len(self.marked) < STEP_COST_MAX:
             key = next(self._unseen, None)
             if key is None:
-                self._is_scanned = True
+                self.is_scanned = True
             else:
                 self.marked[key] = None
         self._budget = STEP_COST_MAX
@@ -203,6 +204,18 @@ class LagMeter:
             is_complete = all(backlog.is_complete for backlog in backlogs)
             lags.append(Lag(actor, source, pending, oldest_ms, is_lower_bound=not is_complete))
         return lags
+
+    def has_counted(self, following: ProjectionSource) -> bool:
+        """Whether `behind` has considered all sources of a handler."""
+        backlog = self._backlogs.get(following)
+        return backlog is not None and backlog.is_scanned
+
+    def behind(self, following: ProjectionSource) -> dict[EntryKey, None]:
+        """Returns the sources that have unapplied events or wait to be counted, as an ordered set."""
+        backlog = self._backlogs.get(following)
+        if backlog is None:
+            return {}
+        return dict.fromkeys([*[key for key, _ in backlog.behind.values()], *backlog.marked])
 
     def unrecorded(self, actor: ActorAddress) -> dict[Follow, int]:
         """Returns how many actors have a state but no history, for each source of a projection that has such actors."""

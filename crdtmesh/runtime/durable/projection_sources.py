@@ -111,6 +111,7 @@ class ProjectionSources:
         schedules: the scheduler's heap, into which followed actors are put when they may have new events.
         owns: returns whether this node runs an actor's durable work.
         arm: is called when something may be due earlier.
+        scan: starts a check of all sources of a handler.
 
     Attributes:
         owned: the projections whose events this node delivers.
@@ -124,12 +125,14 @@ class ProjectionSources:
         schedules: ScheduledCalls,
         owns: Callable[[ActorAddress], bool],
         arm: Callable[[], None],
+        scan: Callable[[ProjectionSource], None],
     ) -> None:
         self._kernel = kernel
         self._replica = kernel.replica
         self._schedules = schedules
         self._owns = owns
         self._arm = arm
+        self._start_scan = scan
         self._declared: dict[ActorAddress, ActorDefinition] = {}
         self._by_source: dict[tuple[str, str], list[ProjectionSource]] = {}
         self.requests = MajorityRequests()
@@ -267,8 +270,7 @@ class ProjectionSources:
             except ReplicationError:
                 self._schedules.schedule_after(following.since, now_ns=self._kernel.now_ns)
             return  # the write of the start time triggers this method again
-        for key in following.sources(self._replica):
-            self._schedules.schedule_at(0, key)
+        self._start_scan(following)
 
     def _write(self, key: EntryKey, operations: Sequence[Operation]) -> EventRun | None:
         return self._replica.update(key, operations, ticket=None, wall_ms=self._kernel.wall_ms).event

@@ -54,8 +54,9 @@ from crdtmesh.runtime.durable.projection_gaps import (
 from crdtmesh.runtime.durable.projection_lag import start_of
 from crdtmesh.runtime.durable.projection_lanes import Batch, Lane, Task
 from crdtmesh.runtime.durable.projection_meter import LagMeter
+from crdtmesh.runtime.durable.projection_scans import SourceScans
 from crdtmesh.runtime.durable.projection_sources import ASK_TIMEOUT_NS, ProjectionSources
-from crdtmesh.runtime.durable.projection_tracks import owner_of, state_of
+from crdtmesh.runtime.durable.projection_tracks import ProjectionSource, owner_of, state_of
 from crdtmesh.runtime.durable.retry import MS_NS, decide, is_transient
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -118,6 +119,7 @@ class Projections:
         sources: which projection follows which actors.
         gaps: the events that projections have missed.
         meter: counts the events that projections have yet to apply.
+        scans: checks all sources of a projection that has started here.
     """
 
     def __init__(
@@ -144,9 +146,10 @@ class Projections:
         # (history generation, sequence number), so that they are not read again.
         self._passed: dict[Task, tuple[int, int]] = {}
         self._problems: dict[Task, Problem] = {}
-        self.sources = ProjectionSources(kernel, schedules, owns, arm)
+        self.sources = ProjectionSources(kernel, schedules, owns, arm, self._scan)
         self.gaps = Gaps(kernel, self.sources.tracks)
         self.meter = LagMeter(kernel.replica, self.sources.tracks)
+        self.scans = SourceScans(kernel, self.meter, self.sources.owns, self._check)
         self._requests = self.sources.requests
         self.sources.observers += [self.gaps.changed, self.meter.changed]
         self.sources.on_reset = self._forget
@@ -174,6 +177,10 @@ class Projections:
         """Ends a loop iteration: sends events in place of those that hosts have answered, before these commit."""
         for actor, lane in self._lanes.items():
             self._send_ready(actor, lane)
+
+    def _scan(self, following: ProjectionSource) -> None:
+        self.scans.begin(following)
+        self._arm()
 
     def _forget(self, actor: ActorAddress) -> None:
         """Drops what this node remembers about a projection whose state was deleted."""

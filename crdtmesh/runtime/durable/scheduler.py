@@ -395,6 +395,7 @@ class Scheduler:
             self._fire_timer(actor, action)
         for key in self.schedules.due(now_ns=now_ns, now_ms=self._kernel.agreed_ms):
             self._due(key)
+        self.projections.scans.tick(now_ns=now_ns)
         self.crons.take()
         for task_list in self._dispatcher.tick():
             self._dead_letter_unknown(task_list)
@@ -415,6 +416,7 @@ class Scheduler:
         if self._transferred or self._timed.has_candidates or self.index.has_backlog:
             return self._kernel.now_ns
         times = [self._timers.next_ns(), self.crons.next_ns(), self.schedules.next_ns(), self._dispatcher.next_ns()]
+        times.append(self.projections.scans.next_ns())
         if (at_ms := self.schedules.next_ms()) is not None:
             times.append(self._kernel.now_ns + min(max(0, at_ms - self._kernel.agreed_ms), _WAIT_MS_MAX) * MS_NS)
         return min([time_ns for time_ns in times if time_ns is not None], default=None)
@@ -422,6 +424,7 @@ class Scheduler:
     def next_work_ns(self) -> int:
         """Returns when the next task, retry or timer is due, or NEVER_NS. Periodic checks do not count."""
         times = [self._timers.next_ns(), self.schedules.next_ns(), self._dispatcher.attempts.next_ns()]
+        times.append(self.projections.scans.next_ns())
         if (at_ms := self.schedules.next_ms()) is not None:
             times.append(self._kernel.now_ns + (at_ms - self._kernel.agreed_ms) * MS_NS)
         return min([time_ns for time_ns in times if time_ns is not None], default=NEVER_NS)

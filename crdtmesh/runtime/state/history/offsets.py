@@ -150,12 +150,12 @@ def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[
 
     Each key is a pair: the hash of the source actor and the handler, and the generation of that actor's history.
 
-    Complexity: O(offsets of all projections).
+    Complexity: O(offsets of this projection).
     """
     found: dict[tuple[bytes, int], int] = {}
     prefix = f"{state.key}{PLACES_MARK}{generation_of(places):x}."
-    for key in replica.marked(PLACE_TYPE, prefix) if places else ():
-        entry = replica.peek(key) if key.system == state.system and key.key.startswith(prefix) else None
+    for key in replica.companions(EntryKey(state.system, prefix, PLACE_TYPE)) if places else ():
+        entry = replica.peek(key)
         if entry is not None and isinstance(place := entry.value(), int):
             found[moved_offset_id(key)] = place
     found.update(embedded_offsets(places))
