@@ -11,7 +11,7 @@ import logging
 import traceback
 from collections.abc import Callable, Hashable, Iterator
 from contextvars import ContextVar
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from crdtmesh.observability import logs
 from crdtmesh.observability.call_fields import call_fields
@@ -32,6 +32,20 @@ _CONNECTION_LOGGER: Final = "crdtmesh.sdk.client"
 
 # A program has only so many places that raise, unless it generates code.
 _KINDS_MAX: Final = 4_096
+
+
+class TurnObserver(Protocol):
+    """Receives the outcomes of turns. A simulated test uses it to warn of what it would otherwise miss."""
+
+    def crdt_changed(self) -> None:
+        """Handles a turn that has changed a CRDT state."""
+
+    def failed(self, error: BaseException, message: str) -> None:
+        """Handles any failure of `RUNNING_CALL`, with the message for its caller."""
+
+
+TURN_OBSERVER: Final[ContextVar[TurnObserver | None]] = ContextVar("turn_observer", default=None)
+"""Read once, when a host connects."""
 
 
 @functools.cache

@@ -21,7 +21,7 @@ from crdtmesh.sdk.host.answers import ANSWER_SIZE_BYTES_MAX, Answers
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.init_warnings import warn_if_init_wrote
 from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, traceback_of
-from crdtmesh.sdk.host.turn_logs import FailureLog
+from crdtmesh.sdk.host.turn_logs import TURN_OBSERVER, FailureLog
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.wire import payloads, values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
@@ -42,6 +42,7 @@ class TurnResults:
         self._calls = calls
         self._answers = answers
         self._failures = FailureLog(asyncio.get_running_loop().time)
+        self._observer = TURN_OBSERVER.get()
 
     def answer(self, record: ActorRecord, turn: int, context: Context[Any], result: Any) -> None:
         """Commits a turn whose handler has returned. The turn fails instead if its output cannot be sent."""
@@ -65,6 +66,8 @@ class TurnResults:
             record.succeeded_turn = turn
             if record.state is not None:  # also after a read, so that the state forgets the objects that it handed out
                 record.state.commit()
+                if self._observer is not None and mutations:
+                    self._observer.crdt_changed()
                 if mutations and context.action in INIT_ACTIONS:
                     warn_if_init_wrote(record.spec, context.action)
             if effects is not None and record.opaque is not None:
@@ -86,6 +89,8 @@ class TurnResults:
             record.state.roll_back()
         if record.opaque is not None:
             record.opaque.roll_back()
+        if self._observer is not None:
+            self._observer.failed(error, _describe(error))
         item = None if context is None else refused(context.response, error)
         refusal = _refusal(error)
         # Once the handler runs, these errors are about something else, such as the argument of a nested call.
