@@ -366,8 +366,8 @@ watch.on_cancel_failed
   > See `reason`.
 
 host.ended host.killed host.not_started
-    The host of `--actors` exited, was killed because it did not stop in time, or could not be started. A running node
-    starts it again.
+    A host of `--actors` or `--host-command` exited, was killed because it did not stop in time, or could not be
+    started. A running node starts it again.
   > The preceding log lines say why.
 
 host.children_unguarded
@@ -389,6 +389,11 @@ host.late
 host.disconnected host.parent_gone
     A host lost its node. It reconnects, or exits if the node had started it.
   > Nothing, if the node was stopped.
+
+host.vanished
+    A host that the node did not start is gone without leaving. Unless another host here has its actors, `status`
+    warns until they register again, a day has passed, or the node restarts.
+  > Start the host again. Its own log says why it ended.
 
 host.away host.not_restored
     A host that registered by HTTP is unreachable. Its actors are not offered until it is reachable again.

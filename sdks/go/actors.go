@@ -64,6 +64,8 @@ type handler struct {
 	repeatsCalls bool
 	// overlaps is set by [ActorType.Concurrent].
 	overlaps bool
+	// streaming is nil unless the handler reads or sends a stream.
+	streaming *streamingHandler
 }
 
 // NewActor defines an actor. The state is [PNCounter], [GCounter], [BoundedCounter], [ORSet], [LWWRegister], [LWWMap],
@@ -94,6 +96,16 @@ func (a *ActorType[S]) WriteLevel(level string) *ActorType[S] {
 // [ActorType.Concurrent]. The context ends when the caller stops waiting. Use [TurnOf] with it to identify the caller
 // or to call other actors. An error or a panic rolls the turn back, and the caller gets its message. It is also logged
 // with [Turn.Logger], unless it is a refusal.
+//
+// For the streaming methods of a contract, a handler can also be a
+//
+//	func(ctx context.Context, state S, request A, send func(R) error) error
+//	func(ctx context.Context, state S, requests iter.Seq2[A, error]) (R, error)
+//	func(ctx context.Context, state S, requests iter.Seq2[A, error], send func(R) error) error
+//
+// Each send, and each wait for a request, commits a turn and lets the actor's other calls run, so read the state again
+// afterwards. Both report an error once the call has ended, and the handler must then return. Use them, the state and
+// the [Turn] from one goroutine.
 //
 // The node runs an action named "init", "Init", "setup" or "Setup" by itself, each time it activates the actor.
 func (a *ActorType[S]) Handle(action string, function any) *ActorType[S] {
@@ -182,6 +194,9 @@ var (
 
 func makeHandler[S State](function any) (*handler, error) {
 	value, state := reflect.ValueOf(function), reflect.TypeFor[S]()
+	if streaming := streamingHandlerOf(value, state); streaming != nil {
+		return &handler{run: streaming.run, argument: streaming.request, answer: streaming.response, streaming: streaming}, nil
+	}
 	var kind reflect.Type
 	if value.Kind() == reflect.Func {
 		kind = value.Type()
@@ -202,26 +217,39 @@ func makeHandler[S State](function any) (*handler, error) {
 	made.run = func(turn *task, state State) (any, error) {
 		arguments := [3]reflect.Value{reflect.ValueOf(turn.context), reflect.ValueOf(state)}
 		if kind.NumIn() == 3 {
-			argument := reflect.New(kind.In(2))
-			err := decodePayload(turn.typeURL, turn.payload, argument.Interface())
-			if err == nil && turn.isQueued {
-				err = refuseUnknown(turn.typeURL, turn.payload, argument.Interface())
-			}
+			argument, err := turn.argument(made.argument)
 			if err != nil {
-				return nil, unreadable{invalidArgument{fmt.Errorf("expected a %s as the argument: %w", kind.In(2), err)}}
+				return nil, err
 			}
-			arguments[2] = argument.Elem()
+			arguments[2] = argument
 		}
-		results := value.Call(arguments[:kind.NumIn()])
-		if err, _ := results[len(results)-1].Interface().(error); err != nil {
-			return nil, err
-		}
-		if len(results) == 1 {
-			return nil, nil
-		}
-		return results[0].Interface(), nil
+		return resultOf(value.Call(arguments[:kind.NumIn()]))
 	}
 	return made, nil
+}
+
+// argument decodes the turn's payload as a value of this type.
+func (t *task) argument(kind reflect.Type) (reflect.Value, error) {
+	argument := reflect.New(kind)
+	err := decodePayload(t.typeURL, t.payload, argument.Interface())
+	if err == nil && t.isQueued {
+		err = refuseUnknown(t.typeURL, t.payload, argument.Interface())
+	}
+	if err != nil {
+		return reflect.Value{}, unreadable{invalidArgument{fmt.Errorf("expected a %s as the argument: %w", kind, err)}}
+	}
+	return argument.Elem(), nil
+}
+
+// resultOf converts what a handler has returned: an optional result, and an error.
+func resultOf(results []reflect.Value) (any, error) {
+	if err, _ := results[len(results)-1].Interface().(error); err != nil {
+		return nil, err
+	}
+	if len(results) == 1 {
+		return nil, nil
+	}
+	return results[0].Interface(), nil
 }
 
 func (a *ActorType[S]) definition(system string) (*definition, error) {

@@ -69,15 +69,20 @@ func (a *answers) add(done finished) error {
 
 // fail queues the failure of a turn that was rolled back.
 func (a *answers) fail(failure *wire.TurnFailure) {
-	if len(failure.Message) > failureSizeMax {
-		failure.Message = failure.Message[:failureSizeMax] + "…"
-	}
-	failure.Message = strings.ToValidUTF8(failure.Message, "\ufffd")
+	failure.Message = shortened(failure.Message)
 	failure.Traceback = strings.ToValidUTF8(failure.Traceback[:min(len(failure.Traceback), tracebackSizeMax)], "")
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
 	batch := a.last(len(failure.Message) + len(failure.Traceback))
 	batch.Failures = append(batch.Failures, failure)
+}
+
+// shortened returns an error message as valid UTF-8 of a limited size.
+func shortened(message string) string {
+	if len(message) > failureSizeMax {
+		message = message[:failureSizeMax] + "…"
+	}
+	return strings.ToValidUTF8(message, "\ufffd")
 }
 
 // addStep queues a job's progress report, and gets it sent.

@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"example.com/crdtmesh/internal/wire"
 )
@@ -26,6 +27,8 @@ type cell struct {
 	taken []task
 	next  int
 
+	isInHandler atomic.Bool
+
 	mutex  sync.Mutex
 	queue  []task
 	isBusy bool
@@ -34,9 +37,10 @@ type cell struct {
 // queueKeptMax is the largest queue capacity that is kept for reuse.
 const queueKeptMax = 256
 
-// task is a turn, or a state update from the node.
+// task is a turn, a state update from the node, or the end of a streaming call.
 type task struct {
-	update *wire.StateUpdate
+	update    *wire.StateUpdate
+	discarded *streamingCall
 
 	turn    uint64
 	action  string
@@ -47,6 +51,8 @@ type task struct {
 	isQueued bool
 	// afterTurn is the turn that must have succeeded before this one starts; 0 for none.
 	afterTurn uint64
+	// step is nil unless the turn belongs to a streaming call.
+	step *step
 }
 
 func newCell(turns *turns, id *wire.ActorId) *cell {
@@ -60,6 +66,8 @@ func newCell(turns *turns, id *wire.ActorId) *cell {
 	}
 	return made
 }
+
+func (c *cell) hasState() bool { return c.definition.declared.GetSettings().GetStateful() }
 
 func (c *cell) add(next task) {
 	c.mutex.Lock()
@@ -79,6 +87,8 @@ func (c *cell) work() {
 			c.next++
 			if next.update != nil {
 				c.broken = c.load(next.update)
+			} else if next.discarded != nil {
+				next.discarded.discard()
 			} else if next.context.isClaimed.CompareAndSwap(false, true) {
 				c.run(next)
 			}
@@ -125,6 +135,9 @@ func (c *cell) load(update *wire.StateUpdate) error {
 // run runs a turn and answers it. A panic in the handler fails only this turn.
 func (c *cell) run(next *task) {
 	defer c.turns.forget(next)
+	if next.step != nil {
+		defer next.step.finish(next, c)
+	}
 	if c.isDeleted || (next.afterTurn != 0 && next.afterTurn != c.succeededTurn) {
 		c.turns.answers.fail(&wire.TurnFailure{Turn: next.turn, IsReturned: true})
 		return
@@ -150,7 +163,7 @@ func (c *cell) run(next *task) {
 	}
 	if handle == nil {
 		c.turns.answers.fail(&wire.TurnFailure{Turn: next.turn, UnknownAction: true, Message: fmt.Sprintf("%s has no action %q", c.id.GetName(), next.action)})
-	} else if err := c.do(next, handle); err != nil {
+	} else if err := c.do(next, handle); err != nil && !c.failWithStatus(next, err) {
 		failure := failureOfTurn(err)
 		failure.IsUnreadable = errors.As(err, &unreadable{})
 		failure.IsInvalidArgument = errors.As(err, &invalidArgument{})
@@ -199,7 +212,7 @@ func (c *cell) do(next *task, handle *handler) error {
 	}
 	next.context.repeatsCalls = handle.repeatsCalls
 	next.context.definition = c.definition
-	result, err := handle.run(next, c.state)
+	result, err := c.runHandler(next, handle)
 	if err != nil {
 		return err
 	}
@@ -232,6 +245,12 @@ func (c *cell) do(next *task, handle *handler) error {
 	c.succeededTurn = next.turn
 	c.isDeleted = done.deletes
 	return nil
+}
+
+func (c *cell) runHandler(next *task, handle *handler) (any, error) {
+	c.isInHandler.Store(true)
+	defer c.isInHandler.Store(false)
+	return handle.run(next, c.state)
 }
 
 func (c *cell) fail(next *task, failure *wire.TurnFailure) {

@@ -57,7 +57,7 @@ type failureLog struct {
 
 // add logs an error, unless it only says that the turn was cancelled.
 func (l *failureLog) add(turn *turnContext, err error) {
-	if err == errNotStarted || errors.Is(err, context.Canceled) && turn.hasEnded() {
+	if err == errNotStarted || err == errStreamLost || errors.Is(err, context.Canceled) && turn.hasEnded() {
 		return
 	}
 	cause := err

@@ -61,7 +61,7 @@ func (t *Turn) Call(ctx context.Context, actor Actor, action string, argument, r
 // passWaiting is a CallOption that adds this turn to the waiting turns.
 func (t *Turn) passWaiting(chosen *terms) {
 	waiting := t.metadata[waitingMetadata]
-	if t.turns.nodeRun != "" {
+	if t.turns.nodeRun != "" && !t.isBesideActor {
 		own := fmt.Sprintf("%s/%d", t.turns.nodeRun, t.number)
 		if t.progress != nil {
 			own = jobTurnPrefix + own

@@ -25,6 +25,7 @@ func schemas(actors map[string]*definition) []*wire.ActionSchema {
 		for _, action := range sortedKeys(actors[actor].handlers) {
 			made := actors[actor].handlers[action]
 			schema := &wire.ActionSchema{Actor: actor, Action: action, Argument: schemaOf(made.argument), Answer: schemaOf(made.answer)}
+			schema.ReadsRequests = made.streaming != nil && made.streaming.requests != nil
 			if size += proto.Size(schema); size > schemasSizeMax {
 				return found
 			}

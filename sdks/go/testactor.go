@@ -44,6 +44,8 @@ func NewTestActor[S State](system string, actor *ActorType[S]) *TestActor[S] {
 // Call runs one turn. Options such as [WithOperationID] and [WithJobID] set its metadata. If the turn fails, the error
 // is the [*Error] that a caller would get, and wraps the handler's error. Call also fails if the turn has stored an
 // [Own] state that a restarted host could not decode.
+//
+// A streaming action runs as one turn, with a slice in place of each stream.
 func (a *TestActor[S]) Call(ctx context.Context, action string, argument any, options ...CallOption) (TestTurn, error) {
 	typeURL, payload, err := encodePayload(argument)
 	if err != nil {
@@ -96,8 +98,12 @@ func (a *TestActor[S]) recording(action string, returned *Answer[any]) *definiti
 		return a.defined
 	}
 	defined, recorder := *a.defined, *original
+	run := original.run
+	if original.streaming != nil {
+		run = original.streaming.runOnSlices
+	}
 	recorder.run = func(turn *task, state State) (any, error) {
-		returned.Value, returned.Err = original.run(turn, state)
+		returned.Value, returned.Err = run(turn, state)
 		return returned.Value, returned.Err
 	}
 	defined.handlers = map[string]*handler{action: &recorder}

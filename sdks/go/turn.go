@@ -20,22 +20,28 @@ type Turn struct {
 	action   string
 	caller   Actor
 	metadata map[string]string
+	requested
+	definition *definition
+	progress   *progress // nil unless the turn is a job
+	shutdown   <-chan struct{}
+
+	// For nested calls.
+	turns         *turns
+	number        uint64                    // identifies the turn at its node
+	repeatsCalls  bool                      // see ActorType.RepeatCalls
+	isBesideActor bool                      // a step of a stateless stream, which holds up no other turn
+	callCounts    map[string]int            // guarded by turns.mutex
+	failedCalls   map[string]string         // see swapFailed; guarded by turns.mutex
+	inDoubt       map[namedRequest][]callID // see identify; guarded by turns.mutex
+}
+
+// requested has the effects that a handler has requested.
+type requested struct {
 	workflow *wire.Workflow
 	// For the broadcast: whether it is durable, its reply action, and its message ID.
 	keeps              bool
 	answers, messageID string
-	deletes            bool // see Delete
-	definition         *definition
-	progress           *progress // nil unless the turn is a job
-	shutdown           <-chan struct{}
-
-	// For nested calls.
-	turns        *turns
-	number       uint64                    // identifies the turn at its node
-	repeatsCalls bool                      // see ActorType.RepeatCalls
-	callCounts   map[string]int            // guarded by turns.mutex
-	failedCalls  map[string]string         // see swapFailed; guarded by turns.mutex
-	inDoubt      map[namedRequest][]callID // see identify; guarded by turns.mutex
+	deletes            bool // see Turn.Delete
 }
 
 type turnKey struct{}

@@ -34,6 +34,7 @@ type turns struct {
 	aliases         aliases
 	failures        failureLog
 	slots           actionSlots
+	streams         streamingCalls
 
 	shutdown *latch      // closed when the host or its node begins to shut down
 	hasLeft  atomic.Bool // the node sends no further turns
@@ -56,7 +57,7 @@ func newTurns(ctx context.Context, host *Host, stream stream[wire.HostBatch, wir
 		host: host, stream: stream, life: ctx, room: make(chan struct{}, turnsMax), busy: make(chan *cell),
 		answers: answers{hasWork: make(chan struct{}, 1)}, shutdown: newLatch(), jobs: map[uint64]bool{},
 		cells: map[uint32]*cell{}, actions: map[uint32]string{}, types: map[uint32]string{}, taken: map[uint64]*turnContext{},
-		active: map[actorName]*cell{},
+		active: map[actorName]*cell{}, streams: streamingCalls{open: map[string]*openCall{}},
 	}
 }
 
@@ -69,6 +70,7 @@ func (t *turns) run(batch *wire.TurnBatch) error {
 		t.host.warnOfSerialActors()
 	}
 	go t.write()
+	defer t.streams.close()
 	for {
 		if err := t.take(batch); err != nil {
 			return err
@@ -196,7 +198,7 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 		case *wire.Binding_Actor:
 			bound := t.active[nameOf(target.Actor)]
 			if bound == nil {
-				bound = newCell(t, target.Actor)
+				bound = t.inactiveCell(target.Actor)
 			}
 			t.cells[binding.Handle] = bound
 		case *wire.Binding_Action:
@@ -208,7 +210,8 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 	for _, number := range batch.GetReleased() {
 		if former := t.cells[number]; former != nil {
 			delete(t.active, nameOf(former.id))
-			t.cells[number] = newCell(t, former.id) // a busy cell finishes its abandoned turn separately
+			former.isActive = false
+			t.cells[number] = t.inactiveCell(former.id) // a busy cell finishes its abandoned turn separately
 		}
 	}
 	for _, update := range batch.GetStates() {
@@ -252,6 +255,14 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 		}
 	}
 	return nil
+}
+
+// inactiveCell returns the cell for an actor that is not active.
+func (t *turns) inactiveCell(id *wire.ActorId) *cell {
+	if held := t.streams.heldCell(nameOf(id)); held != nil {
+		return held
+	}
+	return newCell(t, id)
 }
 
 // activate returns the actor with this handle, or nil if the handle is not bound.
@@ -303,6 +314,7 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 		t.jobs[next.turn] = true
 	}
 	t.mutex.Unlock()
+	cell = t.streams.route(&next, cell)
 	cell.add(next)
 	return nil
 }

@@ -92,8 +92,6 @@ async def test_sdk_serves_the_contract(host, request, files, tmp_path):
         for call in (api.grpc, api.connect):
             steps = [{"sensor": f"each-{call.__name__}", "amount": amount} for amount in (1, 2)]
             assert Outcome([{"total": 3, "node": "north"}]) == await call("AddEach", *steps)
-        if host is go_host:
-            return
         for call in (api.grpc, api.rest, api.connect):
             await check_statuses_and_response_streams(call, sensor=f"count-{call.__name__}")
         for call in (api.grpc, api.connect):
