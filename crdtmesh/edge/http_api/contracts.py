@@ -26,6 +26,7 @@ from crdtmesh.edge.contracts.transcoding import (
 )
 from crdtmesh.edge.contracts.web_protocols import timeout_ms
 from crdtmesh.edge.grpc_api.errors import trailers
+from crdtmesh.edge.http_api.keepalives import COMMENT, Silence, with_silences
 from crdtmesh.edge.http_api.request import Fields, Reply, Request, parse_accepted
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
@@ -173,13 +174,19 @@ async def _serve_stream(
 
     If the first answer fails, the response has an error status. After a later failure, the chunked body is left
     unterminated. That failure is sent as the last line or as an `error` event, except in raw content.
+
+    Quiet server-sent events get comments. The first one sends the headers, so any failure after it is an event.
     """
     accepted = {name for name, _, quality in parse_accepted(request.headers.get("Accept", "")) if quality > 0.0}
     form = _EVENTS if _EVENTS in accepted else _LINES
     if request.method == "HEAD":
         return Reply(200, _fields(form), b"")
-    found = contracts.answers(binding.method, each_of((message,)), call, left_ms)
+    answers = contracts.answers(binding.method, each_of((message,)), call, left_ms)
+    has_comments = form == _EVENTS and not binding.gives_bytes(binding.method.output_type.full_name)
+    found: AsyncGenerator[Answer | Silence, None] = with_silences(answers) if has_comments else answers
     first = await anext(found, None)
+    if isinstance(first, Silence):
+        return Reply(200, _fields(form), b"", _pieces(contracts, binding, form, COMMENT, found, call))
     if first is not None and first.failure is not None:
         return _failed(first.failure, contracts.transcoding, call)
     try:
@@ -195,21 +202,25 @@ async def _serve_stream(
     ):
         form, content_type = _RAW, start.content_type
     fields = (*_fields(content_type), *call.headers.items())
-    return Reply(200, fields, b"", _pieces(contracts, binding, form, start, found, call))
+    piece = None if start is None else _piece(form, start.body)
+    return Reply(200, fields, b"", _pieces(contracts, binding, form, piece, found, call))
 
 
 async def _pieces(
     contracts: Contracts,
     binding: Binding,
     form: str,
-    start: HttpBody | None,
-    found: AsyncGenerator[Answer, None],
+    start: bytes | None,
+    found: AsyncGenerator[Answer | Silence, None],
     call: ContractCall,
 ) -> AsyncGenerator[bytes, None]:
     async with contextlib.aclosing(found):
         if start is not None:
-            yield _piece(form, start.body)
+            yield start
         async for answer in found:
+            if isinstance(answer, Silence):
+                yield COMMENT
+                continue
             failure = answer.failure
             try:
                 text = b"" if failure is not None else (await _written(contracts, binding, answer)).body

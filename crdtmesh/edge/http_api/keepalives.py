@@ -1,0 +1,39 @@
+"""Keepalives for server-sent events, because proxies close a response that stays silent."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator
+from typing import Final
+
+from crdtmesh.edge.contracts.contract_call import Answer
+
+KEEPALIVE_S: Final = 15.0
+"""The longest silence of an event stream. Many proxies allow a minute, and some only half of that."""
+
+COMMENT: Final = b": keepalive\n\n"
+"""A line that readers of server-sent events ignore."""
+
+
+class Silence:
+    """Says that `KEEPALIVE_S` have passed without an answer."""
+
+
+async def with_silences(answers: AsyncGenerator[Answer, None]) -> AsyncGenerator[Answer | Silence, None]:
+    """Yields the answers of a stream, and a `Silence` for each quiet interval."""
+    async with contextlib.aclosing(answers):
+        while True:
+            # In a task, because a timeout would cancel the stream.
+            pending = asyncio.ensure_future(anext(answers, None))
+            try:
+                while not pending.done():
+                    await asyncio.wait([pending], timeout=KEEPALIVE_S)
+                    if not pending.done():
+                        yield Silence()
+            finally:
+                if pending.cancel():
+                    await asyncio.wait([pending])
+            if (answer := pending.result()) is None:
+                return
+            yield answer
