@@ -8,6 +8,9 @@ updates may be the action's own, such as adding an element that is already in a 
 
 A watch may name two further actions, for example to show others who is connected. One is called before the first
 result, and the other when the reader has gone. Each is called once, with the watch's payload.
+
+Only the calls up to the first result may create an instance (`turns.watch_calls`). A reader that reconnects has had its
+first result, and says so with `QUERY_METADATA`.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ from typing import Final
 
 import grpc.aio
 
+from crdtmesh.common.call_metadata import QUERY_METADATA
 from crdtmesh.edge.adapters.invocations import invocation_from
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed
@@ -27,9 +31,10 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.watch_streams import WatchStream
 from crdtmesh.observability import logs
 from crdtmesh.replication.watch.subscription import Selection
-from crdtmesh.runtime.address import state_key
+from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.registry.remote_systems import only_local
+from crdtmesh.runtime.turns.watch_calls import presence_mark, repeat_mark
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.tags import ON_CANCEL_METADATA, ON_OPEN_METADATA
 
@@ -66,21 +71,25 @@ class AnswerWatches:
         if asked.actor.system in self._engine.runtime.remote_systems.names:
             raise Failed(ErrorCode.INVALID_REQUEST, only_local("watches", asked.actor.system))
         actor = instances.resolve(instances.spawned(asked.actor, asked.templates))
+        if QUERY_METADATA in request.metadata:
+            request.metadata[QUERY_METADATA] = repeat_mark(actor)
         selection = Selection(system=actor.system, key=state_key(actor), is_trigger=True)
         stream = self._engine.watches.open(selection, interval_ns=INTERVAL_MS * _MS_NS, token="")
         try:
             if on_open:
-                await self._answer(_calling(request, on_open), context)
-            await self._serve(stream, request, context)
+                await self._answer(_calling(request, actor, on_open), context)
+            await self._serve(stream, request, actor, context)
         except (asyncio.CancelledError, grpc.aio.InternalError):
             # gRPC cancels the call when its client disconnects, but a write in progress may raise first.
             if on_cancel:
-                self._begin_last_call(_calling(request, on_cancel))
+                self._begin_last_call(_calling(request, actor, on_cancel))
             raise
         finally:
             stream.close()
 
-    async def _serve(self, stream: WatchStream, request: protocol_pb2.InvocationRequest, context: Context) -> None:
+    async def _serve(
+        self, stream: WatchStream, request: protocol_pb2.InvocationRequest, actor: ActorAddress, context: Context
+    ) -> None:
         last = b""
         backoff_ms = INTERVAL_MS
         may_be_transient = False
@@ -91,6 +100,7 @@ class AnswerWatches:
             elif pause_ms:
                 backoff_ms *= _BACKOFF_FACTOR
             response = await self._answer(request, context)
+            request.metadata[QUERY_METADATA] = repeat_mark(actor)
             answer = response.SerializeToString(deterministic=True)
             # A new result is rechecked without a pause, but not twice in a row, because it may differ in every call.
             may_be_transient = answer != last and not may_be_transient
@@ -143,9 +153,13 @@ def _taken(request: protocol_pb2.InvocationRequest, name: str) -> str:
     return value
 
 
-def _calling(request: protocol_pb2.InvocationRequest, action: str) -> protocol_pb2.InvocationRequest:
-    """Returns a copy of a request that calls another action."""
+def _calling(
+    request: protocol_pb2.InvocationRequest, actor: ActorAddress, action: str
+) -> protocol_pb2.InvocationRequest:
+    """Returns a copy of a request that calls its `on_open` or `on_cancel` action."""
     other = protocol_pb2.InvocationRequest()
     other.CopyFrom(request)
     other.action_name = action
+    if QUERY_METADATA in other.metadata:
+        other.metadata[QUERY_METADATA] = presence_mark(actor)
     return other

@@ -158,6 +158,10 @@ class Instances:
             return True
         if self.is_recorded(address):
             return activation.key is None or not self.has_ended(activation.key)
+        return self.has_stored_state(activation)
+
+    def has_stored_state(self, activation: Activation) -> bool:
+        """Whether an active actor's state has been written, and has neither expired nor been deleted since."""
         key = activation.key
         return key is not None and self._is_stored(key, activation.state) and not self.has_ended(key)
 

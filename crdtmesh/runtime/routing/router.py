@@ -224,7 +224,7 @@ class Router:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, f"{message}; use an effect")
             return
         if activation.is_provisional and turn.kind is TurnKind.HANDLER:
-            if self._instances.exists(activation):
+            if self._turns.first_calls.exists_for(activation, turn):
                 self._lifecycle.create(activation, now_ns)
             elif turn.is_one_way and not turn.is_existing_only:
                 # The sender does not wait, and may go on to publish a message that the new instance must get.

@@ -541,6 +541,8 @@ class Turns:
         out.timeouts_ms.append(max(1, (turn.deadline_ns - now_ns) // MS_NS))
         if extra is not None:
             out.extras.append((turn.number, extra))
+            if self.first_calls.watches_missing(activation, turn):
+                activation.forget_copy()  # no later turn must build on its changes
         if activation.key is None and not host.keeps_state:
             out.states.append(StateUpdate(turn.actor, "", True, None, opaque=activation.memory))
 

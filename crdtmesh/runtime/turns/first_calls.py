@@ -4,7 +4,7 @@ The init action runs before that call and may change the state. Its changes are 
 of the state, and the node writes them just before the first successful result. If they cannot be used any more, they
 are discarded and the init action runs again.
 
-A query (`Turn.is_query`) that changes nothing creates no instance either.
+A query (`Turn.is_query`) that changes nothing creates no instance either. Nor does an open watch (`watch_calls`).
 """
 
 from crdtmesh.crdts.errors import InvalidOperation
@@ -16,6 +16,7 @@ from crdtmesh.runtime.registry.phases import TurnKind
 from crdtmesh.runtime.registry.records import STALE, Activation, Turn
 from crdtmesh.runtime.turns.host_copies import state_in_copy
 from crdtmesh.runtime.turns.results import Results
+from crdtmesh.runtime.turns.watch_calls import misses_instance
 
 
 class FirstCalls:
@@ -26,6 +27,14 @@ class FirstCalls:
         self._instances = instances
         self._results = results
 
+    def watches_missing(self, activation: Activation, turn: Turn) -> bool:
+        """Whether a turn is from an open watch of a missing instance, so that its changes must be discarded."""
+        return misses_instance(self._instances, activation, turn)
+
+    def exists_for(self, activation: Activation, turn: Turn) -> bool:
+        """Whether a turn finds its instance, and so is no first call."""
+        return self._instances.exists(activation) and not self.watches_missing(activation, turn)
+
     def defer(self, activation: Activation, turn: Turn, changes: Operations) -> bool:
         """Defers the changes of an init action if its instance does not exist. Returns False for any other result."""
         view = activation.view
@@ -35,7 +44,8 @@ class FirstCalls:
             return False
         if activation.state is StateKind.MERGED and not activation.host.keeps_state:
             return False  # the host needs the CRDT's new value, which only the write computes
-        if self._instances.exists(activation):
+        waiting = activation.in_flight or activation.mailbox
+        if self.exists_for(activation, waiting[0] if waiting else turn):
             return False
         activation.deferred_init = changes
         return True
@@ -44,7 +54,7 @@ class FirstCalls:
         """Whether a turn would see the deferred changes, and no other writer has created the instance since."""
         is_copy_lost = activation.state is StateKind.MERGED and activation.copy_version == STALE
         runs_at_host = turn.kind in (TurnKind.HANDLER, TurnKind.OWN)
-        return runs_at_host and not is_copy_lost and not self._instances.exists(activation)
+        return runs_at_host and not is_copy_lost and not self.exists_for(activation, turn)
 
     def is_accepted(self, activation: Activation, turn: Turn, changes: Operations, now_ns: int) -> bool:
         """Whether a host's result is a success that the node is about to apply."""

@@ -72,10 +72,11 @@ class Responses:
                 self._ignore(host, number)
                 continue
             operations = changes
+            is_discarded = turn.extra is not None and self._first_calls.watches_missing(activation, turn)
             if isinstance(operations, TurnEffects) and operations.deletes_instance:
                 problem = deletion_refusal(self._kernel, activation, turn)
                 operations = operations if problem is None else InvalidOperation(problem)
-            elif activation.deferred_init is not None:
+            elif activation.deferred_init is not None and not is_discarded:
                 operations = self._write_init_before(activation, turn, operations, now_ns)
             is_counter = activation.key is not None and activation.key.type_name == COUNTER_TYPE
             if is_counter and self._rights.holds_result(activation, turn, (number, type_url, payload, changes)):
@@ -84,9 +85,7 @@ class Responses:
             # If the majority's confirmation has expired, the result waits until the state is reloaded. It also waits if
             # earlier results do, because they would otherwise overwrite its state.
             if (activation.claim.fresh_until_ns <= now_ns or activation.late_answers) and not is_preempted:
-                if not activation.late_answers:
-                    self._state_access.load(activation, now_ns=now_ns)
-                activation.late_answers += ((number, type_url, payload, operations),)
+                self._await_majority(activation, (number, type_url, payload, operations), now_ns)
                 continue
             self._leave(activation, turn, has_run=True)
             if turn.is_void or (activation.is_provisional and self._first_calls.defer(activation, turn, operations)):
@@ -94,6 +93,9 @@ class Responses:
                 self._advance(activation, now_ns)
                 continue
             workflow = operations.workflow if isinstance(operations, TurnEffects) else None
+            if is_discarded and not is_preempted:
+                self._end_without_instance(activation, turn, workflow, type_url, payload)
+                continue
             needs_check = (workflow is not None or turn.predecessor is not None) and not is_preempted
             if needs_check and not self._accept(activation, turn, workflow):
                 self._advance(activation, now_ns)
@@ -114,6 +116,11 @@ class Responses:
                     activation, turn, mark + type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms
                 )
             self._advance(activation, now_ns)
+
+    def _await_majority(self, activation: Activation, answer: tuple[int, str, bytes, Operations], now_ns: int) -> None:
+        if not activation.late_answers:
+            self._state_access.load(activation, now_ns=now_ns)
+        activation.late_answers += (answer,)
 
     def _ignore(self, host: Host, number: int) -> None:
         """Handles a response for a turn that the host does not have. If it was abandoned, its handler has now ended."""
@@ -165,6 +172,20 @@ class Responses:
             self._replies.hold(turn, type_url, payload)
         else:
             self._replies.reply(turn, type_url, payload)
+
+    def _end_without_instance(
+        self, activation: Activation, turn: Turn, workflow: Workflow | None, type_url: str, payload: bytes
+    ) -> None:
+        """Ends a turn whose changes are discarded. Its reply and its effects stay, as those of a stateless actor."""
+        results, now_ns = self._results, self._kernel.now_ns
+        activation.forget_copy()
+        if workflow is not None and (problem := results.outbox.refusal(turn, workflow)) is not None:
+            results.refuse(activation, turn, *problem)
+        else:
+            turn.workflow = None if workflow is None else results.outbox.take_stateless(turn, workflow)
+            if results.apply_stateless(activation, turn, TurnEffects()):
+                results.show(activation, turn, type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
+        self._advance(activation, now_ns)
 
     def answered_late(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
         """Applies the host's results that had to wait until a majority confirmed the activation's ballot again.

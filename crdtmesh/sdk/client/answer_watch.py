@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from typing import Any
 
+from crdtmesh.common.call_metadata import QUERY_METADATA
 from crdtmesh.sdk.errors import CallError, ConnectionLost
 from crdtmesh.sdk.transport.read_coalescing import JOINED_MIN, ReadCoalescer
 from crdtmesh.sdk.transport.resuming import Dialer, Resumed
@@ -47,6 +48,7 @@ async def watched(
         nonlocal is_announced
         response = await anext(responses)
         is_announced = True
+        request.metadata[QUERY_METADATA] = "true"  # a reconnect must not create a deleted instance again
         return response.value.type_url, response.value.value
 
     last: tuple[str, bytes] | None = None

@@ -11,6 +11,7 @@ from typing import Any
 import grpc
 import pytest
 
+from crdtmesh.common.call_metadata import QUERY_METADATA
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import NoHost, NotConnected
 from crdtmesh.wire import payloads
@@ -75,7 +76,7 @@ async def test_watched_results_resume_after_a_graceful_stop_while_hosts_return(n
             assert [0, 2] == [await anext(answers), await anext(answers)]
     # The stopping node has not called `leave`, so the state still says that somebody watches.
     begun = {ON_OPEN_METADATA: "enter", ON_CANCEL_METADATA: "leave"}
-    assert [begun, *[{ON_CANCEL_METADATA: "leave"}] * 3] == watched.opened
+    assert [begun, *[{ON_CANCEL_METADATA: "leave", QUERY_METADATA: "true"}] * 3] == watched.opened
 
 
 async def test_answers_after_a_broken_connection_announce_the_reader_again_and_show_equal_ones_once(node: Node) -> None:
@@ -84,7 +85,7 @@ async def test_answers_after_a_broken_connection_announce_the_reader_again_and_s
         answers = client.answers("shops", "room", "people", on_open="enter")
         async with contextlib.aclosing(answers):
             assert [0, 1, 2] == [await anext(answers) for _ in range(3)]
-    assert [{ON_OPEN_METADATA: "enter"}] * 4 == watched.opened
+    assert ["enter"] * 4 == [metadata[ON_OPEN_METADATA] for metadata in watched.opened]
 
 
 async def test_an_actor_without_host_ends_answers_that_no_restart_has_interrupted(node: Node) -> None:
