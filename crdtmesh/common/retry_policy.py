@@ -1,7 +1,7 @@
 """The retry policy that an action declares, and its encoding in a host's registration."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 
 ATTEMPTS_MAX: Final = 1_000_000
@@ -19,12 +19,14 @@ class RetryPolicy(NamedTuple):
         backoff_ms: the pause after the first failed attempt. It doubles with each further attempt.
         max_backoff_ms: the longest pause.
         jitter: up to this fraction is taken off each pause, so that tasks which failed together do not retry together.
+        retries_unreachable: a decrement of a bounded counter is retried if its rights are at an unreachable node.
     """
 
     attempts: int
     backoff_ms: int
     max_backoff_ms: int
     jitter: float = 0.25
+    retries_unreachable: bool = False
 
 
 def checked_policy(attempts: object, backoff_ms: object, max_backoff_ms: object) -> RetryPolicy:
@@ -49,8 +51,13 @@ def policies_text(policies: Mapping[str, RetryPolicy]) -> str:
     return json.dumps({action: policy[:3] for action, policy in sorted(policies.items())}, separators=(",", ":"))
 
 
-def parse_policies(text: str) -> tuple[tuple[str, RetryPolicy], ...]:
-    """Returns the (action, policy) pairs in the value of the tag `crdtmesh.retry`.
+def retrying_unreachable(policies: Mapping[str, RetryPolicy]) -> list[str]:
+    """Returns the actions with `retries_unreachable`. They travel apart, because older nodes refuse a longer policy."""
+    return sorted(action for action, policy in policies.items() if policy.retries_unreachable)
+
+
+def parse_policies(text: str, unreachable: Container[str] = ()) -> tuple[tuple[str, RetryPolicy], ...]:
+    """Returns the (action, policy) pairs for the results of `policies_text` and `retrying_unreachable`.
 
     Raises:
         ValueError: the text is malformed, or a value is out of range.
@@ -61,4 +68,7 @@ def parse_policies(text: str) -> tuple[tuple[str, RetryPolicy], ...]:
         document = None
     if not isinstance(document, dict) or not all(isinstance(v, list) and len(v) == 3 for v in document.values()):
         raise ValueError(f'expected {{"action": [attempts, backoff_ms, max_backoff_ms]}}, got {text!r:.64}')
-    return tuple((action, checked_policy(*values)) for action, values in sorted(document.items()))
+    return tuple(
+        (action, checked_policy(*values)._replace(retries_unreachable=action in unreachable))
+        for action, values in sorted(document.items())
+    )

@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.common.retry_policy import parse_policies, policies_text
+from crdtmesh.common.retry_policy import parse_policies, policies_text, retrying_unreachable
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
@@ -132,6 +132,13 @@ def announcement(
     ]
     if retries:
         entry["retries"] = retries
+    unreachable: list[PlainValue] = [
+        [offer.address.system, offer.address.name, list(names)]
+        for offer in offers
+        if (names := retrying_unreachable(dict(offer.retries)))
+    ]
+    if unreachable:
+        entry["retries_unreachable"] = unreachable
     formats: list[PlainValue] = [
         [offer.address.system, offer.address.name, list(offer.formats)] for offer in offers if any(offer.formats)
     ]
@@ -314,7 +321,11 @@ def _read(value: Any) -> _Entry | None:
         concurrent = {(system, name): names for system, name, names in value.get("concurrent", ())}
         hung = {(system, name) for system, name in value.get("hung", ())}
         rated = {(system, name): names for system, name, names in value.get("rated", ())}
-        retries = {(system, name): parse_policies(text) for system, name, text in value.get("retries", ())}
+        unreachable = {(system, name): names for system, name, names in value.get("retries_unreachable", ())}
+        retries = {
+            (system, name): parse_policies(text, unreachable.get((system, name), ()))
+            for system, name, text in value.get("retries", ())
+        }
         formats = {(system, name): tuple(map(str, texts)) for system, name, texts in value.get("formats", ())}
         ttls = {(system, name): max(0, int(ttl_ms)) for system, name, ttl_ms in value.get("ttls", ())}
         offers = [

@@ -47,6 +47,11 @@ def rights_refusal(error: InsufficientRights) -> str:
     return json.dumps({"reason": _NO_RIGHTS, "values": {"cause": cause}})
 
 
+def is_rights_unreachable(failure: CallFailure) -> bool:
+    """Whether a failure is `RightsUnreachable`, of the turn's own decrement or of a call that it made."""
+    return refusal_value(failure, _NO_RIGHTS, "cause") == "unreachable"
+
+
 def refused(failure: CallFailure, reason: str, **values: object) -> CallFailure:
     """Returns a failure with a machine-readable reason, which replaces any other."""
     refusal = json.dumps({"reason": reason, "values": values})

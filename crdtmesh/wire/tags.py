@@ -59,6 +59,9 @@ RATES_TAG: Final = "crdtmesh.rates"
 RETRY_TAG: Final = "crdtmesh.retry"
 """Retry policies by action, as JSON: `{"charge": [5, 1000, 300000]}` is attempts, first and longest pause in ms."""
 
+RETRY_UNREACHABLE_TAG: Final = "crdtmesh.retry-unreachable"
+"""Actions whose policy also retries a decrement whose rights are at an unreachable node: `["sell"]`."""
+
 REPEAT_CALLS_TAG: Final = "crdtmesh.repeat-calls"
 """Actions whose attempt after an exception applies its calls again, including its pipe or forward: `["book"]`."""
 

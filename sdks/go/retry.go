@@ -2,6 +2,7 @@ package crdtmesh
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -18,7 +19,7 @@ const (
 )
 
 // Retry says how an action is retried when it returns an error as a job, a durable call or a subscriber; see [ActorType.Retry].
-// The pause doubles after each failed attempt, and is shortened by up to a quarter. A refusal is never retried.
+// The pause doubles after each failed attempt, and is shortened by up to a quarter. A refusal is not retried.
 type Retry struct {
 	// Attempts is the most attempts, including the first.
 	Attempts int
@@ -27,6 +28,9 @@ type Retry struct {
 	// MaxBackoff is the longest pause; if it is zero, five minutes or Backoff, whichever is longer.
 	MaxBackoff time.Duration
 	// On reports whether an error is worth retrying; nil retries all errors. Panics are always retried.
+	//
+	// If it accepts [ErrRightsUnreachable] but not every [ErrInsufficientRights], a sale whose stock is at an absent node
+	// is retried too, with its whole handler. The node makes that decision, so On gets both errors when the host starts.
 	On func(error) bool
 }
 
@@ -59,17 +63,35 @@ func (a *ActorType[S]) RepeatCalls(action string) *ActorType[S] {
 	return a
 }
 
-// declareRepeats names the actions that have [ActorType.RepeatCalls], which the node needs for their pipes and forwards.
+// declareRepeats names the actions that have [ActorType.RepeatCalls], which the node needs for their pipes and forwards,
+// and those that it must repeat after [ErrRightsUnreachable].
 func (a *ActorType[S]) declareRepeats(declared *wire.Actor) error {
-	actions := slices.DeleteFunc(sortedKeys(a.handlers), func(action string) bool { return !a.handlers[action].repeatsCalls })
+	return errors.Join(
+		tagActions(declared, "crdtmesh.repeat-calls", a.handlers, func(h *handler) bool { return h.repeatsCalls }),
+		tagActions(declared, "crdtmesh.retry-unreachable", a.retries, Retry.namesUnreachable),
+	)
+}
+
+// tagActions sets a tag to the list of the matching actions, if there are any.
+func tagActions[T any](declared *wire.Actor, tag string, byAction map[string]T, matches func(T) bool) error {
+	actions := slices.DeleteFunc(sortedKeys(byAction), func(action string) bool { return !matches(byAction[action]) })
 	if len(actions) == 0 {
 		return nil
 	}
 	text, err := json.Marshal(actions)
 	if err == nil {
-		setTag(declared, "crdtmesh.repeat-calls", string(text))
+		setTag(declared, tag, string(text))
 	}
 	return err
+}
+
+// namesUnreachable reports whether On asks for [ErrRightsUnreachable] itself.
+func (r Retry) namesUnreachable() bool {
+	defer func() { _ = recover() }() // On may assert the type of its handler's errors
+	other := Error{Code: "invalid_operation", Outcome: NotApplied, Reason: "insufficient_rights"}
+	unreachable := other
+	unreachable.Values = map[string]any{"cause": "unreachable"}
+	return r.On != nil && r.On(&unreachable) && !r.On(&other)
 }
 
 func (r Retry) check() error {

@@ -37,6 +37,7 @@ from crdtmesh.wire.tags import (
     RATES_TAG,
     REPEAT_CALLS_TAG,
     RETRY_TAG,
+    RETRY_UNREACHABLE_TAG,
     REVISIONS_MAX,
     REVISIONS_TAG,
     TTL_TAG,
@@ -163,7 +164,7 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
         limits=_limits(name, tags.get(LIMITS_TAG, "[]")),
         rates=_rates(name, tags.get(RATES_TAG, "{}")),
         repeating_actions=_actions_in(name, tags, REPEAT_CALLS_TAG, actions),
-        retries=_retries(name, tags.get(RETRY_TAG, "{}")),
+        retries=_retries(name, tags.get(RETRY_TAG, "{}"), _actions_in(name, tags, RETRY_UNREACHABLE_TAG, actions)),
         was=was,
         actions_were=actions_were,
     )
@@ -288,9 +289,9 @@ def _rates(name: str, text: str) -> tuple[tuple[str, Rate], ...]:
         raise RegistrationRefused(f"actor {name!r:.64}: tag {RATES_TAG}: {error}") from None
 
 
-def _retries(name: str, text: str) -> tuple[tuple[str, RetryPolicy], ...]:
+def _retries(name: str, text: str, unreachable: frozenset[str]) -> tuple[tuple[str, RetryPolicy], ...]:
     try:
-        return parse_policies(text)
+        return parse_policies(text, unreachable)
     except ValueError as error:
         raise RegistrationRefused(f"actor {name!r:.64}: tag {RETRY_TAG}: {error}") from None
 

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from crdtmesh.common.retry_policy import RETRY_AFTER, RetryPolicy
 from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import refusal_value
+from crdtmesh.runtime.refusals import is_rights_unreachable, refusal_value
 from crdtmesh.runtime.turns.waiting_routes import Wait, is_unreadable, wait_in
 
 MS_NS: Final = 1_000_000
@@ -129,6 +129,8 @@ def decide(
     policy = declared or defaults.policy
     if failure.outcome is Outcome.UNKNOWN and failure.code in defaults.interruptions:
         limit = max(policy.attempts, defaults.policy.attempts)
+    elif policy.retries_unreachable and is_rights_unreachable(failure):
+        limit = policy.attempts  # only on request, because each attempt runs the whole handler again
     elif declared is not None:
         is_retried = failure.code in (ErrorCode.HANDLER_ERROR, ErrorCode.TIMEOUT)
         limit = declared.attempts if is_retried and not (failure.refusal or failure.is_final) else 0

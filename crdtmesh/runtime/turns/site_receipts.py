@@ -16,7 +16,7 @@ from crdtmesh.replication.state.operation_ids import PENDING_ROUTE
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure, not_applied
-from crdtmesh.runtime.refusals import refusal_value, refused
+from crdtmesh.runtime.refusals import is_rights_unreachable, refusal_value, refused
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.state import receipts
 from crdtmesh.runtime.state.receipts import Attempt, Record
@@ -111,7 +111,9 @@ def with_policy(turn: Turn, failure: CallFailure) -> CallFailure:
         return failure
     policy = dict(turn.activation.definition.retries).get(turn.action)
     is_deliberate = failure.refusal or failure.is_final or failure.is_unreadable or failure.is_invalid_argument
-    if policy is None or is_deliberate or failure.code not in _RETRIED_BY_POLICY:
+    if policy is not None and policy.retries_unreachable and is_rights_unreachable(failure):
+        failure = failure._replace(code=ErrorCode.HANDLER_ERROR)  # a code that every sender retries by the policy
+    elif policy is None or is_deliberate or failure.code not in _RETRIED_BY_POLICY:
         return failure
     return refused(failure, _RETRY, policy=[policy.attempts, policy.backoff_ms, policy.max_backoff_ms])
 

@@ -9,7 +9,8 @@ from datetime import UTC, datetime
 
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.retry_policy import RETRY_AFTER, checked_policy
-from crdtmesh.sdk.errors import DefinitionError, Refused
+from crdtmesh.crdts import errors as crdt_errors
+from crdtmesh.sdk.errors import DefinitionError, Refused, RightsUnreachable
 
 _MAX_BACKOFF_MS = 300_000
 
@@ -24,14 +25,16 @@ class Retry:
         async def charge(self, ctx: Context, order: Order) -> Receipt: ...
 
     The pause doubles after each failed attempt, and is shortened by up to a quarter so that retries spread out. After
-    the last attempt the task becomes a dead letter. `Refused` is never retried, and neither is a call whose caller
+    the last attempt the task becomes a dead letter. `Refused` is not retried, and neither is a call whose caller
     waits for the result. `ctx.attempt` is the number of the attempt.
 
     Args:
         attempts: the most attempts, including the first.
         backoff: the first pause, in seconds or as text such as "500ms".
         max_backoff: the longest pause; by default five minutes, or `backoff` if that is longer.
-        on: the exception classes to retry; any other exception makes a dead letter at once.
+        on: the exception classes to retry; any other exception makes a dead letter at once. If it names
+            `RightsUnreachable` itself, a sale whose stock is at an absent node is retried too, although that is a
+            refusal. The whole handler then runs again. A base class such as `Exception` is not enough.
         repeat_calls: if True, the attempt after an exception makes its `ctx.actor` calls again, which suits a handler
             that undoes its calls. So does a stateless actor's pipe or forward. After a crash they are still
             deduplicated. If False, an identical write is applied once across all attempts. None is like False, but logs
@@ -60,12 +63,14 @@ class Retry:
         try:
             first_ms = declared_ms("backoff", backoff)
             last_ms = max(first_ms, _MAX_BACKOFF_MS) if max_backoff is None else declared_ms("max_backoff", max_backoff)
-            self.policy = checked_policy(attempts, first_ms, last_ms)
+            policy = checked_policy(attempts, first_ms, last_ms)
         except ValueError as error:
             raise DefinitionError(f"Retry: {error}") from None
+        is_named = RightsUnreachable in self.on or crdt_errors.RightsUnreachable in self.on
+        self.policy = policy._replace(retries_unreachable=is_named)
 
     def __repr__(self) -> str:
-        attempts, first_ms, last_ms, _ = self.policy
+        attempts, first_ms, last_ms, *_ = self.policy
         return f"Retry({attempts}, backoff={first_ms / 1_000:g}, max_backoff={last_ms / 1_000:g}, on={self.on!r})"
 
 

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import grpc.aio
 
-from crdtmesh.common.retry_policy import policies_text
+from crdtmesh.common.retry_policy import policies_text, retrying_unreachable
 from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.json_schema import action_schemas
 from crdtmesh.sdk.actors.opaque import OpaqueType
@@ -52,6 +52,7 @@ from crdtmesh.wire.tags import (
     RATES_TAG,
     REPEAT_CALLS_TAG,
     RETRY_TAG,
+    RETRY_UNREACHABLE_TAG,
     WAS_TAG,
 )
 
@@ -394,11 +395,8 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
         actor.metadata.tags[LIMITS_TAG] = json.dumps(limits)
     if rates := {item.name: item.rate for item in spec.actions.values() if item.rate is not None}:
         actor.metadata.tags[RATES_TAG] = json.dumps(rates, sort_keys=True)
-    retries = {item.name: item.retry.policy for item in spec.actions.values() if item.retry is not None}
-    if retries:
-        actor.metadata.tags[RETRY_TAG] = policies_text(retries)
-    if repeating := [item.name for item in spec.actions.values() if item.retry is not None and item.retry.repeat_calls]:
-        actor.metadata.tags[REPEAT_CALLS_TAG] = json.dumps(repeating)
+    if retry_tags := _retry_tags(spec):
+        actor.metadata.tags.update(retry_tags)
     renamed = {item.name: item.was for item in spec.actions.values() if item.was}
     if spec.was or renamed:
         actor.metadata.tags[WAS_TAG] = json.dumps({"actor": spec.was, "actions": renamed})
@@ -409,6 +407,17 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
         actor.metadata.channel_group.extend(channel.SerializeToString() for channel in channels)
         actor.metadata.SetInParent()
     return actor
+
+
+def _retry_tags(spec: ActorSpec) -> dict[str, str]:
+    retries = {item.name: item.retry for item in spec.actions.values() if item.retry is not None}
+    policies = {name: retry.policy for name, retry in retries.items()}
+    tags = {RETRY_TAG: policies_text(policies)} if policies else {}
+    if unreachable := retrying_unreachable(policies):
+        tags[RETRY_UNREACHABLE_TAG] = json.dumps(unreachable)
+    if repeating := [name for name, retry in retries.items() if retry.repeat_calls]:
+        tags[REPEAT_CALLS_TAG] = json.dumps(repeating)
+    return tags
 
 
 def _state_type(state: type[LiveState] | OpaqueType | None) -> str:

@@ -11,7 +11,7 @@ import { type MeshError, notApplied } from './errors.js'
 import { warnOfInitName } from './init-action.js'
 import { warn } from './logging.js'
 import { stateFormats } from './opaque.js'
-import { repeatCallsTags, retryTag } from './retry.js'
+import { repeatCallsTags, retryTag, retryUnreachableTags } from './retry.js'
 import { schemasOf } from './schemas.js'
 import { openStream } from './stream.js'
 import type { Transport } from './transport.js'
@@ -218,6 +218,7 @@ export class Host {
               ...(options.inOrder && { 'crdtmesh.in-order': JSON.stringify(options.inOrder) }),
               ...(options.retries && { 'crdtmesh.retry': retryTag(options.retries) }),
               ...repeatCallsTags(options.retries ?? {}),
+              ...retryUnreachableTags(options.retries ?? {}),
               ...(options.limits && { 'crdtmesh.limits': JSON.stringify(Object.entries(options.limits)) }),
               ...(options.rates && { 'crdtmesh.rates': JSON.stringify(options.rates) }),
               ...(options.concurrent && { 'crdtmesh.concurrent': String(concurrencyOf(options)) }),

@@ -1,12 +1,14 @@
 /** The retry policies of actions. */
 
+import { InsufficientRights, RightsUnreachable } from './errors.js'
+
 const ATTEMPTS_MAX = 1_000_000
 const BACKOFF_S_MAX = 30 * 24 * 3_600
 const MAX_BACKOFF_S_DEFAULT = 300
 
 /**
  * How an action is retried when it throws as a job, a durable call or a subscriber. The pause doubles after each failed
- * attempt, and is shortened by up to a quarter. After the last attempt the task becomes a dead letter. `Refused` is never retried.
+ * attempt, and is shortened by up to a quarter. After the last attempt the task becomes a dead letter. `Refused` is not retried.
  */
 export interface Retry {
   /** The most attempts, including the first. */
@@ -15,7 +17,11 @@ export interface Retry {
   backoff?: number
   /** The longest pause, in seconds; if left out, five minutes or `backoff`, whichever is longer. */
   maxBackoff?: number
-  /** Whether an error is worth retrying; all errors are if left out. */
+  /**
+   * Whether an error is worth retrying; all errors are if left out. If it accepts `RightsUnreachable` but not every
+   * `InsufficientRights`, a sale whose stock is at an absent node is retried too, with its whole handler. The node makes
+   * that decision, so a `BoundedCounter`'s errors are passed to this function when the host registers.
+   */
   on?: (error: unknown) => boolean
   /**
    * If true, the attempt after an error applies each `turn.call` again, which suits a job that undoes its calls before
@@ -54,4 +60,17 @@ export function isExcluded(policy: Retry | undefined, error: unknown): boolean {
 export function repeatCallsTags(policies: Record<string, Retry>): Record<string, string> {
   const actions = Object.keys(policies).filter((action) => policies[action]?.repeatCalls)
   return actions.length > 0 ? { 'crdtmesh.repeat-calls': JSON.stringify(actions) } : {}
+}
+
+/** Returns the tag that names the actions whose `on` asks for `RightsUnreachable` itself. */
+export function retryUnreachableTags(policies: Record<string, Retry>): Record<string, string> {
+  const actions = Object.keys(policies).filter((action) => namesUnreachable(policies[action]))
+  return actions.length > 0 ? { 'crdtmesh.retry-unreachable': JSON.stringify(actions) } : {}
+}
+
+function namesUnreachable(policy: Retry | undefined): boolean {
+  const reported = { code: 'invalid_operation', outcome: 'not_applied' } as const
+  const unreachable = new RightsUnreachable('insufficient_rights', '', { cause: 'unreachable' }, reported)
+  const other = new InsufficientRights('insufficient_rights', '', {}, reported)
+  return !isExcluded(policy, unreachable) && isExcluded(policy, other)
 }

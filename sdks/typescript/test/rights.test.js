@@ -3,6 +3,7 @@ import { test } from 'node:test'
 import { BoundedCounter, InsufficientRights, RightsUnreachable, SoldOut } from 'crdtmesh'
 import { trailerError } from '../dist/errors.js'
 import { mutation } from '../dist/mutations.js'
+import { retryUnreachableTags } from '../dist/retry.js'
 
 test('the refusal of a bounded counter has the class of its cause', () => {
   const classes = { sold_out: SoldOut, unreachable: RightsUnreachable, new: InsufficientRights }
@@ -23,4 +24,15 @@ test('a transfer records only a covered amount and keeps the count', () => {
   assert.throws(() => stock.transfer('0b', -1), RangeError)
   assert.equal(5, stock.value)
   assert.deepEqual([mutation('transfer', ['0b', 5])], stock.done)
+})
+
+test('only a policy that names RightsUnreachable itself retries it', () => {
+  const policies = {
+    named: { on: (error) => error instanceof RightsUnreachable },
+    base: { on: (error) => error instanceof InsufficientRights },
+    most: { on: (error) => !(error instanceof SoldOut) },
+    throwing: { on: (error) => error.response.status > 499 },
+    all: {},
+  }
+  assert.deepEqual(retryUnreachableTags(policies), { 'crdtmesh.retry-unreachable': '["named"]' })
 })
