@@ -428,6 +428,7 @@ class Engine:
         try:
             await self._drained.wait()
         finally:
+            self.runtime.end_drain()
             for subscriber in self._sinks.subscribers.values():
                 subscriber.end()
 

@@ -109,8 +109,8 @@ def announcement(
     if concurrent:
         entry["concurrent"] = concurrent
     hung: list[PlainValue] = [[offer.address.system, offer.address.name] for offer in offers if offer.is_hung]
-    if hung:
-        entry["hung"] = hung
+    timed: list[PlainValue] = [[offer.address.system, offer.address.name] for offer in offers if offer.is_timed]
+    entry.update((field, names) for field, names in (("hung", hung), ("timed", timed)) if names)
     rated: list[PlainValue] = [
         [offer.address.system, offer.address.name, sorted(offer.rated_actions)]
         for offer in offers
@@ -320,6 +320,7 @@ def _read(value: Any) -> _Entry | None:
         event_only = {(system, name): names for system, name, names in value.get("event_only", ())}
         concurrent = {(system, name): names for system, name, names in value.get("concurrent", ())}
         hung = {(system, name) for system, name in value.get("hung", ())}
+        timed = {(system, name) for system, name in value.get("timed", ())}
         rated = {(system, name): names for system, name, names in value.get("rated", ())}
         unreachable = {(system, name): names for system, name, names in value.get("retries_unreachable", ())}
         retries = {
@@ -346,6 +347,7 @@ def _read(value: Any) -> _Entry | None:
                 formats=formats.get((system, name), ("",)),
                 ttl_ms=ttls.get((system, name), 0),
                 is_hung=(system, name) in hung,
+                is_timed=(system, name) in timed,
                 limits=limits.get((system, name), ()),
                 consumers=tuple(consumers.get((system, name), ())),
             )

@@ -271,6 +271,11 @@ class ActorDefinition:
         return self.kind is Kind.UNNAMED
 
     @property
+    def is_timed(self) -> bool:
+        """Whether it declares timers or cron schedules."""
+        return bool(self.timers or self.crons)
+
+    @property
     def has_instances(self) -> bool:
         """Whether the definition stands for many actors: the instances of a template, or the members of a pool."""
         return self.kind in {Kind.UNNAMED, Kind.POOLED}

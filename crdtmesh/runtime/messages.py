@@ -395,6 +395,7 @@ class ActorOffer:
         ttl_ms: the ttl of a template's instances among the node's hosts (`longest_ttl_ms`); 0 for none.
         formats: the distinct formats of its state among the node's hosts; an empty text for hosts that declare none.
         is_hung: it has hung handlers at each of the node's hosts (`registry.hung_handlers`).
+        is_timed: it declares timers or cron schedules; False if that is unknown.
     """
 
     address: ActorAddress
@@ -415,6 +416,7 @@ class ActorOffer:
     formats: tuple[str, ...] = ("",)
     ttl_ms: int = 0
     is_hung: bool = False
+    is_timed: bool = False
 
 
 Offers: TypeAlias = Sequence[ActorOffer]

@@ -48,6 +48,7 @@ from crdtmesh.runtime.messages import (
 from crdtmesh.runtime.messaging.channels import InstanceTopic
 from crdtmesh.runtime.messaging.consumers import with_consumers
 from crdtmesh.runtime.messaging.message_blocks import Group
+from crdtmesh.runtime.messaging.publishing import SPAWN_ACTION
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.aliases import ALIASES
@@ -169,6 +170,8 @@ class Runtime:
         self.queue_stats = parts.turns.backlogs.stats
         self.renames = parts.renames
         self.publishing = parts.publishing
+        self._has_drain_ended = False
+        self._is_departing = False
 
     def at(self, now_ns: int, wall_ms: int) -> "Runtime":
         """Sets the time for the following method calls: `runtime.at(now_ns, wall_ms).invoke(...)`."""
@@ -417,8 +420,15 @@ class Runtime:
     # --- instances of templates
 
     def spawn(self, instances: Sequence[ActorAddress]) -> list[InstanceTopic]:
-        """Records instances of templates (`Instances.spawn`) without activating them. Returns their subscriptions."""
-        self.instances.spawn(instances, wall_ms=self._kernel.wall_ms)
+        """Records instances of templates (`Instances.spawn`) without activating them. Returns their subscriptions.
+
+        Raises:
+            ShuttingDown: the node is draining, and no call is left whose handler could have made the request.
+        """
+        if self._router.is_draining and not self._awaits_calls():
+            raise ShuttingDown
+        for created in self.instances.spawn(instances, wall_ms=self._kernel.wall_ms):
+            self._scheduler.spawned(created)
         subscriptions: list[InstanceTopic] = []
         for instance in instances:
             if template := self.instances.template_of(self.instances.spawned(instance, (instance.parent,))):
@@ -865,6 +875,30 @@ class Runtime:
         self._shared_calls.tick(now_ns=self._kernel.now_ns)
         self.jobs.drain()
         self._rights.stop()
+
+    def end_drain(self) -> None:
+        """Records that the node no longer waits for calls in flight, because they have ended or took too long."""
+        self._has_drain_ended = True
+
+    def depart(self) -> None:
+        """Records that this drained node begins to hand its state over, because it will not return."""
+        self._is_departing = True
+
+    def refuse_if_departing(self) -> None:
+        """Guards a write that is not a call, and that a drained node therefore still accepts and stores.
+
+        Raises:
+            ShuttingDown: the write might reach no other node before this node's store is discarded.
+        """
+        if self._is_departing:
+            raise ShuttingDown
+
+    def _awaits_calls(self) -> bool:
+        """Whether the drain still waits for a call. Spawns do not count, or a stream of them would prolong it."""
+        turns = self._kernel.live.values()
+        return not self._has_drain_ended and any(
+            each.caller is not None and each.action != SPAWN_ACTION for each in turns
+        )
 
     @property
     def is_drained(self) -> bool:

@@ -18,7 +18,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import dead_letter_key_of, is_block, is_dead_letter, is_outbox_call
 from crdtmesh.replication.update import Part
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.durable.call_index import SLICE, CallIndex
 from crdtmesh.runtime.durable.call_list import CallList
@@ -196,9 +196,18 @@ class Scheduler:
     def activated(self, definition: ActorDefinition, now_ns: int) -> None:
         """Starts the timers of an actor that was activated here."""
         self._timers.activated(definition, now_ns=now_ns)
-        if definition.timers or definition.crons:
+        if definition.is_timed:
             self._timed.remember(definition.address, wall_ms=self._kernel.wall_ms)
             self._arm()
+
+    def spawned(self, instance: ActorAddress) -> None:
+        """Registers a new instance's timers along with its record, because its owner may be stopping or down."""
+        if self._is_timed(instance):
+            self._timed.remember(instance, wall_ms=self._kernel.wall_ms)
+
+    def _is_timed(self, instance: ActorAddress) -> bool:
+        template = self._instances.described(declared_as(instance))
+        return template is not None and template.is_timed
 
     def declared(self, definitions: Iterable[ActorDefinition]) -> None:
         """Registers the projections, history retention, cron schedules and timers that a new host's actors declare."""
@@ -257,8 +266,8 @@ class Scheduler:
         ended = self._timed.changed(key)
         if ended is not None:
             self.end(ended)
-        if (spawned := self._instances.remembered(key)) is not None:
-            self._timed.spawned(spawned)
+        if (spawned := self._instances.remembered(key)) is not None and self._is_timed(spawned):
+            self._timed.spawned(spawned)  # an older node does not register the instances that it spawns
         self._arm()
 
     def companion_changed(self, key: EntryKey, touched: Touched) -> bool:
@@ -502,7 +511,7 @@ class Scheduler:
         for actor in self._timed.take_candidates():
             if (definition := self._owned_definition(actor)) is None:
                 continue
-            if definition.timers or definition.crons:
+            if definition.is_timed:
                 self._timers.activated(definition, now_ns=self._kernel.now_ns)
                 self._timed.remember(actor, wall_ms=self._kernel.wall_ms)
             self.crons.declare(definition, self._kernel.agreed_ms)

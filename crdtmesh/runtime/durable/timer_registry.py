@@ -72,7 +72,8 @@ class TimerRegistry:
             return actor
         if actor not in self._known:
             self._known[actor] = None
-            self._candidates.append(actor)
+            if actor not in self._spawned:
+                self._candidates.append(actor)
         return None
 
     def spawned(self, actor: ActorAddress) -> None:

@@ -50,6 +50,9 @@ from crdtmesh.runtime.turns.responses import Responses
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Broadcast, Workflow
 
+SPAWN_ACTION: Final = "\x1fspawn"
+"""The action under which a spawn request appears among the calls in flight."""
+
 LINKS_NS: Final = 5_000_000_000
 """How long a node that has just started waits for links to a majority before it publishes durable messages anyway."""
 
@@ -249,9 +252,11 @@ class Publishing:
     def await_subscribed(self, caller: CallerId, call_id: int, subscriptions: Sequence[InstanceTopic]) -> None:
         """Replies to a client once the linked nodes have stored the subscriptions of the instances that it spawned.
 
-        It waits for at most `CONFIRM_MS`.
+        It waits for at most `CONFIRM_MS`. A draining node waits too, because it has already accepted the spawn.
         """
-        if (turn := self._admit(caller, call_id, "")) is not None:
+        call = (call_id, ActorAddress("", ""), SPAWN_ACTION, "", b"", 0, None)
+        turn = self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns, while_draining=True)
+        if turn is not None:
             # The request is addressed to no actor, because an older node would treat it as a call to that actor.
             payload = encode([[*actor, topic] for actor, topic in subscriptions])
             self._await_peers(turn, "", ActorAddress("", self._kernel.placement.node), "", payload)

@@ -221,6 +221,7 @@ class Hosts:
                 formats=self.formats(address),
                 ttl_ms=longest_ttl_ms([each.ttl_ms for _, each in self.declared(address)]),
                 is_hung=self.are_hung(address),
+                is_timed=definition.is_timed,
             )
             for address, definition in sorted(self._definitions.items(), key=lambda item: item[0])
             if address in self._hosts_of

@@ -219,17 +219,23 @@ class Instances:
         declared = self.described(declared_as(actor))
         return declared is not None and self.aliases.action(actor, action) in declared.actions
 
-    def spawn(self, instances: Sequence[ActorAddress], *, wall_ms: int) -> None:
+    def spawn(self, instances: Sequence[ActorAddress], *, wall_ms: int) -> list[ActorAddress]:
         """Stores which template (`parent`) each instance was spawned from. Skips non-instances and known names.
+
+        Returns:
+            The new instances.
 
         Raises:
             RegistrationRefused: an instance's name is invalid. No instance was stored.
             SpawnRefused: a template is unknown. No instance was stored.
             ReplicationError: the node is read-only. No instance was stored.
         """
+        created = []
         for address in self.spawnable(instances):
             if self._template(address.system, address.name) is None:
                 self.remember(address, wall_ms=wall_ms)
+                created.append(address)
+        return created
 
     def spawnable(self, instances: Sequence[ActorAddress]) -> list[ActorAddress]:
         """Returns the instances that `spawn` would store, or raises as `spawn` would. Changes nothing."""

@@ -135,16 +135,18 @@ class Router:
             else:
                 self._place(turn, now_ns)
 
-    def admit(self, caller: Caller, call: CallTuple, *, now_ns: int, reserve: int = 0) -> Turn | None:
+    def admit(
+        self, caller: Caller, call: CallTuple, *, now_ns: int, reserve: int = 0, while_draining: bool = False
+    ) -> Turn | None:
         """Checks a new call against the node's limits, and creates its `Turn`. Returns None if it was refused.
 
-        `reserve` raises `calls_max` for this call.
+        `reserve` raises `calls_max` for this call. With `while_draining`, a node that is shutting down admits it too.
         """
         if self._turnless.waiting:  # they count toward the limits
             self._turnless.promote()
         options = self._options
         call_id, actor, action, type_url, payload, timeout_ms, extra = call
-        is_refused = self.is_draining and not caller.is_node
+        is_refused = self.is_draining and not (caller.is_node or while_draining)
         if call_id in caller.calls or is_refused or len(self._live) >= options.calls_max + reserve:
             self.refuse(caller, call_id)
             return None

@@ -21,7 +21,7 @@ def spawned(count):
 
 def ticked(node, host):
     """Returns the actors whose timers fire within one period."""
-    for ms in (0, 0, 0, 0, 100):
+    for ms in (1, 1, 1, 1, 100):  # each slice of the registry needs a later time
         node.advance(ms)
     return {turn.actor for turn in host.take()}
 
