@@ -177,8 +177,8 @@ class CallCommands:
             self._change(turn, partial(scheduler.dead_letters.drop, dead[0]))
         elif (message := self._list.message_with(name)) is not None:
             self._change(turn, partial(scheduler.schedules.clear, message))
-        elif (cron := next((each for each in scheduler.crons if id_of(each.key) == name), None)) is not None:
-            self._end(turn, cron)
+        elif (cron := next((each for key, each in scheduler.crons.cached() if id_of(key) == name), None)) is not None:
+            self._end(turn, cron.schedule)
         elif (projection := scheduler.projections.gaps.find(name)) is not None:
             self._change(turn, partial(scheduler.projections.gaps.drop, projection, name))
         elif self._skip(name):

@@ -18,6 +18,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as
 from crdtmesh.runtime.durable.call_index import CallIndex, hashed_id, id_of
 from crdtmesh.runtime.durable.call_queue import CallQueue
+from crdtmesh.runtime.durable.cron_cache import CachedSchedule
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.durable.cron_schedules import CronSchedules
 from crdtmesh.runtime.durable.dead_letters import DeadLetters
@@ -205,19 +206,17 @@ class CallList:
         rows = [self._row(each.call, each.key, GIVEN_UP, each.at_ms, each.reason) for each in letters if each]
         # The rows that the nodes have reported are deduplicated by id, because two nodes briefly list the timers of an
         # actor that is moving between them.
-        recurring = [
-            *map(self._cron_row, self._crons),
-            *{row.id: row for row in report.rows}.values(),
-            *self._gap_rows(),
-        ]
+        recurring = [*{row.id: row for row in report.rows}.values(), *self._gap_rows()]
         pending = [
             row
             for row in recurring
             if selection.phase in ("", row.phase) and selection.matches(row.kind, ActorAddress(*row[3:6]), row.action)
         ]
         keys = self._pending_keys(selection, report)
-        total = len(dead) + len(pending) + len(keys)
+        crons = self._selected_crons(selection)
+        total = len(dead) + len(crons) + len(pending) + len(keys)
         first, end = max(0, first - len(dead)), max(0, end - len(dead))
+        pending[:0] = [self._cron_row(each.schedule) for each in nsmallest(end, crons, key=lambda each: each.due_ms)]
         calls = [self._schedules.find(key) for _, key in nsmallest(end, keys)]
         pending += [self._waiting_row(call, report) for call in calls if call is not None]
         pending.sort(key=lambda row: row.at_ms)
@@ -281,6 +280,14 @@ class CallList:
             return []
         selected = {key for key, indexed in self._dead_letters.index.items() if selection.matches(*indexed[:3])}
         return [key for key in self._dead_letters.keys() if key in selected]  # noqa: SIM118 - not a mapping
+
+    def _selected_crons(self, selection: Selection) -> list[CachedSchedule]:
+        if selection.phase not in ("", WAITING):
+            return []
+        crons = (each for _, each in self._crons.cached())
+        return [
+            each for each in crons if selection.matches(CallKind.SCHEDULE, each.schedule.actor, each.schedule.action)
+        ]
 
     def _pending_keys(self, selection: Selection, report: LocalCallReport) -> list[tuple[int, EntryKey]]:
         if selection.phase not in ("", WAITING, RUNNING):

@@ -143,6 +143,11 @@ class CronSchedules:
         """Yields all schedules, grouped by actor."""
         return (known.schedule for found in list(self._known.values()) for known in list(found.values()))
 
+    def cached(self) -> Iterator[tuple[EntryKey, CachedSchedule]]:
+        """Yields all schedules with their keys and due times, which cost too much to compute for each list."""
+        for found in self._known.values():
+            yield from found.items()
+
     def find(self, key: EntryKey) -> CronSchedule | None:
         """Returns the schedule under a key, or None if it has ended."""
         known = self._find(key)
@@ -226,7 +231,7 @@ class CronSchedules:
     def _reset_progress(self) -> None:
         """Recomputes all due times after the clock was set back, because stored progress may now seem far ahead."""
         self._highest_ms = 0
-        for key, known in [pair for found in self._known.values() for pair in found.items()]:
+        for key, known in list(self.cached()):
             self._schedule_next(key, known, self._buckets[bucket_of(key)].taken.get(name_in_bucket(key), NO_PROGRESS))
 
     def _forget(self, key: EntryKey) -> None:
