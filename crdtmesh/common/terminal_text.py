@@ -36,6 +36,11 @@ def visible_lines(text: str) -> str:
     return "\n".join(map(visible, text.replace("\t", "    ").split("\n")))
 
 
+def counted(count: int, noun: str) -> str:
+    """Returns a number with a regular noun, such as "1 voter" or "2,000 calls"."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
 def json_text(value: Any) -> str:
     """Returns a value as one line of JSON, with only the unprintable characters escaped."""
     text = _encoded(value)

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
+from crdtmesh.common.terminal_text import counted
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability.work import LagRow, PauseRow, Work, WorkRow
 from crdtmesh.runtime.address import ActorAddress, declared_as
@@ -149,7 +150,7 @@ def work_warnings(work: Work, has_host: Callable[[str, str], bool], remote: Coll
         most = max(failed, key=lambda row: (bool(row.actor), row.dead))
         total = sum(row.dead for row in failed)
         share = "" if most.dead == total else f", {most.dead:,} of them"
-        yield Condition.DEAD_LETTERS.says(count=_counted(total, "dead letter"), share=share, target=_target(most))
+        yield Condition.DEAD_LETTERS.says(count=counted(total, "dead letter"), share=share, target=_target(most))
     unrestrained = [row for row in work.rows if not _is_paused(row, work) and row not in work.rate_limited]
     for row in _oldest([row for row in unrestrained if _is_stuck(row)]):
         is_hosted = row.system in remote or has_host(row.system, row.actor)
@@ -157,18 +158,18 @@ def work_warnings(work: Work, has_host: Callable[[str, str], bool], remote: Coll
             continue
         if is_hosted or row.kind != "message":  # a subscriber without a host has a warning of its own
             condition = Condition.WORK_STUCK if is_hosted else Condition.WORK_WITHOUT_HOST
-            count = _counted(row.waiting, _NOUNS.get(row.kind, row.kind))
+            count = counted(row.waiting, _NOUNS.get(row.kind, row.kind))
             yield condition.says(count=count, target=_target(row), age=_age(row.oldest_s))
     for lag in _oldest([lag for lag in work.projections if lag.actor and (lag.problem or lag.oldest_s >= STUCK_S)]):
         reason = lag.problem or f"the oldest is {_age(lag.oldest_s)} old"
-        count = ("at least " if lag.lower_bound else "") + _counted(lag.pending, "event")
+        count = ("at least " if lag.lower_bound else "") + counted(lag.pending, "event")
         yield Condition.PROJECTION_BEHIND.says(
             actor=f"{lag.system}/{lag.actor}", count=count, source=lag.source, reason=reason
         )
     for gap in _oldest([gap for gap in work.gaps if gap.actor]):
         yield Condition.PROJECTION_INCOMPLETE.says(
             actor=f"{gap.system}/{gap.actor}",
-            count=_counted(gap.pending, "event"),
+            count=counted(gap.pending, "event"),
             source=gap.source,
             latest=gap.problem,
         )
@@ -180,10 +181,6 @@ def _oldest(rows: Sequence[Row]) -> list[Row]:
 
 def _target(row: WorkRow) -> str:
     return f"{row.system}/{row.actor} {row.action}".strip()
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def _age(seconds: float) -> str:

@@ -11,6 +11,7 @@ import click
 
 from crdtmesh.cli.support.client import client_command
 from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.common.terminal_text import counted
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -42,7 +43,7 @@ def _show(status: NodeStatus) -> None:
         echo(_storage(status.storage))
     if status.majority.voters:
         echo(_majority(status.majority))
-    echo(f"hosts {status.hosts}, calls {status.calls}, of which failed {status.calls_failed}")
+    echo(f"{counted(status.hosts, 'host')}; {counted(status.calls, 'call')}, {status.calls_failed} of which failed")
     for warning in status.warnings:
         echo(f"warning: {warning}")
     for hint in status.hints:
@@ -129,13 +130,19 @@ def _pause_row(pause: PauseStatus) -> tuple[str, ...]:
 
 
 def _majority(majority: MajorityStatus) -> str:
-    away = f"voters {len(majority.voters)}, of which may be away {majority.may_be_away}"
-    missing = f", missing {', '.join(majority.missing)}" if majority.missing else ""
-    limit = f", voters_max {majority.voters_max}" if majority.voters_max else ""
-    return f"{away}{missing}{limit}, list {majority.list}"
+    count = len(majority.voters)
+    if majority.may_be_away:
+        tolerance = f"{majority.may_be_away} of which may be down"
+    else:
+        tolerance = "which must stay up" if count == 1 else "all of which must stay up"
+    missing = f"; missing now: {', '.join(majority.missing)}" if majority.missing else ""
+    limit = f"voters_max {majority.voters_max}, " if majority.voters_max else ""
+    return f"{counted(count, 'voter')}, {tolerance}{missing} ({limit}configuration id {majority.list})"
 
 
 def _security(security: SecurityStatus) -> str:
+    if not (security.are_links_encrypted or security.is_gossip_encrypted or security.certificate):
+        return "links and gossip are not encrypted"
     links = "TLS 1.3" if security.are_links_encrypted else "plain"
     line = f"links {links}, gossip {'sealed' if security.is_gossip_encrypted else 'plain'}"
     if not security.certificate:

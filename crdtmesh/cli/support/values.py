@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import json
 import re
+import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -102,8 +103,15 @@ def message_fields(client: Client) -> MessageFields:
 
 
 async def readable_with(fields: MessageFields, type_name: str, value: Any) -> str:
-    """Like `readable`, and shows the fields of protobuf messages."""
-    return json_text(await fields.add(plain_json(_in_order(type_name, value))))
+    """Like `readable`, and shows the fields of protobuf messages.
+
+    A terminal gets a single-writer state in JSON without its `@type`. A pipe keeps it, because scripts read `.value`.
+    """
+    plain = await fields.add(plain_json(_in_order(type_name, value)))
+    match plain:
+        case {"@type": str(type_url), "value": state, **tags} if type_url.endswith(".JSONType") and not tags:
+            return json_text(state if sys.stdout.isatty() else plain)
+    return json_text(plain)
 
 
 async def type_of(client: Client, key: tuple[str, str], parent: str, value: Any) -> str:

@@ -212,13 +212,22 @@ class Lease:
 
     def absence_note(self) -> str:
         """Returns an ending for an error message that names the missing voters; empty if the others are a majority."""
-        kernel = self._kernel
-        has_asked = self._is_wanted(kernel.now_ns) and self.waking_until_ns <= kernel.now_ns
-        present = [peer for peer in kernel.outbox.peers if self.has_answered(peer) or not has_asked]
-        missing = sorted(self.voters - {kernel.node, *present})
+        missing = self._missing()
         if len(self.voters) - len(missing) >= self.majority:
             return ""
         return f" (no majority; missing: {', '.join(missing):.200})" if missing else " (no majority)"
+
+    def load_failure(self) -> str:
+        """Returns the error message of a call whose actor's state too few voters have sent."""
+        missing = self._missing()
+        names = f" (missing: {', '.join(missing):.200})" if missing else ""
+        return f"no majority of the voters has answered{names}, so the actor cannot load its state; call again later"
+
+    def _missing(self) -> list[str]:
+        kernel = self._kernel
+        has_asked = self._is_wanted(kernel.now_ns) and self.waking_until_ns <= kernel.now_ns
+        present = [peer for peer in kernel.outbox.peers if self.has_answered(peer) or not has_asked]
+        return sorted(self.voters - {kernel.node, *present})
 
     def linked_peers(self) -> list[str]:
         """Returns the peers to which this node has a link."""

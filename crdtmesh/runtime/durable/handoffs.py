@@ -271,9 +271,7 @@ class Handoffs:
         if not _needs_ballot(wait.activation):
             return
         if wait.is_unanswered and self._lease.lacks_majority:
-            lease = self._kernel.replica.lease
-            message = f"loading the actor's state needs {lease.majority} voters, and fewer answered; call later"
-            message += lease.absence_note()
+            message = self._kernel.replica.lease.load_failure()
             self._lifecycle.loaded(wait.activation, (ErrorCode.TIMEOUT, message), now_ns=self._kernel.now_ns)
         else:
             timeout_ns = max(self._time_left_ns(wait), _BALLOT_NS_MIN)

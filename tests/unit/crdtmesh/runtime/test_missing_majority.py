@@ -27,7 +27,7 @@ def test_call_at_a_partitioned_node_names_the_missing_voters(is_link_up):
 
     failure = node.failure(call)
     assert (ErrorCode.TIMEOUT, Outcome.NOT_APPLIED) == (failure.code, failure.outcome)
-    assert failure.message.endswith("call later (no majority; missing: b, c)")
+    assert failure.message.startswith("no majority of the voters has answered (missing: b, c)")
 
 
 @pytest.mark.slow

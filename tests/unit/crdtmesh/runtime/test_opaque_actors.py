@@ -155,7 +155,7 @@ def test_takeover_needs_a_majority() -> None:
     other.advance(5_000)
     failure = other.failure(call)
     assert (ErrorCode.TIMEOUT, Outcome.NOT_APPLIED) == failure[1:3]
-    assert "state needs 2 voters" in failure.message
+    assert failure.message.startswith("no majority of the voters has answered (missing: ")
     assert [] == second.take()
 
 
