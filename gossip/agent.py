@@ -89,7 +89,7 @@ class Agent:
         self._seeker: Seeker | None = None
         self._seeking: asyncio.Task[None] | None = None
         self._seeds = Seeds(config.join, on_unresolved=lambda *failed: self._on_event(JoinFinished(*failed)))
-        self._streams: set[EventStream] = set()
+        self._streams: dict[EventStream, None] = {}  # ordered, so that a simulation repeats
         self._queries: dict[QueryId, _Responses] = {}
         self._joins: dict[Endpoint, list[asyncio.Future[str | None]]] = {}
         self._left: asyncio.Future[bool] | None = None
@@ -227,7 +227,7 @@ class Agent:
     def events(self) -> "EventStream":
         """Returns a single-reader stream of all later events. It ends when the agent is closed."""
         stream = EventStream(self._streams)
-        self._streams.add(stream)
+        self._streams[stream] = None
         return stream
 
     # --- commands

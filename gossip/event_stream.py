@@ -17,7 +17,7 @@ class EventStream:
     state.
     """
 
-    def __init__(self, registry: set["EventStream"]) -> None:
+    def __init__(self, registry: dict["EventStream", None]) -> None:
         self._registry = registry
         self._events: collections.deque[Event] = collections.deque()
         self._ready = asyncio.Event()
@@ -48,5 +48,5 @@ class EventStream:
     def close(self) -> None:
         """Ends the iteration after the queued events."""
         self._is_closed = True
-        self._registry.discard(self)
+        self._registry.pop(self, None)
         self._ready.set()

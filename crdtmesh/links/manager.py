@@ -90,7 +90,8 @@ class LinkManager:
         self.greeter: Greeter = PlainGreeter()
         self._clock_ns = clock_ns
         self._peers: dict[str, LinkedPeer] = {}
-        self._connections: set[Connection] = set()  # every open transport; bounded by peers + connections_pending_max
+        # Every open transport, bounded by peers + connections_pending_max. Ordered, so that a simulation repeats.
+        self._connections: dict[Connection, None] = {}
         self._pending: dict[Connection, None] = {}  # accepted but not yet admitted, oldest first
         self._waiting: dict[Connection, LinkIdentity] = {}  # the pending connections with a valid hello
         self._tasks: set[asyncio.Task[None]] = set()
@@ -225,7 +226,7 @@ class LinkManager:
 
     def opened(self, connection: Connection) -> None:
         """Count the connection, and drop a pending connection if there are too many."""
-        self._connections.add(connection)
+        self._connections[connection] = None
         if self._is_closing:
             self._end(connection, CloseReason.SHUTDOWN, "this node goes")
             return
@@ -322,7 +323,7 @@ class LinkManager:
 
     def gone(self, connection: Connection) -> None:
         """Forgets a connection whose transport has closed."""
-        self._connections.discard(connection)
+        self._connections.pop(connection, None)
         if self._is_closing and not self._connections:
             self._all_gone.set()
 
