@@ -99,6 +99,8 @@ class JobWork(Workload):
         self._missed_ns: dict[str, list[int]] = {}
         # When each node was last neither a voter nor a non-voter at some node.
         self._unlisted_ns: dict[str, int] = {}
+        # When each node was last the only voter of its own mesh, beside another mesh.
+        self._own_mesh_ns: dict[str, int] = {}
         self._is_closed = False
         self.endpoint = endpoint = JobEndpoint(mesh, scheduler, trace, self._reported)
         self._clients = [
@@ -237,11 +239,12 @@ class JobWork(Workload):
         """Marks the anomalies that faults excuse: outcomes on lost disks, and takeovers from missing nodes."""
         now_ns, since_ns = self._scheduler.now_ns, min(order.submitted_at.values(), default=0)
         wiped = {name for name, at_ns in self._history.wipes if at_ns >= since_ns}
+        has_run_apart = any(each.began_ns <= self._own_mesh_ns.get(each.node, -1) for each in order.executions)
         for report in order.reports:
             is_gone = report.decider in wiped or self._unlisted_ns.get(report.decider, -1) >= since_ns
             report.is_provisional |= is_gone or (bool(wiped) and 2 * len(wiped) >= report.voters)
             # The id may be submitted on the other side of the partition only after this side has reported its outcome.
-            report.is_provisional |= report.is_local and len(order.created_at) > 1
+            report.is_provisional |= (report.is_local or has_run_apart) and len(order.created_at) > 1
         for each in order.executions:
             first_ns, last_ns = each.began_ns - NOTICE_NS, (each.ended_ns or now_ns) + 2 * NOTICE_NS
             each.was_suspected = any(first_ns <= at_ns <= last_ns for at_ns in self._missed_ns.get(each.node, ()))
@@ -264,6 +267,8 @@ class JobWork(Workload):
                 self._isolated_ns[node.name] = self._scheduler.now_ns
             for other in self._mesh.nodes.keys() - listed_nodes(node.replica) if lease.voters else ():
                 self._unlisted_ns[other] = self._scheduler.now_ns
+                if self._mesh.nodes[other].replica.lease.voters == {other}:
+                    self._own_mesh_ns[other] = self._scheduler.now_ns
             if lease.state is LeaseState.SURVIVOR:
                 self._survived_ns = self._scheduler.now_ns
 
