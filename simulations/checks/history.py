@@ -139,6 +139,7 @@ def meaning(history: History, finals: Sequence[FinalState]) -> list[str]:
         ):
             continue
         done = [call for call in calls if call.event is not None or _promises_without_event(history, call)]
+        done += [call for call in history.compactions if call.key == key]
         for final in finals:
             ops = operations_of(done, partial(_is_held, final))
             problem = specification(ops, final.values.get(key))

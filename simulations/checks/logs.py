@@ -2,10 +2,10 @@
 
 import logging
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Final
 
-LOGGER: Final = "crdtmesh"
+LOGGERS: Final = ("crdtmesh", "gossip")
 
 EXPLAINED: Final = frozenset(
     {
@@ -31,15 +31,13 @@ class _FailureHandler(logging.Handler):
 @contextmanager
 def complaints(failed: Callable[[str], None]) -> Iterator[None]:
     """Reports errors that are logged while the context is active, and suppresses all other log output."""
-    logger = logging.getLogger(LOGGER)
-    before = logger.level, logger.propagate
     handler = _FailureHandler(failed)
-    logger.addHandler(handler)
-    logger.setLevel(logging.ERROR)
-    logger.propagate = False
-    try:
+    with ExitStack() as undo:
+        for logger in map(logging.getLogger, LOGGERS):
+            undo.callback(logger.removeHandler, handler)
+            undo.callback(logger.setLevel, logger.level)
+            undo.callback(setattr, logger, "propagate", logger.propagate)
+            logger.addHandler(handler)
+            logger.setLevel(logging.ERROR)
+            logger.propagate = False
         yield
-    finally:
-        logger.removeHandler(handler)
-        logger.setLevel(before[0])
-        logger.propagate = before[1]

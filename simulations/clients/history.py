@@ -218,6 +218,7 @@ class History:
 
     Attributes:
         calls: all calls, in order of their start.
+        compactions: the rewrites of documents that nodes made by themselves, recorded like calls.
         wipes: (node, time) of each disk loss, which voids the guarantee for updates that only that disk held.
         still_lost: (node, time) of each lost disk whose node had not caught up when another disk was lost.
         has_second_mesh: most nodes lost their disks, and formed a new mesh because they could not reach the others.
@@ -238,6 +239,7 @@ class History:
     """
 
     calls: list[Call] = field(default_factory=list)
+    compactions: list[Call] = field(default_factory=list)
     wipes: list[tuple[str, int]] = field(default_factory=list)
     still_lost: list[tuple[str, int]] = field(default_factory=list)
     has_second_mesh: bool = False

@@ -17,7 +17,7 @@ from simulations.checks.logs import complaints
 from simulations.runs.plan import BlackBoxPlan, JobPlan, RunPlan, WorkloadPlan
 from simulations.runs.run import Run, RunResult
 from simulations.runs.seats import take
-from simulations.voters.choice import stop_in_order, unsettled
+from simulations.voters.choice import unsettled
 from simulations.world.cluster import Cluster
 
 DAY_S: Final = 2.0
@@ -89,7 +89,7 @@ def _switch_off(run: Run, count: int, rng: random.Random) -> None:
     orderly = [*voters, *non_voters[half:]]
     rng.shuffle(orderly)
     for name in orderly:
-        stop_in_order(cluster, name)
+        cluster.nodes[name].stop()
         run.advance(STOP_GAP_S)
 
 

@@ -38,8 +38,11 @@ def writer_loses_what_it_has_sent(seed: int, *, voters: int = 3, fault: Fault = 
         _, *other_voters, non_voter = run.cluster.names
         indirect_paths = between(other_voters, [non_voter])  # a voter that has stored the writes may pass them on
         run.cluster.network.cut(indirect_paths)
+        writer_id = run.cluster.nodes[WRITER].replica.replica_id
         violations = _lose(run, fault, _append("second"), _set_seat("anna", "ben"))
-        *voter_counts, non_voter_count = [_events_of_first_run(run, name) for name in run.cluster.names]
+        *voter_counts, non_voter_count = [
+            node.replica.applied_by_run([writer_id])[writer_id] for node in run.cluster.nodes.values()
+        ]
         if any(count <= voter_counts[0] for count in voter_counts[1:]):
             violations.append(f"the voters did not get the writes early: they have {voter_counts} events")
         if non_voter_count > voter_counts[0]:
@@ -120,12 +123,6 @@ def _lose(run: Run, fault: Fault, *requests: Request) -> list[str]:
 def _reconnect(run: Run) -> None:
     run.cluster.network.heal(around(WRITER, run.cluster.names))
     run.advance(12)  # for gossip and the links' backoff
-
-
-def _events_of_first_run(run: Run, name: str) -> int:
-    """Returns how many events a node has of the writer's first run."""
-    replica_id = run.cluster.replica_ids[WRITER][0]
-    return run.cluster.nodes[name].replica.applied_by_run([replica_id])[replica_id]
 
 
 def _append(element: str) -> Callable[[SimulatedMesh], Any]:

@@ -47,6 +47,7 @@ _FIELDS: Final[dict[str, tuple[str, ...]]] = {
     "persist": ("node", "group", "records"),
     "stored": ("node", "group", "error"),
     "start": ("node", "count"),
+    "exit": ("node",),
     "start_refused": ("node", "reason"),
     "cut": ("from", "to"),
     "open": ("from", "to"),

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, fields
 from typing import Final
 
 from crdtmesh.links.options import LinkOptions
+from crdtmesh.replication.ended_runs.succession import LAG_STARTS
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
@@ -391,7 +392,7 @@ class RunPlan:
         fast_failover: number of nodes, the first in the list, with the setting of that name.
         episodes: further episodes under `voters_max`: `night` and `join` (`voters.choice`).
         sleep: `suspend`, `guest` or `stop`, for a node that sleeps and wakes without a network (`outages.sleep`).
-        fold_lag: the starts after which nodes fold a run; 0 if they do not claim their earlier runs.
+        fold_lag: the starts after which nodes fold a run.
         old_disk: `image`, `snapshot` or `original`, for a node that starts on an old disk (`world.old_disks`).
         stays_down: one node stays down after the heal, until all others have noticed.
         has_queue_control: an operator pauses, resumes and drops queued work (`tasks.queues`).
@@ -425,7 +426,7 @@ class RunPlan:
     fast_failover: int = 0
     episodes: tuple[str, ...] = ()
     sleep: str = ""
-    fold_lag: int = 0
+    fold_lag: int = LAG_STARTS
     old_disk: str = ""
     stays_down: bool = False
     has_queue_control: bool = False

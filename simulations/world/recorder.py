@@ -15,6 +15,7 @@ from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entry import Snapshot
+from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.update import Update, UpdateResult
 from simulations.clients.history import Applied, Call, including
@@ -43,6 +44,10 @@ class Recorder(Protocol):
         """Called when a call's update was applied in memory."""
         ...
 
+    def compacted(self, update: Update, result: UpdateResult, visible: Applied) -> None:
+        """Called when the node has rewritten a document by itself."""
+        ...
+
     def found_nothing(self, call: Call, visible: Applied) -> None:
         """Called when a call found nothing to update."""
         ...
@@ -67,11 +72,15 @@ class RecordedReplica(Replica):
         """Applies an update, and records what it saw and which event it produced."""
         key, operations, view = update.key, update.operations, update.view
         call = operations.call if isinstance(operations, Labelled) else None
-        if call is None or self.recorder is None:
+        is_compaction = call is None and key.type_name == DOCUMENT_TYPE and operations == [Operation("rewrite")]
+        if self.recorder is None or (call is None and not is_compaction):
             return super().apply(update, ticket=ticket, wall_ms=wall_ms)
         seen = self._seen_by_view()
         visible = seen[key] if view is not None else seen_by(self, key)
         result = super().apply(update, ticket=ticket, wall_ms=wall_ms)
+        if call is None:
+            self.recorder.compacted(update, result, visible)
+            return result
         if update.is_batch:
             call.wall_ms = wall_ms
         if view is not None and result.event is not None:

@@ -33,7 +33,6 @@ class SimulatedDisk:
     Attributes:
         shape: the disk's current latency and error rate; replaced when the faults end.
         image: the synced data.
-        runs: the replica ids of the node's last runs, oldest first.
         files: the node's small files, by name.
         meta: the owning node and cluster, once a store was opened on the disk.
         is_locked: a store has it open.
@@ -46,7 +45,6 @@ class SimulatedDisk:
     counts: Counter[str]
     shape: DiskShape
     image: StoreImage = field(default_factory=StoreImage)
-    runs: tuple[bytes, ...] = ()
     files: dict[str, bytes | None] = field(default_factory=dict)
     meta: StoreMeta | None = None
     is_locked: bool = False
@@ -78,7 +76,6 @@ class SimulatedDisk:
     def copy_of(self, other: "SimulatedDisk") -> None:
         """Replaces the contents with a copy of another disk, including any corruption."""
         self.image = StoreImage(dict(other.image.state), list(other.image.log))
-        self.runs = other.runs
         self.files = dict(other.files)
         self.meta = other.meta
         self._corrupted = other._corrupted
