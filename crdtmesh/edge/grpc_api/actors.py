@@ -19,9 +19,10 @@ from crdtmesh.edge.grpc_api.cluster import ClusterView, started
 from crdtmesh.edge.grpc_api.context import CallerContext, Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.errors import INVALID_ARGUMENT_TRAILER, trailers
 from crdtmesh.edge.grpc_api.failures import Failed, answering
-from crdtmesh.edge.grpc_api.history import history
+from crdtmesh.edge.grpc_api.history import EVENTS_BYTES_MAX, history
 from crdtmesh.edge.grpc_api.host_stream import HostStream
 from crdtmesh.edge.grpc_api.jobs import job_state
+from crdtmesh.edge.grpc_api.json_replies import convert_events, convert_value
 from crdtmesh.edge.grpc_api.projections import rebuild_projection
 from crdtmesh.edge.grpc_api.pubsub import Messages
 from crdtmesh.edge.grpc_api.queue_methods import QueuesServicer
@@ -54,7 +55,7 @@ REVISION_METADATA: Final = "crdtmesh-revision"
 class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
     """The `Actors` service: calls, manages and lists actors."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913
         self,
         engine: Engine,
         pending: PendingCalls,
@@ -65,7 +66,9 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
         schemas: ActionSchemas | None = None,
         node: Future[ClusterView] | None = None,
         read_definitions: registration.DefinitionReader = registration.definitions_from,
+        types: ContractTypes | None = None,
     ) -> None:
+        self._types = types
         self._node = node
         self._read_definitions = read_definitions
         self._engine = engine
@@ -155,7 +158,7 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
         self, request: actors_pb2.SubscribeRequest, context: Context
     ) -> None:
         """Streams the messages that are published on a topic."""
-        await subscribe(self._engine, request, context, system=self._system)
+        await subscribe(self._engine, request, context, system=self._system, types=self._types)
 
     async def Publish(  # noqa: N802
         self, request: actors_pb2.PublishRequest, context: Context
@@ -170,7 +173,7 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
         self, request_iterator: AsyncIterator[actors_pb2.ConsumeBatch], context: Context
     ) -> None:
         """Serves one reader of a named subscription."""
-        await self._messages.consume(request_iterator, context)
+        await self._messages.consume(request_iterator, context, self._types)
 
     async def CreateSubscription(  # noqa: N802
         self, request: actors_pb2.CreateSubscriptionRequest, context: Context
@@ -212,7 +215,9 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
         metadata = dict(context.invocation_metadata() or ())
         forwarder = str(metadata.get(VIA_METADATA, ""))
         accepts_parts = ACCEPTS_PARTS in metadata.items()
-        caller = CallStream(self._engine, context, self._access, forwarder=forwarder, accepts_parts=accepts_parts)
+        caller = CallStream(
+            self._engine, context, self._access, forwarder=forwarder, accepts_parts=accepts_parts, types=self._types
+        )
         self._callers.add(caller)
         if self._is_dismissed:
             caller.dismiss()
@@ -271,9 +276,12 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
     ) -> actors_pb2.HistoryResponse:
         """Returns one page of an actor's events."""
         (named,) = self._named((request.actor,))
-        return await history(
+        page = await history(
             self._engine, self._pending, request, self._engine.runtime.instances.resolve(named), context
         )
+        if request.wants_json:
+            await convert_events(page, self._types, EVENTS_BYTES_MAX)
+        return page
 
     async def RebuildProjection(  # noqa: N802
         self, request: actors_pb2.RebuildRequest, context: Context
@@ -290,7 +298,10 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
         self, request: actors_pb2.JobRequest, context: Context
     ) -> actors_pb2.JobState:
         """Returns the state of a job, after cancelling it or waiting for it if the request says so."""
-        return await job_state(self._engine, self._pending, self._access, request)
+        state = await job_state(self._engine, self._pending, self._access, request)
+        if request.wants_json:
+            await convert_value(state.answer, self._types)
+        return state
 
     async def Calls(  # noqa: N802
         self, request: actors_pb2.ListCallsRequest, context: Context

@@ -5,15 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Collection, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import repeat
+from itertools import compress, repeat
 from typing import Any, Final
 
 import grpc
 
 from crdtmesh.common.call_metadata import VIA_METADATA
 from crdtmesh.edge.access import LOCAL, Access, current
+from crdtmesh.edge.adapters.json_arguments import ContractTypes
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.errors import failure_to_proto
+from crdtmesh.edge.grpc_api.json_replies import JsonReplies
 from crdtmesh.edge.grpc_api.pump import Pump
 from crdtmesh.edge.grpc_api.shortcuts import each, passed
 from crdtmesh.edge.grpc_api.tasks import companion
@@ -47,7 +49,14 @@ class CallStream:
     """The node's side of one client's call stream. `forwarder` names the client if it is a node of another mesh."""
 
     def __init__(
-        self, engine: Engine, context: Context, access: Access, *, forwarder: str = "", accepts_parts: bool = False
+        self,
+        engine: Engine,
+        context: Context,
+        access: Access,
+        *,
+        forwarder: str = "",
+        accepts_parts: bool = False,
+        types: ContractTypes | None = None,
     ) -> None:
         self._forwarder = forwarder
         self._engine = engine
@@ -58,6 +67,7 @@ class CallStream:
         self._parts = PartJoiner[actors_pb2.CallBatch](MESSAGE_SIZE_BYTES_MAX)
         messages = self._batches_in_parts if accepts_parts else self._batches
         self._pump: Pump[ReplyColumns] = Pump(context.write, messages, passed=passed(context))
+        self._json = None if types is None else JsonReplies(types)
         self._replied = asyncio.Event()
         self._spans = tracing.Spans() if tracing.is_on() else None
         # By call id, until the reply: the template of each traced call that has named an instance without it.
@@ -95,6 +105,9 @@ class CallStream:
                 return None
             batch = whole
         calls = self._calls(batch)
+        if self._json is not None:
+            self._json.add(compress(batch.id, batch.wants_json))
+            self._json.discard(batch.cancelled)
         if self._forwarder and (remote := self._engine.runtime.remote_systems.names):
             calls = _with_path(calls, self._forwarder, remote)
         if batch.extras:
@@ -123,7 +136,8 @@ class CallStream:
 
     def _take_templates(self, ids: Iterable[int]) -> dict[int, str]:
         templates = self._templates
-        return {number: templates.pop(number) for number in ids if number in templates} if templates else {}
+        # One `pop` for each id, because large replies are built in a thread.
+        return {number: name for number in ids if (name := templates.pop(number, ""))} if templates else {}
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
         """Queues replies for writing."""
@@ -131,7 +145,8 @@ class CallStream:
             self._spans.end(columns.ids)
             self._spans.fail((failure.id, failure.code.name.lower()) for failure in columns.failures)
         count = len(columns.ids) + len(columns.failures)
-        self._pump.put(columns, sum(map(len, columns.payloads)) + count * REPLY_OVERHEAD_BYTES)
+        takes_long = self._json is not None and self._json.takes_long(columns)
+        self._pump.put(columns, sum(map(len, columns.payloads)) + count * REPLY_OVERHEAD_BYTES, takes_long=takes_long)
         self._replied.set()
 
     def dismiss(self) -> None:
@@ -196,6 +211,8 @@ class CallStream:
             columns.payloads += more.payloads
             columns.failures += more.failures
             columns.repeats += more.repeats
+        if self._json is not None:
+            self._json.convert(columns)
         repeats = set(columns.repeats)
         if self._templates:
             ended = [*columns.ids, *(failure.id for failure in columns.failures)]

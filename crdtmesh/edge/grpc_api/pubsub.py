@@ -13,8 +13,10 @@ from typing import Final
 
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.edge.access import Access
+from crdtmesh.edge.adapters.json_arguments import ContractTypes
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed, done
+from crdtmesh.edge.grpc_api.json_replies import convert_value
 from crdtmesh.edge.grpc_api.shortcuts import each
 from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.edge.unary_calls import PendingCalls
@@ -90,7 +92,9 @@ class Messages:
             == STATE_CHANGED
         )
 
-    async def consume(self, requests: AsyncIterator[actors_pb2.ConsumeBatch], context: Context) -> None:
+    async def consume(
+        self, requests: AsyncIterator[actors_pb2.ConsumeBatch], context: Context, types: ContractTypes | None = None
+    ) -> None:
         """Creates a named subscription if it is missing, and serves one reader until the reader leaves."""
         first = await anext(aiter(requests), None)
         if first is None:
@@ -108,7 +112,7 @@ class Messages:
         reader = _Reader(self._engine, definition, first)
         try:
             await context.send_initial_metadata(())
-            async with companion(reader.write(context)):
+            async with companion(reader.write(context, types if first.wants_json else None)):
                 await each(requests, reader.take)
             reader.leave()
         finally:
@@ -150,15 +154,17 @@ class _Reader:
     def deliver_notice(self, message: str) -> None:
         """Ignores a warning meant for actor hosts, because the stream has no place for it."""
 
-    async def write(self, context: Context) -> None:
-        """Sends the queued messages until it is cancelled."""
+    async def write(self, context: Context, types: ContractTypes | None) -> None:
+        """Sends the queued messages until it is cancelled. With `types`, protobuf messages are sent as JSON."""
         unsent = self._unsent
         while await self._has_unsent.wait():
             self._has_unsent.clear()
             while unsent:
                 message = unsent.popleft()
+                await convert_value(message.value, types)
                 size = message.ByteSize()
                 while self._takes_batches and unsent and size < _BATCH_BYTES:
+                    await convert_value(unsent[0].value, types)
                     size += unsent[0].ByteSize()
                     message.more.append(unsent.popleft())
                 await context.write(message)

@@ -46,6 +46,7 @@ def services_of(  # noqa: PLR0913
         schemas=schemas,
         node=node,
         read_definitions=read_definitions,
+        types=types,
     )
     hosts = ActorHostServicer(engine, schemas, read_definitions, types)
     state = StateServicer(engine, pending, system=system, large=large, as_bytes=as_bytes)

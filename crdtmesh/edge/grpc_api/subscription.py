@@ -6,7 +6,9 @@ import asyncio
 from collections import deque
 from typing import Final
 
+from crdtmesh.edge.adapters.json_arguments import ContractTypes
 from crdtmesh.edge.grpc_api.context import Context
+from crdtmesh.edge.grpc_api.json_replies import convert_value
 from crdtmesh.engine.engine import Engine
 from crdtmesh.runtime.errors import ShuttingDown
 from crdtmesh.runtime.messages import NOOP_URL, ChannelMessage
@@ -65,7 +67,9 @@ class Subscription:
         return lagged, message
 
 
-async def subscribe(engine: Engine, request: actors_pb2.SubscribeRequest, context: Context, *, system: str) -> None:
+async def subscribe(
+    engine: Engine, request: actors_pb2.SubscribeRequest, context: Context, *, system: str, types: ContractTypes | None
+) -> None:
     """Serves one subscriber until it disconnects.
 
     The initial metadata is sent once this node's announcement of the subscription is on its disk.
@@ -73,6 +77,7 @@ async def subscribe(engine: Engine, request: actors_pb2.SubscribeRequest, contex
     Args:
         request: names the topic.
         system: the actor system if the request names none.
+        types: converts messages if the request asks for JSON; None without a contract.
     """
     subscription = Subscription()
     subscriber = engine.open_subscriber(subscription, Topic(request.system or system, request.topic))
@@ -80,7 +85,9 @@ async def subscribe(engine: Engine, request: actors_pb2.SubscribeRequest, contex
         await engine.committed()
         await context.send_initial_metadata(())
         while True:
-            await context.write(_to_proto(*await subscription.next()))
+            message = _to_proto(*await subscription.next())
+            await convert_value(message.value, types if request.wants_json else None)
+            await context.write(message)
     finally:
         # gRPC cancels the call when its client disconnects.
         engine.close_subscriber(subscriber)

@@ -3,7 +3,7 @@ import type { Hosted } from './actors.js'
 import { codeNamesOf } from './code-names.js'
 import { describe } from './logging.js'
 import { hasOtherType, mismatchOf, pathText } from './mismatch.js'
-import { decodePayload, isMessage } from './payloads.js'
+import { decodeConverted, decodePayload } from './payloads.js'
 import { Unreadable } from './releases.js'
 import { refuseUnknown, Shape } from './shapes.js'
 import type { Turn } from './turn.js'
@@ -11,9 +11,6 @@ import { InvalidArgument, isValidated } from './validation.js'
 import { warnOnce } from './warnings.js'
 
 const MISMATCH = 'an argument does not match its schema, and the handler runs anyway; use validated() to refuse it'
-const NOT_CONVERTED =
-  "; the host's node converts a message to JSON if it is newer than version 0.6.0, has all its types in --protos, " +
-  'and the result is at most 12 MiB and a million values'
 
 export interface Input {
   action: string
@@ -30,7 +27,7 @@ export class UnreadableArgument extends Unreadable {}
 /** Returns the argument for a handler. Throws `Unreadable`. */
 export function argumentOf(input: Input, hosted: Hosted | undefined, handler: object): unknown {
   try {
-    const argument = decodePayload(input.typeUrl, input.payload)
+    const argument = decodeConverted(input.typeUrl, input.payload)
     const schema = hosted?.options.schemas?.[input.action]?.argument
     if (!schema) return argument
     if (input.isQueued) refuseUnknown(argument, Shape.of(argument, schema), codeNamesOf(hosted))
@@ -38,8 +35,7 @@ export function argumentOf(input: Input, hosted: Hosted | undefined, handler: ob
     if (found) warnOnce(MISMATCH, { ...input.context.logFields, path: pathText(found.path), expected: found.expected })
     return argument
   } catch (cause) {
-    const advice = isMessage(input.typeUrl) ? NOT_CONVERTED : ''
-    throw new UnreadableArgument(`the argument of ${input.action}: ${describe(cause)}${advice}`, { cause })
+    throw new UnreadableArgument(`the argument of ${input.action}: ${describe(cause)}`, { cause })
   }
 }
 

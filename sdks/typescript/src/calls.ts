@@ -8,7 +8,7 @@ import { create } from '@bufbuild/protobuf'
 import { TIMER_MS_MAX } from './durations.js'
 import { failureOf, MeshError, notApplied } from './errors.js'
 import { type ActorName, Handles } from './handles.js'
-import { decodePayload, encodePayload } from './payloads.js'
+import { decodeConverted, encodePayload } from './payloads.js'
 import { warnOnce } from './warnings.js'
 import { type CallBatch, CallBatchSchema, CallExtraSchema, type ReplyBatch } from './wire/crdtmesh/v1/actors_pb.js'
 import { ErrorCode, Outcome } from './wire/crdtmesh/v1/values_pb.js'
@@ -36,6 +36,8 @@ export interface Call {
   metadata: Record<string, string>
   /** Set for a nested call, which always has metadata. */
   caller?: ActorName
+  /** Asks the node to convert a reply that is a protobuf message. */
+  wantsJson?: boolean
   timeoutMs: number
   signal?: AbortSignal | undefined
 }
@@ -143,6 +145,7 @@ export class Calls {
       batch.action.push(this.#names.action(call.action))
       batch.typeUrl.push(this.#names.typeUrl(call.typeUrl))
       batch.payload.push(call.payload)
+      batch.wantsJson.push(call.wantsJson ?? false)
       batch.timeoutMs.push(Math.max(1, Math.floor(call.deadline - now)))
       if (Object.keys(call.metadata).length)
         batch.extras.push(create(CallExtraSchema, { id: call.id, metadata: call.metadata, caller: call.caller }))
@@ -246,7 +249,7 @@ export function encodeArgument(action: string, argument: unknown): [typeUrl: str
 /** Decodes the reply to a call. Throws a MeshError. */
 export function decodeResult(action: string, typeUrl: string, payload: Uint8Array): unknown {
   try {
-    return decodePayload(typeUrl, payload)
+    return decodeConverted(typeUrl, payload)
   } catch (reason) {
     const message = `${action} was done, but its answer can't be read: ${(reason as Error).message}`
     throw new MeshError('unreadable_answer', 'unknown', message)

@@ -1,7 +1,7 @@
 /** Reads the event histories of actors. */
 import { create } from '@bufbuild/protobuf'
 import { patiently, WAIT_MS } from './jobs.js'
-import { decodePayload } from './payloads.js'
+import { decodeConverted } from './payloads.js'
 import type { Transport } from './transport.js'
 import { Actors, HistoryRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
 
@@ -37,7 +37,7 @@ export async function* history<T>(
   { template = '', after = 0, follow = false, signal }: HistoryOptions,
 ): AsyncGenerator<HistoryEvent<T>, void> {
   const actor = { system, name, parent: template }
-  const request = create(HistoryRequestSchema, { actor, after: BigInt(after), limit: 1024 })
+  const request = create(HistoryRequestSchema, { actor, after: BigInt(after), limit: 1024, wantsJson: true })
   let life = 0n
   while (true) {
     const page = await patiently(mesh, request.waitMs, signal, (node, left) =>
@@ -53,7 +53,7 @@ export async function* history<T>(
     const begin = page.beginning?.place ?? 0n
     if (begin > request.after) request.after = begin
     for (const { place, atMs, caller, action, name, value } of page.events) {
-      const read = decodePayload(value?.typeUrl ?? '', value?.value ?? new Uint8Array()) as T
+      const read = decodeConverted(value?.typeUrl ?? '', value?.value ?? new Uint8Array()) as T
       yield { place: Number(place), at: new Date(Number(atMs)), caller, action, name, value: read }
       request.after = place
     }

@@ -7,7 +7,7 @@ import { milliseconds } from './durations.js'
 import { failureOf, MeshError, mayHaveHappened, UnknownJob } from './errors.js'
 import { fullName } from './handles.js'
 import type { SendTerms } from './invocations.js'
-import { decodePayload } from './payloads.js'
+import { decodeConverted } from './payloads.js'
 import type { Transport } from './transport.js'
 import { Actors, type JobRequest, JobRequestSchema, type JobState } from './wire/crdtmesh/v1/actors_pb.js'
 
@@ -120,7 +120,7 @@ export class Job<T = unknown> {
     const { failure, answer } = last as JobState
     if (failure) throw failureOf(failure.code, failure.outcome, failure.message, failure.refusal)
     try {
-      return decodePayload(answer?.typeUrl ?? '', answer?.value ?? new Uint8Array()) as T
+      return decodeConverted(answer?.typeUrl ?? '', answer?.value ?? new Uint8Array()) as T
     } catch (reason) {
       const message = `job ${this.id} was done, but its answer can't be read: ${(reason as Error).message}`
       throw new MeshError('unreadable_answer', 'unknown', message)
@@ -166,7 +166,7 @@ export class Job<T = unknown> {
   }
 
   async *#states(signal: AbortSignal | undefined, untilEnd: boolean): AsyncGenerator<JobState, void> {
-    const request = create(JobRequestSchema, { id: this.id, untilEnd, waitMs: WAIT_MS })
+    const request = create(JobRequestSchema, { id: this.id, untilEnd, wantsJson: untilEnd, waitMs: WAIT_MS })
     while (true) {
       const state = await this.#ask(request, signal)
       if (state.version !== request.seen) yield state

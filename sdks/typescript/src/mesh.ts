@@ -512,7 +512,7 @@ export class Mesh implements Transport {
       ...(operationId && { 'crdtmesh.operation': operationId }),
     }
     const timeoutMs = this.timeoutOf(options)
-    const reply = await this.invoke({ actor, action, typeUrl, payload, metadata, timeoutMs, signal })
+    const reply = await this.invoke({ actor, action, typeUrl, payload, metadata, timeoutMs, signal, wantsJson: true })
     return decodeResult(action, ...reply)
   }
 

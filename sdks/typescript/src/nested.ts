@@ -69,7 +69,16 @@ export class NestedCalls implements TurnHost {
         ...ids,
         [WAITING_METADATA]: this.#waiting(turn),
       }
-      const call = { actor, action, typeUrl, payload, metadata, caller: this.self, signal: turn.signal }
+      const call = {
+        actor,
+        action,
+        typeUrl,
+        payload,
+        metadata,
+        caller: this.self,
+        signal: turn.signal,
+        wantsJson: true,
+      }
       return this.link.mesh.invoke({ ...call, timeoutMs: this.#timeoutMs(options) })
     }
     const [markedUrl, result] = await (turn.operationId || options.operationId

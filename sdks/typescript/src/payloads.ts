@@ -6,6 +6,7 @@ import { warn } from './logging.js'
 
 const JSON_TYPE = 'type.googleapis.com/spawn.JSONType'
 const BYTES_TYPE = 'type.googleapis.com/google.protobuf.BytesValue'
+const CONVERSION_FAILURE_TYPE = 'type.googleapis.com/crdtmesh.v1.ConversionFailure'
 
 const NOTHING = new Uint8Array()
 
@@ -85,8 +86,16 @@ export function decodePayload(typeUrl: string, payload: Uint8Array): unknown {
   throw new TypeError(`expected JSON or bytes, got a ${typeUrl.split('/').at(-1)}`)
 }
 
+/** Like `decodePayload`, for a payload that the node was asked to convert to JSON. An error says why it did not. */
+export function decodeConverted(typeUrl: string, payload: Uint8Array): unknown {
+  if (typeUrl === JSON_TYPE || !isMessage(typeUrl)) return decodePayload(typeUrl, payload)
+  if (typeUrl === CONVERSION_FAILURE_TYPE) throw new TypeError(textOf(unwrap(payload)))
+  const advice = "to convert it, this program's node needs the type in --protos, and must be as new as this SDK"
+  throw new TypeError(`expected JSON or bytes, got a ${typeUrl.split('/').at(-1)}; ${advice}`)
+}
+
 /** Whether a payload is a protobuf message, which `decodePayload` cannot read. */
-export function isMessage(typeUrl: string): boolean {
+function isMessage(typeUrl: string): boolean {
   return !/^$|\.Noop$|JSONType$|\/google\.protobuf\.BytesValue$/.test(typeUrl)
 }
 

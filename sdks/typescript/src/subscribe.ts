@@ -4,7 +4,7 @@ import { MeshError, needsNewerNode } from './errors.js'
 import { follow, reopened } from './follow.js'
 import { fullName } from './handles.js'
 import { anyOf } from './invocations.js'
-import { decodePayload } from './payloads.js'
+import { decodeConverted } from './payloads.js'
 import { Reader } from './reader.js'
 import type { Transport } from './transport.js'
 import { Actors, SubscribeRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
@@ -46,7 +46,7 @@ export async function* consume<T>(
   if (!(Number.isInteger(prefetch) && prefetch >= 0 && prefetch < 2 ** 32)) {
     throw new RangeError(`prefetch: expected a number of messages, got ${prefetch}`)
   }
-  const first = { system, topic, name, inOrder, prefetch, takesBatches: true, returnsMessages: true }
+  const first = { system, topic, name, inOrder, prefetch, takesBatches: true, returnsMessages: true, wantsJson: true }
   const messages = reopened(mesh, signal, (node, ended) => {
     if (prefetch && node.isOlder) throw needsNewerNode('prefetch')
     return new Reader(node, first).messages(ended)
@@ -65,7 +65,7 @@ export async function* consume<T>(
 
 function read<T>(topic: string, value: { typeUrl: string; value: Uint8Array } | undefined): T {
   try {
-    return decodePayload(value?.typeUrl ?? '', value?.value ?? new Uint8Array()) as T
+    return decodeConverted(value?.typeUrl ?? '', value?.value ?? new Uint8Array()) as T
   } catch (reason) {
     throw new MeshError(
       'unreadable_answer',
@@ -81,7 +81,7 @@ export async function* subscribe<T>(
   topic: string,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Message<T>, void> {
-  const request = create(SubscribeRequestSchema, { system, topic })
+  const request = create(SubscribeRequestSchema, { system, topic, wantsJson: true })
   for await (const { value, publisher, lagged } of follow(mesh, Actors.method.subscribe, request, signal)) {
     yield { value: read<T>(topic, value), publisher: publisher ? fullName(publisher) : '', lagged: Number(lagged) }
   }

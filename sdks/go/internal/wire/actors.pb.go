@@ -157,7 +157,9 @@ type CallBatch struct {
 	// connection's pings until they time out. Only nodes that implement `Probe` accept it.
 	Part []byte `protobuf:"bytes,10,opt,name=part,proto3" json:"part,omitempty"`
 	// The next message has another piece of the same batch.
-	HasMoreParts  bool `protobuf:"varint,11,opt,name=has_more_parts,json=hasMoreParts,proto3" json:"has_more_parts,omitempty"`
+	HasMoreParts bool `protobuf:"varint,11,opt,name=has_more_parts,json=hasMoreParts,proto3" json:"has_more_parts,omitempty"`
+	// Whether a reply that is a protobuf message is converted, as for `HostBatch.wants_json`. Its mark stays.
+	WantsJson     []bool `protobuf:"varint,12,rep,packed,name=wants_json,json=wantsJson,proto3" json:"wants_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -267,6 +269,13 @@ func (x *CallBatch) GetHasMoreParts() bool {
 		return x.HasMoreParts
 	}
 	return false
+}
+
+func (x *CallBatch) GetWantsJson() []bool {
+	if x != nil {
+		return x.WantsJson
+	}
+	return nil
 }
 
 type ProbeRequest struct {
@@ -868,6 +877,52 @@ func (x *HostBatch) GetWantsJson() bool {
 	return false
 }
 
+// Takes the place of a message that a host or client wants as JSON, if its type is known but it has no JSON form.
+type ConversionFailure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Names the message's type, and the field or the limit.
+	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConversionFailure) Reset() {
+	*x = ConversionFailure{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConversionFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConversionFailure) ProtoMessage() {}
+
+func (x *ConversionFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConversionFailure.ProtoReflect.Descriptor instead.
+func (*ConversionFailure) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ConversionFailure) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // The argument and result of one action, each as a JSON Schema (draft 2020-12); empty if there is none or it is
 // unknown.
 type ActionSchema struct {
@@ -886,7 +941,7 @@ type ActionSchema struct {
 
 func (x *ActionSchema) Reset() {
 	*x = ActionSchema{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +953,7 @@ func (x *ActionSchema) String() string {
 func (*ActionSchema) ProtoMessage() {}
 
 func (x *ActionSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +966,7 @@ func (x *ActionSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionSchema.ProtoReflect.Descriptor instead.
 func (*ActionSchema) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{8}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ActionSchema) GetActor() string {
@@ -985,7 +1040,7 @@ type TurnEffects struct {
 
 func (x *TurnEffects) Reset() {
 	*x = TurnEffects{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1052,7 @@ func (x *TurnEffects) String() string {
 func (*TurnEffects) ProtoMessage() {}
 
 func (x *TurnEffects) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1065,7 @@ func (x *TurnEffects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnEffects.ProtoReflect.Descriptor instead.
 func (*TurnEffects) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TurnEffects) GetTurn() uint64 {
@@ -1087,7 +1142,7 @@ type EmittedEvent struct {
 
 func (x *EmittedEvent) Reset() {
 	*x = EmittedEvent{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1099,7 +1154,7 @@ func (x *EmittedEvent) String() string {
 func (*EmittedEvent) ProtoMessage() {}
 
 func (x *EmittedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1112,7 +1167,7 @@ func (x *EmittedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EmittedEvent.ProtoReflect.Descriptor instead.
 func (*EmittedEvent) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EmittedEvent) GetName() string {
@@ -1142,7 +1197,7 @@ type HistoryBeginning struct {
 
 func (x *HistoryBeginning) Reset() {
 	*x = HistoryBeginning{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1209,7 @@ func (x *HistoryBeginning) String() string {
 func (*HistoryBeginning) ProtoMessage() {}
 
 func (x *HistoryBeginning) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1222,7 @@ func (x *HistoryBeginning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryBeginning.ProtoReflect.Descriptor instead.
 func (*HistoryBeginning) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HistoryBeginning) GetPlace() uint64 {
@@ -1214,7 +1269,7 @@ type TurnFailure struct {
 
 func (x *TurnFailure) Reset() {
 	*x = TurnFailure{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1226,7 +1281,7 @@ func (x *TurnFailure) String() string {
 func (*TurnFailure) ProtoMessage() {}
 
 func (x *TurnFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1239,7 +1294,7 @@ func (x *TurnFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnFailure.ProtoReflect.Descriptor instead.
 func (*TurnFailure) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TurnFailure) GetTurn() uint64 {
@@ -1366,7 +1421,7 @@ type TurnBatch struct {
 
 func (x *TurnBatch) Reset() {
 	*x = TurnBatch{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1433,7 @@ func (x *TurnBatch) String() string {
 func (*TurnBatch) ProtoMessage() {}
 
 func (x *TurnBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1446,7 @@ func (x *TurnBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnBatch.ProtoReflect.Descriptor instead.
 func (*TurnBatch) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TurnBatch) GetRegistered() *RegistrationResponse {
@@ -1581,7 +1636,7 @@ type TurnExtra struct {
 
 func (x *TurnExtra) Reset() {
 	*x = TurnExtra{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1593,7 +1648,7 @@ func (x *TurnExtra) String() string {
 func (*TurnExtra) ProtoMessage() {}
 
 func (x *TurnExtra) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1606,7 +1661,7 @@ func (x *TurnExtra) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnExtra.ProtoReflect.Descriptor instead.
 func (*TurnExtra) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TurnExtra) GetTurn() uint64 {
@@ -1661,7 +1716,7 @@ type FieldPaths struct {
 
 func (x *FieldPaths) Reset() {
 	*x = FieldPaths{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1728,7 @@ func (x *FieldPaths) String() string {
 func (*FieldPaths) ProtoMessage() {}
 
 func (x *FieldPaths) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1741,7 @@ func (x *FieldPaths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldPaths.ProtoReflect.Descriptor instead.
 func (*FieldPaths) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FieldPaths) GetPaths() []string {
@@ -1713,7 +1768,7 @@ type StateUpdate struct {
 
 func (x *StateUpdate) Reset() {
 	*x = StateUpdate{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +1780,7 @@ func (x *StateUpdate) String() string {
 func (*StateUpdate) ProtoMessage() {}
 
 func (x *StateUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +1793,7 @@ func (x *StateUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateUpdate.ProtoReflect.Descriptor instead.
 func (*StateUpdate) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StateUpdate) GetActor() uint32 {
@@ -1833,7 +1888,7 @@ type SetChange struct {
 
 func (x *SetChange) Reset() {
 	*x = SetChange{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +1900,7 @@ func (x *SetChange) String() string {
 func (*SetChange) ProtoMessage() {}
 
 func (x *SetChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +1913,7 @@ func (x *SetChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetChange.ProtoReflect.Descriptor instead.
 func (*SetChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetChange) GetAdded() []*Data {
@@ -1887,7 +1942,7 @@ type ChangedParts struct {
 
 func (x *ChangedParts) Reset() {
 	*x = ChangedParts{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +1954,7 @@ func (x *ChangedParts) String() string {
 func (*ChangedParts) ProtoMessage() {}
 
 func (x *ChangedParts) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +1967,7 @@ func (x *ChangedParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangedParts.ProtoReflect.Descriptor instead.
 func (*ChangedParts) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ChangedParts) GetObjects() []*ChangedKeys {
@@ -1946,7 +2001,7 @@ type DocumentEdit struct {
 
 func (x *DocumentEdit) Reset() {
 	*x = DocumentEdit{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2013,7 @@ func (x *DocumentEdit) String() string {
 func (*DocumentEdit) ProtoMessage() {}
 
 func (x *DocumentEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2026,7 @@ func (x *DocumentEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DocumentEdit.ProtoReflect.Descriptor instead.
 func (*DocumentEdit) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DocumentEdit) GetPath() []*Data {
@@ -2014,7 +2069,7 @@ type ListSplice struct {
 
 func (x *ListSplice) Reset() {
 	*x = ListSplice{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2026,7 +2081,7 @@ func (x *ListSplice) String() string {
 func (*ListSplice) ProtoMessage() {}
 
 func (x *ListSplice) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2039,7 +2094,7 @@ func (x *ListSplice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSplice.ProtoReflect.Descriptor instead.
 func (*ListSplice) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListSplice) GetIndex() uint32 {
@@ -2078,7 +2133,7 @@ type ChangedKeys struct {
 
 func (x *ChangedKeys) Reset() {
 	*x = ChangedKeys{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2145,7 @@ func (x *ChangedKeys) String() string {
 func (*ChangedKeys) ProtoMessage() {}
 
 func (x *ChangedKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2158,7 @@ func (x *ChangedKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangedKeys.ProtoReflect.Descriptor instead.
 func (*ChangedKeys) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChangedKeys) GetPath() []string {
@@ -2161,7 +2216,7 @@ type StreamItem struct {
 
 func (x *StreamItem) Reset() {
 	*x = StreamItem{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2228,7 @@ func (x *StreamItem) String() string {
 func (*StreamItem) ProtoMessage() {}
 
 func (x *StreamItem) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2241,7 @@ func (x *StreamItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamItem.ProtoReflect.Descriptor instead.
 func (*StreamItem) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StreamItem) GetIsEnd() bool {
@@ -2272,7 +2327,7 @@ type CallStatus struct {
 
 func (x *CallStatus) Reset() {
 	*x = CallStatus{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2284,7 +2339,7 @@ func (x *CallStatus) String() string {
 func (*CallStatus) ProtoMessage() {}
 
 func (x *CallStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2297,7 +2352,7 @@ func (x *CallStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallStatus.ProtoReflect.Descriptor instead.
 func (*CallStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CallStatus) GetCode() int32 {
@@ -2335,7 +2390,7 @@ type RefusalInfo struct {
 
 func (x *RefusalInfo) Reset() {
 	*x = RefusalInfo{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2402,7 @@ func (x *RefusalInfo) String() string {
 func (*RefusalInfo) ProtoMessage() {}
 
 func (x *RefusalInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2415,7 @@ func (x *RefusalInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalInfo.ProtoReflect.Descriptor instead.
 func (*RefusalInfo) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RefusalInfo) GetReason() string {
@@ -2394,7 +2449,7 @@ type DeleteActorsRequest struct {
 
 func (x *DeleteActorsRequest) Reset() {
 	*x = DeleteActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2406,7 +2461,7 @@ func (x *DeleteActorsRequest) String() string {
 func (*DeleteActorsRequest) ProtoMessage() {}
 
 func (x *DeleteActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2419,7 +2474,7 @@ func (x *DeleteActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteActorsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteActorsRequest) GetActors() []*ActorId {
@@ -2439,7 +2494,7 @@ type DeleteActorsResponse struct {
 
 func (x *DeleteActorsResponse) Reset() {
 	*x = DeleteActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2451,7 +2506,7 @@ func (x *DeleteActorsResponse) String() string {
 func (*DeleteActorsResponse) ProtoMessage() {}
 
 func (x *DeleteActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2464,7 +2519,7 @@ func (x *DeleteActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteActorsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DeleteActorsResponse) GetFound() []bool {
@@ -2484,7 +2539,7 @@ type StopActorsRequest struct {
 
 func (x *StopActorsRequest) Reset() {
 	*x = StopActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2496,7 +2551,7 @@ func (x *StopActorsRequest) String() string {
 func (*StopActorsRequest) ProtoMessage() {}
 
 func (x *StopActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2509,7 +2564,7 @@ func (x *StopActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopActorsRequest.ProtoReflect.Descriptor instead.
 func (*StopActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StopActorsRequest) GetActors() []*ActorId {
@@ -2529,7 +2584,7 @@ type StopActorsResponse struct {
 
 func (x *StopActorsResponse) Reset() {
 	*x = StopActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2541,7 +2596,7 @@ func (x *StopActorsResponse) String() string {
 func (*StopActorsResponse) ProtoMessage() {}
 
 func (x *StopActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2554,7 +2609,7 @@ func (x *StopActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopActorsResponse.ProtoReflect.Descriptor instead.
 func (*StopActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StopActorsResponse) GetStopped() []bool {
@@ -2567,15 +2622,17 @@ func (x *StopActorsResponse) GetStopped() []bool {
 type SubscribeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor system; empty for the node's own.
-	System        string `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
-	Topic         string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	System string `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	Topic  string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Convert protobuf messages, as for `HostBatch.wants_json`.
+	WantsJson     bool `protobuf:"varint,3,opt,name=wants_json,json=wantsJson,proto3" json:"wants_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2587,7 +2644,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2600,7 +2657,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{29}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SubscribeRequest) GetSystem() string {
@@ -2617,6 +2674,13 @@ func (x *SubscribeRequest) GetTopic() string {
 	return ""
 }
 
+func (x *SubscribeRequest) GetWantsJson() bool {
+	if x != nil {
+		return x.WantsJson
+	}
+	return false
+}
+
 type ChannelMessage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How many messages before this one were dropped because the subscriber was more than 1,024 messages or 4 MiB behind.
@@ -2631,7 +2695,7 @@ type ChannelMessage struct {
 
 func (x *ChannelMessage) Reset() {
 	*x = ChannelMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +2707,7 @@ func (x *ChannelMessage) String() string {
 func (*ChannelMessage) ProtoMessage() {}
 
 func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +2720,7 @@ func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelMessage.ProtoReflect.Descriptor instead.
 func (*ChannelMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{30}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ChannelMessage) GetLagged() uint64 {
@@ -2690,7 +2754,7 @@ type ListActorsRequest struct {
 
 func (x *ListActorsRequest) Reset() {
 	*x = ListActorsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2702,7 +2766,7 @@ func (x *ListActorsRequest) String() string {
 func (*ListActorsRequest) ProtoMessage() {}
 
 func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2715,7 +2779,7 @@ func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsRequest.ProtoReflect.Descriptor instead.
 func (*ListActorsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{31}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListActorsRequest) GetSystem() string {
@@ -2734,7 +2798,7 @@ type ListActorsResponse struct {
 
 func (x *ListActorsResponse) Reset() {
 	*x = ListActorsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2746,7 +2810,7 @@ func (x *ListActorsResponse) String() string {
 func (*ListActorsResponse) ProtoMessage() {}
 
 func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2759,7 +2823,7 @@ func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsResponse.ProtoReflect.Descriptor instead.
 func (*ListActorsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{32}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListActorsResponse) GetActors() []*ActorInfo {
@@ -2798,7 +2862,7 @@ type ActorInfo struct {
 
 func (x *ActorInfo) Reset() {
 	*x = ActorInfo{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2810,7 +2874,7 @@ func (x *ActorInfo) String() string {
 func (*ActorInfo) ProtoMessage() {}
 
 func (x *ActorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2823,7 +2887,7 @@ func (x *ActorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorInfo.ProtoReflect.Descriptor instead.
 func (*ActorInfo) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{33}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ActorInfo) GetId() *ActorId {
@@ -2924,7 +2988,7 @@ type ActionTimes struct {
 
 func (x *ActionTimes) Reset() {
 	*x = ActionTimes{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2936,7 +3000,7 @@ func (x *ActionTimes) String() string {
 func (*ActionTimes) ProtoMessage() {}
 
 func (x *ActionTimes) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[34]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2949,7 +3013,7 @@ func (x *ActionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionTimes.ProtoReflect.Descriptor instead.
 func (*ActionTimes) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{34}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ActionTimes) GetAction() string {
@@ -2993,7 +3057,7 @@ type JobStep struct {
 
 func (x *JobStep) Reset() {
 	*x = JobStep{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3005,7 +3069,7 @@ func (x *JobStep) String() string {
 func (*JobStep) ProtoMessage() {}
 
 func (x *JobStep) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[35]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3018,7 +3082,7 @@ func (x *JobStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStep.ProtoReflect.Descriptor instead.
 func (*JobStep) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{35}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JobStep) GetTurn() uint64 {
@@ -3053,14 +3117,16 @@ type JobRequest struct {
 	// Wait for the end of the job, at most `wait_ms`, and not for its next change.
 	UntilEnd bool `protobuf:"varint,5,opt,name=until_end,json=untilEnd,proto3" json:"until_end,omitempty"`
 	// Refuse an unknown id at once. By default the node waits a second, because the job may not have been replicated yet.
-	AtOnce        bool `protobuf:"varint,6,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
+	AtOnce bool `protobuf:"varint,6,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
+	// Convert a protobuf result, as for `HostBatch.wants_json`.
+	WantsJson     bool `protobuf:"varint,7,opt,name=wants_json,json=wantsJson,proto3" json:"wants_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobRequest) Reset() {
 	*x = JobRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3138,7 @@ func (x *JobRequest) String() string {
 func (*JobRequest) ProtoMessage() {}
 
 func (x *JobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[36]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3151,7 @@ func (x *JobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRequest.ProtoReflect.Descriptor instead.
 func (*JobRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{36}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *JobRequest) GetId() string {
@@ -3130,6 +3196,13 @@ func (x *JobRequest) GetAtOnce() bool {
 	return false
 }
 
+func (x *JobRequest) GetWantsJson() bool {
+	if x != nil {
+		return x.WantsJson
+	}
+	return false
+}
+
 type JobState struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3157,7 +3230,7 @@ type JobState struct {
 
 func (x *JobState) Reset() {
 	*x = JobState{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3169,7 +3242,7 @@ func (x *JobState) String() string {
 func (*JobState) ProtoMessage() {}
 
 func (x *JobState) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[37]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3182,7 +3255,7 @@ func (x *JobState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobState.ProtoReflect.Descriptor instead.
 func (*JobState) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{37}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *JobState) GetId() string {
@@ -3282,7 +3355,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3294,7 +3367,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[38]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3307,7 +3380,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{38}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RebuildRequest) GetActor() *ActorId {
@@ -3345,7 +3418,7 @@ type RebuildProgress struct {
 
 func (x *RebuildProgress) Reset() {
 	*x = RebuildProgress{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3357,7 +3430,7 @@ func (x *RebuildProgress) String() string {
 func (*RebuildProgress) ProtoMessage() {}
 
 func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[39]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3370,7 +3443,7 @@ func (x *RebuildProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildProgress.ProtoReflect.Descriptor instead.
 func (*RebuildProgress) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{39}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RebuildProgress) GetIsProjection() bool {
@@ -3405,14 +3478,16 @@ type HistoryRequest struct {
 	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// Include events that no majority has confirmed yet. For an actor that reads its own history in a turn, because its
 	// state builds on those events.
-	IsOwn         bool `protobuf:"varint,5,opt,name=is_own,json=isOwn,proto3" json:"is_own,omitempty"`
+	IsOwn bool `protobuf:"varint,5,opt,name=is_own,json=isOwn,proto3" json:"is_own,omitempty"`
+	// Convert protobuf events, as for `HostBatch.wants_json`.
+	WantsJson     bool `protobuf:"varint,6,opt,name=wants_json,json=wantsJson,proto3" json:"wants_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3424,7 +3499,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[40]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3437,7 +3512,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{40}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *HistoryRequest) GetActor() *ActorId {
@@ -3475,6 +3550,13 @@ func (x *HistoryRequest) GetIsOwn() bool {
 	return false
 }
 
+func (x *HistoryRequest) GetWantsJson() bool {
+	if x != nil {
+		return x.WantsJson
+	}
+	return false
+}
+
 type HistoryResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Events []*HistoryEvent        `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
@@ -3491,7 +3573,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3503,7 +3585,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[41]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3516,7 +3598,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{41}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HistoryResponse) GetEvents() []*HistoryEvent {
@@ -3566,7 +3648,7 @@ type HistoryEvent struct {
 
 func (x *HistoryEvent) Reset() {
 	*x = HistoryEvent{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3578,7 +3660,7 @@ func (x *HistoryEvent) String() string {
 func (*HistoryEvent) ProtoMessage() {}
 
 func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[42]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3591,7 +3673,7 @@ func (x *HistoryEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryEvent.ProtoReflect.Descriptor instead.
 func (*HistoryEvent) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{42}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HistoryEvent) GetPlace() uint64 {
@@ -3656,7 +3738,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3668,7 +3750,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[43]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3681,7 +3763,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{43}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PublishRequest) GetSystem() string {
@@ -3750,7 +3832,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +3844,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[44]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +3857,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{44}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PublishResponse) GetWrite() string {
@@ -3805,14 +3887,16 @@ type ConsumeBatch struct {
 	// In the first message: the reader understands `KeptMessage.recalled`.
 	ReturnsMessages bool `protobuf:"varint,9,opt,name=returns_messages,json=returnsMessages,proto3" json:"returns_messages,omitempty"`
 	// Recalled messages that the program has not seen. They are redelivered, which costs them no attempt.
-	Returned      []uint64 `protobuf:"varint,10,rep,packed,name=returned,proto3" json:"returned,omitempty"`
+	Returned []uint64 `protobuf:"varint,10,rep,packed,name=returned,proto3" json:"returned,omitempty"`
+	// In the first message: convert protobuf messages, as for `HostBatch.wants_json`.
+	WantsJson     bool `protobuf:"varint,11,opt,name=wants_json,json=wantsJson,proto3" json:"wants_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConsumeBatch) Reset() {
 	*x = ConsumeBatch{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3824,7 +3908,7 @@ func (x *ConsumeBatch) String() string {
 func (*ConsumeBatch) ProtoMessage() {}
 
 func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3837,7 +3921,7 @@ func (x *ConsumeBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeBatch.ProtoReflect.Descriptor instead.
 func (*ConsumeBatch) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ConsumeBatch) GetSystem() string {
@@ -3910,6 +3994,13 @@ func (x *ConsumeBatch) GetReturned() []uint64 {
 	return nil
 }
 
+func (x *ConsumeBatch) GetWantsJson() bool {
+	if x != nil {
+		return x.WantsJson
+	}
+	return false
+}
+
 type Taken struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3923,7 +4014,7 @@ type Taken struct {
 
 func (x *Taken) Reset() {
 	*x = Taken{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4026,7 @@ func (x *Taken) String() string {
 func (*Taken) ProtoMessage() {}
 
 func (x *Taken) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4039,7 @@ func (x *Taken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Taken.ProtoReflect.Descriptor instead.
 func (*Taken) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Taken) GetId() uint64 {
@@ -3991,7 +4082,7 @@ type KeptMessage struct {
 
 func (x *KeptMessage) Reset() {
 	*x = KeptMessage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4003,7 +4094,7 @@ func (x *KeptMessage) String() string {
 func (*KeptMessage) ProtoMessage() {}
 
 func (x *KeptMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4016,7 +4107,7 @@ func (x *KeptMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptMessage.ProtoReflect.Descriptor instead.
 func (*KeptMessage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *KeptMessage) GetId() uint64 {
@@ -4073,7 +4164,7 @@ type CreateSubscriptionRequest struct {
 
 func (x *CreateSubscriptionRequest) Reset() {
 	*x = CreateSubscriptionRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4085,7 +4176,7 @@ func (x *CreateSubscriptionRequest) String() string {
 func (*CreateSubscriptionRequest) ProtoMessage() {}
 
 func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4098,7 +4189,7 @@ func (x *CreateSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CreateSubscriptionRequest) GetSystem() string {
@@ -4132,7 +4223,7 @@ type CreateSubscriptionResponse struct {
 
 func (x *CreateSubscriptionResponse) Reset() {
 	*x = CreateSubscriptionResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4144,7 +4235,7 @@ func (x *CreateSubscriptionResponse) String() string {
 func (*CreateSubscriptionResponse) ProtoMessage() {}
 
 func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4157,7 +4248,7 @@ func (x *CreateSubscriptionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSubscriptionResponse.ProtoReflect.Descriptor instead.
 func (*CreateSubscriptionResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CreateSubscriptionResponse) GetCreated() bool {
@@ -4178,7 +4269,7 @@ type UnsubscribeRequest struct {
 
 func (x *UnsubscribeRequest) Reset() {
 	*x = UnsubscribeRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4190,7 +4281,7 @@ func (x *UnsubscribeRequest) String() string {
 func (*UnsubscribeRequest) ProtoMessage() {}
 
 func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[50]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4203,7 +4294,7 @@ func (x *UnsubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeRequest.ProtoReflect.Descriptor instead.
 func (*UnsubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{50}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UnsubscribeRequest) GetSystem() string {
@@ -4237,7 +4328,7 @@ type UnsubscribeResponse struct {
 
 func (x *UnsubscribeResponse) Reset() {
 	*x = UnsubscribeResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4249,7 +4340,7 @@ func (x *UnsubscribeResponse) String() string {
 func (*UnsubscribeResponse) ProtoMessage() {}
 
 func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[51]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4262,7 +4353,7 @@ func (x *UnsubscribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsubscribeResponse.ProtoReflect.Descriptor instead.
 func (*UnsubscribeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{51}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UnsubscribeResponse) GetFound() bool {
@@ -4283,7 +4374,7 @@ type ReleasePage struct {
 
 func (x *ReleasePage) Reset() {
 	*x = ReleasePage{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4295,7 +4386,7 @@ func (x *ReleasePage) String() string {
 func (*ReleasePage) ProtoMessage() {}
 
 func (x *ReleasePage) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[52]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4308,7 +4399,7 @@ func (x *ReleasePage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasePage.ProtoReflect.Descriptor instead.
 func (*ReleasePage) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{52}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReleasePage) GetRefusals() []string {
@@ -4348,7 +4439,7 @@ type StoredItem struct {
 
 func (x *StoredItem) Reset() {
 	*x = StoredItem{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[53]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4360,7 +4451,7 @@ func (x *StoredItem) String() string {
 func (*StoredItem) ProtoMessage() {}
 
 func (x *StoredItem) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[53]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +4464,7 @@ func (x *StoredItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredItem.ProtoReflect.Descriptor instead.
 func (*StoredItem) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{53}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StoredItem) GetKind() string {
@@ -4442,7 +4533,7 @@ type ListCallsRequest struct {
 
 func (x *ListCallsRequest) Reset() {
 	*x = ListCallsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[54]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4454,7 +4545,7 @@ func (x *ListCallsRequest) String() string {
 func (*ListCallsRequest) ProtoMessage() {}
 
 func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[54]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4467,7 +4558,7 @@ func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListCallsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{54}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListCallsRequest) GetLimit() uint32 {
@@ -4488,7 +4579,7 @@ type ListCallsResponse struct {
 
 func (x *ListCallsResponse) Reset() {
 	*x = ListCallsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[55]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +4591,7 @@ func (x *ListCallsResponse) String() string {
 func (*ListCallsResponse) ProtoMessage() {}
 
 func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[55]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +4604,7 @@ func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListCallsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{55}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListCallsResponse) GetCalls() []*OpenCall {
@@ -4549,7 +4640,7 @@ type OpenCall struct {
 
 func (x *OpenCall) Reset() {
 	*x = OpenCall{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[56]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4561,7 +4652,7 @@ func (x *OpenCall) String() string {
 func (*OpenCall) ProtoMessage() {}
 
 func (x *OpenCall) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[56]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4574,7 +4665,7 @@ func (x *OpenCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenCall.ProtoReflect.Descriptor instead.
 func (*OpenCall) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{56}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *OpenCall) GetActor() *ActorId {
@@ -4629,7 +4720,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05actor\x18\x02 \x01(\v2\x15.spawn.actors.ActorIdH\x00R\x05actor\x12\x18\n" +
 	"\x06action\x18\x03 \x01(\tH\x00R\x06action\x12\x1b\n" +
 	"\btype_url\x18\x04 \x01(\tH\x00R\atypeUrlB\b\n" +
-	"\x06target\"\xd7\x02\n" +
+	"\x06target\"\xf6\x02\n" +
 	"\tCallBatch\x120\n" +
 	"\bbindings\x18\x01 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x0e\n" +
 	"\x02id\x18\x02 \x03(\x04R\x02id\x12\x14\n" +
@@ -4643,7 +4734,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\tcancelled\x18\t \x03(\x04R\tcancelled\x12\x12\n" +
 	"\x04part\x18\n" +
 	" \x01(\fR\x04part\x12$\n" +
-	"\x0ehas_more_parts\x18\v \x01(\bR\fhasMoreParts\"\x0e\n" +
+	"\x0ehas_more_parts\x18\v \x01(\bR\fhasMoreParts\x12\x1d\n" +
+	"\n" +
+	"wants_json\x18\f \x03(\bR\twantsJson\"\x0e\n" +
 	"\fProbeRequest\")\n" +
 	"\rProbeResponse\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\"\xc9\x01\n" +
@@ -4705,7 +4798,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"wants_json\x18z \x01(\bR\twantsJson\x1a?\n" +
 	"\x11StateFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"+\n" +
+	"\x11ConversionFailure\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"\xb1\x01\n" +
 	"\fActionSchema\x12\x14\n" +
 	"\x05actor\x18\x01 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\tR\x06action\x12\x1a\n" +
@@ -4861,10 +4956,12 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x11StopActorsRequest\x12-\n" +
 	"\x06actors\x18\x01 \x03(\v2\x15.spawn.actors.ActorIdR\x06actors\".\n" +
 	"\x12StopActorsResponse\x12\x18\n" +
-	"\astopped\x18\x01 \x03(\bR\astopped\"@\n" +
+	"\astopped\x18\x01 \x03(\bR\astopped\"_\n" +
 	"\x10SubscribeRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
-	"\x05topic\x18\x02 \x01(\tR\x05topic\"\x89\x01\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1d\n" +
+	"\n" +
+	"wants_json\x18\x03 \x01(\bR\twantsJson\"\x89\x01\n" +
 	"\x0eChannelMessage\x12\x16\n" +
 	"\x06lagged\x18\x01 \x01(\x04R\x06lagged\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\x123\n" +
@@ -4898,7 +4995,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aJobStep\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12\x1a\n" +
 	"\bfraction\x18\x02 \x01(\x01R\bfraction\x12\x12\n" +
-	"\x04text\x18\x03 \x01(\tR\x04text\"\x97\x01\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\"\xb6\x01\n" +
 	"\n" +
 	"JobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -4906,7 +5003,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\await_ms\x18\x03 \x01(\rR\x06waitMs\x12\x16\n" +
 	"\x06cancel\x18\x04 \x01(\bR\x06cancel\x12\x1b\n" +
 	"\tuntil_end\x18\x05 \x01(\bR\buntilEnd\x12\x17\n" +
-	"\aat_once\x18\x06 \x01(\bR\x06atOnce\"\xed\x02\n" +
+	"\aat_once\x18\x06 \x01(\bR\x06atOnce\x12\x1d\n" +
+	"\n" +
+	"wants_json\x18\a \x01(\bR\twantsJson\"\xed\x02\n" +
 	"\bJobState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12+\n" +
 	"\x05actor\x18\x02 \x01(\v2\x15.spawn.actors.ActorIdR\x05actor\x12\x16\n" +
@@ -4928,13 +5027,15 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x0fRebuildProgress\x12#\n" +
 	"\ris_projection\x18\x01 \x01(\bR\fisProjection\x12\x19\n" +
 	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\x12\x18\n" +
-	"\apending\x18\x03 \x01(\x04R\apending\"\x99\x01\n" +
+	"\apending\x18\x03 \x01(\x04R\apending\"\xb8\x01\n" +
 	"\x0eHistoryRequest\x12+\n" +
 	"\x05actor\x18\x01 \x01(\v2\x15.spawn.actors.ActorIdR\x05actor\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x17\n" +
 	"\await_ms\x18\x04 \x01(\rR\x06waitMs\x12\x15\n" +
-	"\x06is_own\x18\x05 \x01(\bR\x05isOwn\"\xa9\x01\n" +
+	"\x06is_own\x18\x05 \x01(\bR\x05isOwn\x12\x1d\n" +
+	"\n" +
+	"wants_json\x18\x06 \x01(\bR\twantsJson\"\xa9\x01\n" +
 	"\x0fHistoryResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.crdtmesh.v1.HistoryEventR\x06events\x12\x12\n" +
 	"\x04life\x18\x02 \x01(\x04R\x04life\x12\x12\n" +
@@ -4959,7 +5060,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"tracestate\x18\b \x01(\tR\n" +
 	"tracestate\"'\n" +
 	"\x0fPublishResponse\x12\x14\n" +
-	"\x05write\x18\x01 \x01(\tR\x05write\"\xc7\x02\n" +
+	"\x05write\x18\x01 \x01(\tR\x05write\"\xe6\x02\n" +
 	"\fConsumeBatch\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +
@@ -4971,7 +5072,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\bprefetch\x18\b \x01(\rR\bprefetch\x12)\n" +
 	"\x10returns_messages\x18\t \x01(\bR\x0freturnsMessages\x12\x1a\n" +
 	"\breturned\x18\n" +
-	" \x03(\x04R\breturned\"s\n" +
+	" \x03(\x04R\breturned\x12\x1d\n" +
+	"\n" +
+	"wants_json\x18\v \x01(\bR\twantsJson\"s\n" +
 	"\x05Taken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1f\n" +
 	"\brejected\x18\x02 \x01(\tH\x00R\brejected\x88\x01\x01\x12,\n" +
@@ -5072,7 +5175,7 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
 	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
@@ -5082,238 +5185,239 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*ReplyBatch)(nil),                 // 5: crdtmesh.v1.ReplyBatch
 	(*CallFailure)(nil),                // 6: crdtmesh.v1.CallFailure
 	(*HostBatch)(nil),                  // 7: crdtmesh.v1.HostBatch
-	(*ActionSchema)(nil),               // 8: crdtmesh.v1.ActionSchema
-	(*TurnEffects)(nil),                // 9: crdtmesh.v1.TurnEffects
-	(*EmittedEvent)(nil),               // 10: crdtmesh.v1.EmittedEvent
-	(*HistoryBeginning)(nil),           // 11: crdtmesh.v1.HistoryBeginning
-	(*TurnFailure)(nil),                // 12: crdtmesh.v1.TurnFailure
-	(*TurnBatch)(nil),                  // 13: crdtmesh.v1.TurnBatch
-	(*TurnExtra)(nil),                  // 14: crdtmesh.v1.TurnExtra
-	(*FieldPaths)(nil),                 // 15: crdtmesh.v1.FieldPaths
-	(*StateUpdate)(nil),                // 16: crdtmesh.v1.StateUpdate
-	(*SetChange)(nil),                  // 17: crdtmesh.v1.SetChange
-	(*ChangedParts)(nil),               // 18: crdtmesh.v1.ChangedParts
-	(*DocumentEdit)(nil),               // 19: crdtmesh.v1.DocumentEdit
-	(*ListSplice)(nil),                 // 20: crdtmesh.v1.ListSplice
-	(*ChangedKeys)(nil),                // 21: crdtmesh.v1.ChangedKeys
-	(*StreamItem)(nil),                 // 22: crdtmesh.v1.StreamItem
-	(*CallStatus)(nil),                 // 23: crdtmesh.v1.CallStatus
-	(*RefusalInfo)(nil),                // 24: crdtmesh.v1.RefusalInfo
-	(*DeleteActorsRequest)(nil),        // 25: crdtmesh.v1.DeleteActorsRequest
-	(*DeleteActorsResponse)(nil),       // 26: crdtmesh.v1.DeleteActorsResponse
-	(*StopActorsRequest)(nil),          // 27: crdtmesh.v1.StopActorsRequest
-	(*StopActorsResponse)(nil),         // 28: crdtmesh.v1.StopActorsResponse
-	(*SubscribeRequest)(nil),           // 29: crdtmesh.v1.SubscribeRequest
-	(*ChannelMessage)(nil),             // 30: crdtmesh.v1.ChannelMessage
-	(*ListActorsRequest)(nil),          // 31: crdtmesh.v1.ListActorsRequest
-	(*ListActorsResponse)(nil),         // 32: crdtmesh.v1.ListActorsResponse
-	(*ActorInfo)(nil),                  // 33: crdtmesh.v1.ActorInfo
-	(*ActionTimes)(nil),                // 34: crdtmesh.v1.ActionTimes
-	(*JobStep)(nil),                    // 35: crdtmesh.v1.JobStep
-	(*JobRequest)(nil),                 // 36: crdtmesh.v1.JobRequest
-	(*JobState)(nil),                   // 37: crdtmesh.v1.JobState
-	(*RebuildRequest)(nil),             // 38: crdtmesh.v1.RebuildRequest
-	(*RebuildProgress)(nil),            // 39: crdtmesh.v1.RebuildProgress
-	(*HistoryRequest)(nil),             // 40: crdtmesh.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 41: crdtmesh.v1.HistoryResponse
-	(*HistoryEvent)(nil),               // 42: crdtmesh.v1.HistoryEvent
-	(*PublishRequest)(nil),             // 43: crdtmesh.v1.PublishRequest
-	(*PublishResponse)(nil),            // 44: crdtmesh.v1.PublishResponse
-	(*ConsumeBatch)(nil),               // 45: crdtmesh.v1.ConsumeBatch
-	(*Taken)(nil),                      // 46: crdtmesh.v1.Taken
-	(*KeptMessage)(nil),                // 47: crdtmesh.v1.KeptMessage
-	(*CreateSubscriptionRequest)(nil),  // 48: crdtmesh.v1.CreateSubscriptionRequest
-	(*CreateSubscriptionResponse)(nil), // 49: crdtmesh.v1.CreateSubscriptionResponse
-	(*UnsubscribeRequest)(nil),         // 50: crdtmesh.v1.UnsubscribeRequest
-	(*UnsubscribeResponse)(nil),        // 51: crdtmesh.v1.UnsubscribeResponse
-	(*ReleasePage)(nil),                // 52: crdtmesh.v1.ReleasePage
-	(*StoredItem)(nil),                 // 53: crdtmesh.v1.StoredItem
-	(*ListCallsRequest)(nil),           // 54: crdtmesh.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),          // 55: crdtmesh.v1.ListCallsResponse
-	(*OpenCall)(nil),                   // 56: crdtmesh.v1.OpenCall
-	nil,                                // 57: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                                // 58: crdtmesh.v1.ReplyBatch.TemplatesEntry
-	nil,                                // 59: crdtmesh.v1.HostBatch.StateFormatsEntry
-	nil,                                // 60: crdtmesh.v1.TurnBatch.AliasesEntry
-	nil,                                // 61: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                                // 62: crdtmesh.v1.DocumentEdit.ChangedEntry
-	nil,                                // 63: crdtmesh.v1.ChangedKeys.ChangedEntry
-	nil,                                // 64: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                                // 65: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                                // 66: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),                    // 67: spawn.actors.ActorId
-	(ErrorCode)(0),                     // 68: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                       // 69: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),        // 70: spawn.RegistrationRequest
-	(*ActorState)(nil),                 // 71: spawn.actors.ActorState
-	(*Workflow)(nil),                   // 72: spawn.Workflow
-	(*anypb.Any)(nil),                  // 73: google.protobuf.Any
-	(*RegistrationResponse)(nil),       // 74: spawn.RegistrationResponse
-	(*Value)(nil),                      // 75: crdtmesh.v1.Value
-	(*Data)(nil),                       // 76: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),               // 77: spawn.SpawnRequest
-	(*InvocationRequest)(nil),          // 78: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),       // 79: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),                // 80: crdtmesh.v1.KeptCallIds
-	(*WorkSelector)(nil),               // 81: crdtmesh.v1.WorkSelector
-	(*WorkRequest)(nil),                // 82: crdtmesh.v1.WorkRequest
-	(*ForgetSiteRequest)(nil),          // 83: crdtmesh.v1.ForgetSiteRequest
-	(*CancelCallRequest)(nil),          // 84: crdtmesh.v1.CancelCallRequest
-	(*ScheduleRequest)(nil),            // 85: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 86: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 87: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 88: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 89: crdtmesh.v1.KeptCallsChanged
-	(*PauseResponse)(nil),              // 90: crdtmesh.v1.PauseResponse
-	(*WorkPage)(nil),                   // 91: crdtmesh.v1.WorkPage
-	(*ForgetSiteResponse)(nil),         // 92: crdtmesh.v1.ForgetSiteResponse
-	(*CancelCallResponse)(nil),         // 93: crdtmesh.v1.CancelCallResponse
-	(*ScheduleResponse)(nil),           // 94: crdtmesh.v1.ScheduleResponse
+	(*ConversionFailure)(nil),          // 8: crdtmesh.v1.ConversionFailure
+	(*ActionSchema)(nil),               // 9: crdtmesh.v1.ActionSchema
+	(*TurnEffects)(nil),                // 10: crdtmesh.v1.TurnEffects
+	(*EmittedEvent)(nil),               // 11: crdtmesh.v1.EmittedEvent
+	(*HistoryBeginning)(nil),           // 12: crdtmesh.v1.HistoryBeginning
+	(*TurnFailure)(nil),                // 13: crdtmesh.v1.TurnFailure
+	(*TurnBatch)(nil),                  // 14: crdtmesh.v1.TurnBatch
+	(*TurnExtra)(nil),                  // 15: crdtmesh.v1.TurnExtra
+	(*FieldPaths)(nil),                 // 16: crdtmesh.v1.FieldPaths
+	(*StateUpdate)(nil),                // 17: crdtmesh.v1.StateUpdate
+	(*SetChange)(nil),                  // 18: crdtmesh.v1.SetChange
+	(*ChangedParts)(nil),               // 19: crdtmesh.v1.ChangedParts
+	(*DocumentEdit)(nil),               // 20: crdtmesh.v1.DocumentEdit
+	(*ListSplice)(nil),                 // 21: crdtmesh.v1.ListSplice
+	(*ChangedKeys)(nil),                // 22: crdtmesh.v1.ChangedKeys
+	(*StreamItem)(nil),                 // 23: crdtmesh.v1.StreamItem
+	(*CallStatus)(nil),                 // 24: crdtmesh.v1.CallStatus
+	(*RefusalInfo)(nil),                // 25: crdtmesh.v1.RefusalInfo
+	(*DeleteActorsRequest)(nil),        // 26: crdtmesh.v1.DeleteActorsRequest
+	(*DeleteActorsResponse)(nil),       // 27: crdtmesh.v1.DeleteActorsResponse
+	(*StopActorsRequest)(nil),          // 28: crdtmesh.v1.StopActorsRequest
+	(*StopActorsResponse)(nil),         // 29: crdtmesh.v1.StopActorsResponse
+	(*SubscribeRequest)(nil),           // 30: crdtmesh.v1.SubscribeRequest
+	(*ChannelMessage)(nil),             // 31: crdtmesh.v1.ChannelMessage
+	(*ListActorsRequest)(nil),          // 32: crdtmesh.v1.ListActorsRequest
+	(*ListActorsResponse)(nil),         // 33: crdtmesh.v1.ListActorsResponse
+	(*ActorInfo)(nil),                  // 34: crdtmesh.v1.ActorInfo
+	(*ActionTimes)(nil),                // 35: crdtmesh.v1.ActionTimes
+	(*JobStep)(nil),                    // 36: crdtmesh.v1.JobStep
+	(*JobRequest)(nil),                 // 37: crdtmesh.v1.JobRequest
+	(*JobState)(nil),                   // 38: crdtmesh.v1.JobState
+	(*RebuildRequest)(nil),             // 39: crdtmesh.v1.RebuildRequest
+	(*RebuildProgress)(nil),            // 40: crdtmesh.v1.RebuildProgress
+	(*HistoryRequest)(nil),             // 41: crdtmesh.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 42: crdtmesh.v1.HistoryResponse
+	(*HistoryEvent)(nil),               // 43: crdtmesh.v1.HistoryEvent
+	(*PublishRequest)(nil),             // 44: crdtmesh.v1.PublishRequest
+	(*PublishResponse)(nil),            // 45: crdtmesh.v1.PublishResponse
+	(*ConsumeBatch)(nil),               // 46: crdtmesh.v1.ConsumeBatch
+	(*Taken)(nil),                      // 47: crdtmesh.v1.Taken
+	(*KeptMessage)(nil),                // 48: crdtmesh.v1.KeptMessage
+	(*CreateSubscriptionRequest)(nil),  // 49: crdtmesh.v1.CreateSubscriptionRequest
+	(*CreateSubscriptionResponse)(nil), // 50: crdtmesh.v1.CreateSubscriptionResponse
+	(*UnsubscribeRequest)(nil),         // 51: crdtmesh.v1.UnsubscribeRequest
+	(*UnsubscribeResponse)(nil),        // 52: crdtmesh.v1.UnsubscribeResponse
+	(*ReleasePage)(nil),                // 53: crdtmesh.v1.ReleasePage
+	(*StoredItem)(nil),                 // 54: crdtmesh.v1.StoredItem
+	(*ListCallsRequest)(nil),           // 55: crdtmesh.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),          // 56: crdtmesh.v1.ListCallsResponse
+	(*OpenCall)(nil),                   // 57: crdtmesh.v1.OpenCall
+	nil,                                // 58: crdtmesh.v1.CallExtra.MetadataEntry
+	nil,                                // 59: crdtmesh.v1.ReplyBatch.TemplatesEntry
+	nil,                                // 60: crdtmesh.v1.HostBatch.StateFormatsEntry
+	nil,                                // 61: crdtmesh.v1.TurnBatch.AliasesEntry
+	nil,                                // 62: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 63: crdtmesh.v1.DocumentEdit.ChangedEntry
+	nil,                                // 64: crdtmesh.v1.ChangedKeys.ChangedEntry
+	nil,                                // 65: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 66: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 67: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 68: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 69: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 70: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 71: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 72: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 73: spawn.Workflow
+	(*anypb.Any)(nil),                  // 74: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 75: spawn.RegistrationResponse
+	(*Value)(nil),                      // 76: crdtmesh.v1.Value
+	(*Data)(nil),                       // 77: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 78: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 79: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 80: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 81: crdtmesh.v1.KeptCallIds
+	(*WorkSelector)(nil),               // 82: crdtmesh.v1.WorkSelector
+	(*WorkRequest)(nil),                // 83: crdtmesh.v1.WorkRequest
+	(*ForgetSiteRequest)(nil),          // 84: crdtmesh.v1.ForgetSiteRequest
+	(*CancelCallRequest)(nil),          // 85: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 86: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 87: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 88: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 89: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 90: crdtmesh.v1.KeptCallsChanged
+	(*PauseResponse)(nil),              // 91: crdtmesh.v1.PauseResponse
+	(*WorkPage)(nil),                   // 92: crdtmesh.v1.WorkPage
+	(*ForgetSiteResponse)(nil),         // 93: crdtmesh.v1.ForgetSiteResponse
+	(*CancelCallResponse)(nil),         // 94: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 95: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	67,  // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	68,  // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
 	0,   // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
 	4,   // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
-	57,  // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	67,  // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	58,  // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
+	68,  // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
 	0,   // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
 	6,   // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	58,  // 7: crdtmesh.v1.ReplyBatch.templates:type_name -> crdtmesh.v1.ReplyBatch.TemplatesEntry
-	68,  // 8: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	69,  // 9: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	70,  // 10: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	59,  // 7: crdtmesh.v1.ReplyBatch.templates:type_name -> crdtmesh.v1.ReplyBatch.TemplatesEntry
+	69,  // 8: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	70,  // 9: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	71,  // 10: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
 	0,   // 11: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
-	12,  // 12: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
-	9,   // 13: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
-	8,   // 14: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
-	35,  // 15: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	59,  // 16: crdtmesh.v1.HostBatch.state_formats:type_name -> crdtmesh.v1.HostBatch.StateFormatsEntry
-	71,  // 17: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	72,  // 18: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
-	10,  // 19: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
-	11,  // 20: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	73,  // 21: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	73,  // 22: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	74,  // 23: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	13,  // 12: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
+	10,  // 13: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
+	9,   // 14: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
+	36,  // 15: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
+	60,  // 16: crdtmesh.v1.HostBatch.state_formats:type_name -> crdtmesh.v1.HostBatch.StateFormatsEntry
+	72,  // 17: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	73,  // 18: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	11,  // 19: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
+	12,  // 20: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	74,  // 21: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	74,  // 22: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	75,  // 23: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
 	0,   // 24: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
-	16,  // 25: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
-	14,  // 26: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	60,  // 27: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
-	61,  // 28: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	67,  // 29: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
-	15,  // 30: crdtmesh.v1.TurnExtra.other_fields:type_name -> crdtmesh.v1.FieldPaths
-	75,  // 31: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
-	17,  // 32: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	71,  // 33: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
-	18,  // 34: crdtmesh.v1.StateUpdate.parts:type_name -> crdtmesh.v1.ChangedParts
-	76,  // 35: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	76,  // 36: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	21,  // 37: crdtmesh.v1.ChangedParts.objects:type_name -> crdtmesh.v1.ChangedKeys
-	19,  // 38: crdtmesh.v1.ChangedParts.edits:type_name -> crdtmesh.v1.DocumentEdit
-	76,  // 39: crdtmesh.v1.DocumentEdit.path:type_name -> crdtmesh.v1.Data
-	62,  // 40: crdtmesh.v1.DocumentEdit.changed:type_name -> crdtmesh.v1.DocumentEdit.ChangedEntry
-	20,  // 41: crdtmesh.v1.DocumentEdit.splices:type_name -> crdtmesh.v1.ListSplice
-	76,  // 42: crdtmesh.v1.ListSplice.inserted:type_name -> crdtmesh.v1.Data
-	63,  // 43: crdtmesh.v1.ChangedKeys.changed:type_name -> crdtmesh.v1.ChangedKeys.ChangedEntry
-	73,  // 44: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	73,  // 45: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	64,  // 46: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	65,  // 47: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
-	23,  // 48: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	69,  // 49: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	73,  // 50: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	66,  // 51: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	67,  // 52: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	67,  // 53: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	73,  // 54: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	67,  // 55: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
-	33,  // 56: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	67,  // 57: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
-	34,  // 58: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
-	8,   // 59: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	67,  // 60: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	73,  // 61: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	17,  // 25: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
+	15,  // 26: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
+	61,  // 27: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
+	62,  // 28: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	68,  // 29: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	16,  // 30: crdtmesh.v1.TurnExtra.other_fields:type_name -> crdtmesh.v1.FieldPaths
+	76,  // 31: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	18,  // 32: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
+	72,  // 33: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	19,  // 34: crdtmesh.v1.StateUpdate.parts:type_name -> crdtmesh.v1.ChangedParts
+	77,  // 35: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	77,  // 36: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	22,  // 37: crdtmesh.v1.ChangedParts.objects:type_name -> crdtmesh.v1.ChangedKeys
+	20,  // 38: crdtmesh.v1.ChangedParts.edits:type_name -> crdtmesh.v1.DocumentEdit
+	77,  // 39: crdtmesh.v1.DocumentEdit.path:type_name -> crdtmesh.v1.Data
+	63,  // 40: crdtmesh.v1.DocumentEdit.changed:type_name -> crdtmesh.v1.DocumentEdit.ChangedEntry
+	21,  // 41: crdtmesh.v1.DocumentEdit.splices:type_name -> crdtmesh.v1.ListSplice
+	77,  // 42: crdtmesh.v1.ListSplice.inserted:type_name -> crdtmesh.v1.Data
+	64,  // 43: crdtmesh.v1.ChangedKeys.changed:type_name -> crdtmesh.v1.ChangedKeys.ChangedEntry
+	74,  // 44: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	74,  // 45: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	65,  // 46: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	66,  // 47: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	24,  // 48: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
+	70,  // 49: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	74,  // 50: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	67,  // 51: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	68,  // 52: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	68,  // 53: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	74,  // 54: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	68,  // 55: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	34,  // 56: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
+	68,  // 57: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	35,  // 58: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
+	9,   // 59: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
+	68,  // 60: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	74,  // 61: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
 	6,   // 62: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	67,  // 63: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
-	67,  // 64: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
-	42,  // 65: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
-	11,  // 66: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	73,  // 67: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	73,  // 68: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
-	46,  // 69: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	73,  // 70: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	73,  // 71: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	67,  // 72: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
-	47,  // 73: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
-	53,  // 74: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
-	67,  // 75: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
-	73,  // 76: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
-	75,  // 77: crdtmesh.v1.StoredItem.crdt_value:type_name -> crdtmesh.v1.Value
-	15,  // 78: crdtmesh.v1.StoredItem.declared_fields:type_name -> crdtmesh.v1.FieldPaths
-	56,  // 79: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	67,  // 80: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	76,  // 81: crdtmesh.v1.DocumentEdit.ChangedEntry.value:type_name -> crdtmesh.v1.Data
-	76,  // 82: crdtmesh.v1.ChangedKeys.ChangedEntry.value:type_name -> crdtmesh.v1.Data
-	70,  // 83: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	77,  // 84: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	78,  // 85: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	25,  // 86: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	27,  // 87: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	29,  // 88: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	43,  // 89: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	45,  // 90: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	48,  // 91: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	50,  // 92: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	78,  // 93: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	68,  // 63: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
+	68,  // 64: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	43,  // 65: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
+	12,  // 66: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	74,  // 67: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	74,  // 68: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	47,  // 69: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
+	74,  // 70: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	74,  // 71: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	68,  // 72: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	48,  // 73: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
+	54,  // 74: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
+	68,  // 75: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
+	74,  // 76: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
+	76,  // 77: crdtmesh.v1.StoredItem.crdt_value:type_name -> crdtmesh.v1.Value
+	16,  // 78: crdtmesh.v1.StoredItem.declared_fields:type_name -> crdtmesh.v1.FieldPaths
+	57,  // 79: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	68,  // 80: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	77,  // 81: crdtmesh.v1.DocumentEdit.ChangedEntry.value:type_name -> crdtmesh.v1.Data
+	77,  // 82: crdtmesh.v1.ChangedKeys.ChangedEntry.value:type_name -> crdtmesh.v1.Data
+	71,  // 83: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	78,  // 84: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	79,  // 85: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	26,  // 86: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	28,  // 87: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	30,  // 88: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	44,  // 89: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	46,  // 90: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	49,  // 91: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	51,  // 92: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	79,  // 93: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
 	1,   // 94: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
 	2,   // 95: crdtmesh.v1.Actors.Probe:input_type -> crdtmesh.v1.ProbeRequest
-	31,  // 96: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	40,  // 97: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	38,  // 98: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
-	36,  // 99: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	54,  // 100: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	79,  // 101: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	80,  // 102: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	80,  // 103: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	81,  // 104: crdtmesh.v1.Actors.PauseCalls:input_type -> crdtmesh.v1.WorkSelector
-	81,  // 105: crdtmesh.v1.Actors.ResumeCalls:input_type -> crdtmesh.v1.WorkSelector
-	82,  // 106: crdtmesh.v1.Actors.FindWork:input_type -> crdtmesh.v1.WorkRequest
-	82,  // 107: crdtmesh.v1.Actors.DropWork:input_type -> crdtmesh.v1.WorkRequest
-	83,  // 108: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
-	84,  // 109: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	85,  // 110: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	70,  // 111: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	32,  // 96: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	41,  // 97: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	39,  // 98: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	37,  // 99: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	55,  // 100: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	80,  // 101: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	81,  // 102: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	81,  // 103: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	82,  // 104: crdtmesh.v1.Actors.PauseCalls:input_type -> crdtmesh.v1.WorkSelector
+	82,  // 105: crdtmesh.v1.Actors.ResumeCalls:input_type -> crdtmesh.v1.WorkSelector
+	83,  // 106: crdtmesh.v1.Actors.FindWork:input_type -> crdtmesh.v1.WorkRequest
+	83,  // 107: crdtmesh.v1.Actors.DropWork:input_type -> crdtmesh.v1.WorkRequest
+	84,  // 108: crdtmesh.v1.Actors.ForgetSite:input_type -> crdtmesh.v1.ForgetSiteRequest
+	85,  // 109: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	86,  // 110: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	71,  // 111: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
 	7,   // 112: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	74,  // 113: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	86,  // 114: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	87,  // 115: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	26,  // 116: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	28,  // 117: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	30,  // 118: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	44,  // 119: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	47,  // 120: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	49,  // 121: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	51,  // 122: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	87,  // 123: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	75,  // 113: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	87,  // 114: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	88,  // 115: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	27,  // 116: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	29,  // 117: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	31,  // 118: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	45,  // 119: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	48,  // 120: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	50,  // 121: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	52,  // 122: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	88,  // 123: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
 	5,   // 124: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
 	3,   // 125: crdtmesh.v1.Actors.Probe:output_type -> crdtmesh.v1.ProbeResponse
-	32,  // 126: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	41,  // 127: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	39,  // 128: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	37,  // 129: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	55,  // 130: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	88,  // 131: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	89,  // 132: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	89,  // 133: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	90,  // 134: crdtmesh.v1.Actors.PauseCalls:output_type -> crdtmesh.v1.PauseResponse
-	90,  // 135: crdtmesh.v1.Actors.ResumeCalls:output_type -> crdtmesh.v1.PauseResponse
-	91,  // 136: crdtmesh.v1.Actors.FindWork:output_type -> crdtmesh.v1.WorkPage
-	91,  // 137: crdtmesh.v1.Actors.DropWork:output_type -> crdtmesh.v1.WorkPage
-	92,  // 138: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
-	93,  // 139: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	94,  // 140: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	52,  // 141: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
-	13,  // 142: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	33,  // 126: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	42,  // 127: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	40,  // 128: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	38,  // 129: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	56,  // 130: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	89,  // 131: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	90,  // 132: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	90,  // 133: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	91,  // 134: crdtmesh.v1.Actors.PauseCalls:output_type -> crdtmesh.v1.PauseResponse
+	91,  // 135: crdtmesh.v1.Actors.ResumeCalls:output_type -> crdtmesh.v1.PauseResponse
+	92,  // 136: crdtmesh.v1.Actors.FindWork:output_type -> crdtmesh.v1.WorkPage
+	92,  // 137: crdtmesh.v1.Actors.DropWork:output_type -> crdtmesh.v1.WorkPage
+	93,  // 138: crdtmesh.v1.Actors.ForgetSite:output_type -> crdtmesh.v1.ForgetSiteResponse
+	94,  // 139: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	95,  // 140: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	53,  // 141: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	14,  // 142: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
 	113, // [113:143] is the sub-list for method output_type
 	83,  // [83:113] is the sub-list for method input_type
 	83,  // [83:83] is the sub-list for extension type_name
@@ -5335,20 +5439,20 @@ func file_crdtmesh_v1_actors_proto_init() {
 		(*Binding_Action)(nil),
 		(*Binding_TypeUrl)(nil),
 	}
-	file_crdtmesh_v1_actors_proto_msgTypes[16].OneofWrappers = []any{
+	file_crdtmesh_v1_actors_proto_msgTypes[17].OneofWrappers = []any{
 		(*StateUpdate_Value)(nil),
 		(*StateUpdate_Set)(nil),
 		(*StateUpdate_Opaque)(nil),
 		(*StateUpdate_Parts)(nil),
 	}
-	file_crdtmesh_v1_actors_proto_msgTypes[46].OneofWrappers = []any{}
+	file_crdtmesh_v1_actors_proto_msgTypes[47].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   67,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -24,7 +24,7 @@ class Binding(_message.Message):
     def __init__(self, handle: _Optional[int] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., type_url: _Optional[str] = ...) -> None: ...
 
 class CallBatch(_message.Message):
-    __slots__ = ("bindings", "id", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "part", "has_more_parts")
+    __slots__ = ("bindings", "id", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "part", "has_more_parts", "wants_json")
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
@@ -36,6 +36,7 @@ class CallBatch(_message.Message):
     CANCELLED_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
     HAS_MORE_PARTS_FIELD_NUMBER: _ClassVar[int]
+    WANTS_JSON_FIELD_NUMBER: _ClassVar[int]
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
     id: _containers.RepeatedScalarFieldContainer[int]
     actor: _containers.RepeatedScalarFieldContainer[int]
@@ -47,7 +48,8 @@ class CallBatch(_message.Message):
     cancelled: _containers.RepeatedScalarFieldContainer[int]
     part: bytes
     has_more_parts: bool
-    def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[CallExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., part: _Optional[bytes] = ..., has_more_parts: _Optional[bool] = ...) -> None: ...
+    wants_json: _containers.RepeatedScalarFieldContainer[bool]
+    def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[CallExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., part: _Optional[bytes] = ..., has_more_parts: _Optional[bool] = ..., wants_json: _Optional[_Iterable[bool]] = ...) -> None: ...
 
 class ProbeRequest(_message.Message):
     __slots__ = ()
@@ -179,6 +181,12 @@ class HostBatch(_message.Message):
     chains_turns: bool
     wants_json: bool
     def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., command_id: _Optional[str] = ..., returns_turns: _Optional[bool] = ..., state_formats: _Optional[_Mapping[str, str]] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ..., applies_parts: _Optional[bool] = ..., applies_edits: _Optional[bool] = ..., chains_turns: _Optional[bool] = ..., wants_json: _Optional[bool] = ...) -> None: ...
+
+class ConversionFailure(_message.Message):
+    __slots__ = ("reason",)
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    reason: str
+    def __init__(self, reason: _Optional[str] = ...) -> None: ...
 
 class ActionSchema(_message.Message):
     __slots__ = ("actor", "action", "argument", "answer", "summary", "reads_requests")
@@ -512,12 +520,14 @@ class StopActorsResponse(_message.Message):
     def __init__(self, stopped: _Optional[_Iterable[bool]] = ...) -> None: ...
 
 class SubscribeRequest(_message.Message):
-    __slots__ = ("system", "topic")
+    __slots__ = ("system", "topic", "wants_json")
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
+    WANTS_JSON_FIELD_NUMBER: _ClassVar[int]
     system: str
     topic: str
-    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ...) -> None: ...
+    wants_json: bool
+    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., wants_json: _Optional[bool] = ...) -> None: ...
 
 class ChannelMessage(_message.Message):
     __slots__ = ("lagged", "value", "publisher")
@@ -592,20 +602,22 @@ class JobStep(_message.Message):
     def __init__(self, turn: _Optional[int] = ..., fraction: _Optional[float] = ..., text: _Optional[str] = ...) -> None: ...
 
 class JobRequest(_message.Message):
-    __slots__ = ("id", "seen", "wait_ms", "cancel", "until_end", "at_once")
+    __slots__ = ("id", "seen", "wait_ms", "cancel", "until_end", "at_once", "wants_json")
     ID_FIELD_NUMBER: _ClassVar[int]
     SEEN_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     CANCEL_FIELD_NUMBER: _ClassVar[int]
     UNTIL_END_FIELD_NUMBER: _ClassVar[int]
     AT_ONCE_FIELD_NUMBER: _ClassVar[int]
+    WANTS_JSON_FIELD_NUMBER: _ClassVar[int]
     id: str
     seen: str
     wait_ms: int
     cancel: bool
     until_end: bool
     at_once: bool
-    def __init__(self, id: _Optional[str] = ..., seen: _Optional[str] = ..., wait_ms: _Optional[int] = ..., cancel: _Optional[bool] = ..., until_end: _Optional[bool] = ..., at_once: _Optional[bool] = ...) -> None: ...
+    wants_json: bool
+    def __init__(self, id: _Optional[str] = ..., seen: _Optional[str] = ..., wait_ms: _Optional[int] = ..., cancel: _Optional[bool] = ..., until_end: _Optional[bool] = ..., at_once: _Optional[bool] = ..., wants_json: _Optional[bool] = ...) -> None: ...
 
 class JobState(_message.Message):
     __slots__ = ("id", "actor", "action", "phase", "node", "fraction", "text", "version", "answer", "failure", "attempt", "traceback")
@@ -656,18 +668,20 @@ class RebuildProgress(_message.Message):
     def __init__(self, is_projection: _Optional[bool] = ..., until_ms: _Optional[int] = ..., pending: _Optional[int] = ...) -> None: ...
 
 class HistoryRequest(_message.Message):
-    __slots__ = ("actor", "after", "limit", "wait_ms", "is_own")
+    __slots__ = ("actor", "after", "limit", "wait_ms", "is_own", "wants_json")
     ACTOR_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     IS_OWN_FIELD_NUMBER: _ClassVar[int]
+    WANTS_JSON_FIELD_NUMBER: _ClassVar[int]
     actor: _actor_pb2.ActorId
     after: int
     limit: int
     wait_ms: int
     is_own: bool
-    def __init__(self, actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., after: _Optional[int] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., is_own: _Optional[bool] = ...) -> None: ...
+    wants_json: bool
+    def __init__(self, actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., after: _Optional[int] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., is_own: _Optional[bool] = ..., wants_json: _Optional[bool] = ...) -> None: ...
 
 class HistoryResponse(_message.Message):
     __slots__ = ("events", "life", "last", "beginning")
@@ -724,7 +738,7 @@ class PublishResponse(_message.Message):
     def __init__(self, write: _Optional[str] = ...) -> None: ...
 
 class ConsumeBatch(_message.Message):
-    __slots__ = ("system", "topic", "name", "taken", "takes_batches", "in_order", "has_answered_all", "prefetch", "returns_messages", "returned")
+    __slots__ = ("system", "topic", "name", "taken", "takes_batches", "in_order", "has_answered_all", "prefetch", "returns_messages", "returned", "wants_json")
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -735,6 +749,7 @@ class ConsumeBatch(_message.Message):
     PREFETCH_FIELD_NUMBER: _ClassVar[int]
     RETURNS_MESSAGES_FIELD_NUMBER: _ClassVar[int]
     RETURNED_FIELD_NUMBER: _ClassVar[int]
+    WANTS_JSON_FIELD_NUMBER: _ClassVar[int]
     system: str
     topic: str
     name: str
@@ -745,7 +760,8 @@ class ConsumeBatch(_message.Message):
     prefetch: int
     returns_messages: bool
     returned: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., taken: _Optional[_Iterable[_Union[Taken, _Mapping]]] = ..., takes_batches: _Optional[bool] = ..., in_order: _Optional[bool] = ..., has_answered_all: _Optional[bool] = ..., prefetch: _Optional[int] = ..., returns_messages: _Optional[bool] = ..., returned: _Optional[_Iterable[int]] = ...) -> None: ...
+    wants_json: bool
+    def __init__(self, system: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., taken: _Optional[_Iterable[_Union[Taken, _Mapping]]] = ..., takes_batches: _Optional[bool] = ..., in_order: _Optional[bool] = ..., has_answered_all: _Optional[bool] = ..., prefetch: _Optional[int] = ..., returns_messages: _Optional[bool] = ..., returned: _Optional[_Iterable[int]] = ..., wants_json: _Optional[bool] = ...) -> None: ...
 
 class Taken(_message.Message):
     __slots__ = ("id", "rejected", "answer")
