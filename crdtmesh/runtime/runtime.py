@@ -823,6 +823,10 @@ class Runtime:
         """Sets the function that returns a caller's display name, for history events and for calls sent to peers."""
         self._kernel.name_of = lambda turn: name_of(cause_of(turn))
 
+    def own_earlier_runs(self, replica_ids: Iterable[str]) -> None:
+        """Sets the earlier runs whose rights this node takes back by itself, as replica ids in hex."""
+        self._rights.earlier_runs = frozenset(replica_ids)
+
     def await_rights(self, counters: Iterable[EntryKey]) -> None:
         """Sets the bounded counters whose rights this node must reclaim after a restart.
 

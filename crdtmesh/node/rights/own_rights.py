@@ -184,6 +184,7 @@ class OwnRights:
         self._wanted = asyncio.Event()
         rights = reclaimable(engine.replica, all_counters(engine.replica), earlier)
         engine.woken().await_rights(key for counters in rights.values() for key in counters)
+        engine.runtime.own_earlier_runs(earlier)
         self._counters = {key: gone for gone, counters in rights.items() for key in counters}
         self._changed: set[EntryKey] = set()
         self._has_changes = asyncio.Event()
@@ -258,6 +259,7 @@ class OwnRights:
                 elif self._engine.replica.is_reconciled:
                     _, lost = await _take(self._engine, calls, self._earlier, await rights_of())
                     self._earlier = [run for run in self._earlier if run not in lost]
+                    self._engine.runtime.own_earlier_runs(self._earlier)
                     if lost and self._on_lost is not None:
                         self._on_lost(lost)
                     return

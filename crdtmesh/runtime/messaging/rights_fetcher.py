@@ -60,6 +60,9 @@ class RightsFetcher:
 
     Args:
         respond: applies a host's responses.
+
+    Attributes:
+        earlier_runs: see `Runtime.own_earlier_runs`.
     """
 
     def __init__(
@@ -82,6 +85,7 @@ class RightsFetcher:
         self._check_ns = 0
         self._started_ns = kernel.now_ns
         self._is_stopping = False
+        self.earlier_runs: frozenset[str] = frozenset()
 
     def changed(self, key: EntryKey) -> None:
         """Handles a change of a bounded counter, or of an entry that may be a counter's record."""
@@ -145,7 +149,6 @@ class RightsFetcher:
 
     def _serve_waits(self, counter: EntryKey) -> None:
         peers = self._exchange.responsive_peers()
-        own_id = self._replica.replica_id
         rights = rights_in(self._replica, counter)
         for wait in self._waits.waiting.pop(counter):
             held = own_rights(self._replica, counter)
@@ -155,7 +158,9 @@ class RightsFetcher:
             elif self._may_get(wait, counter, rights, peers):
                 self._waits.waiting.setdefault(counter, []).append(wait)
             else:
-                self._resume(wait.turn, _unreachable(counter, wait.needed, rights, [own_id, *peers.values()]))
+                problem = f"has a count of {sum(rights.values())}, but this node cannot get {wait.needed} of it"
+                message = f"{key_text(counter.key)} {problem}: {self._why_unreachable(rights, peers)}"
+                self._resume(wait.turn, RightsUnreachable(message))
         if counter in self._waits.waiting:
             self._request(counter, peers, sum(wait.needed for wait in self._waits.waiting[counter]))
 
@@ -172,6 +177,33 @@ class RightsFetcher:
         ):
             return True
         return wait.needed <= sum(rights.get(each, 0) for each in [self._replica.replica_id, *peers.values()])
+
+    def _why_unreachable(self, rights: Mapping[bytes, int], peers: Mapping[str, bytes]) -> str:
+        """Returns why the rights for a decrement exist but did not arrive, and the remedy."""
+        reachable = [self._replica.replica_id, *peers.values()]
+        absent = [(held, holder.hex()) for holder, held in rights.items() if held > 0 and holder not in reachable]
+        if not absent:
+            return "its peers did not transfer the rights in time; try again"
+        if own := sum(held for held, holder in absent if holder in self.earlier_runs):
+            return (
+                f"it has restarted, and its own share of {own} waits until a majority of the voters responds. The "
+                "setting disk_never_copied avoids that wait, but a copy of the node's disk would then sell twice"
+            )
+        held, holder = max(absent)
+        cause = f"{holder} holds {held} and cannot be reached"
+        listed = self._replica.voter_list()
+        has_majority = sum(name == self._node or name in peers for name in listed.voters) >= listed.majority
+        if self.earlier_runs and not has_majority:
+            # The holder is probably still selling, so freeing its stock would sell it twice.
+            return (
+                f"this node has no majority, and {cause}; try again later. To sell after a restart without its peers, "
+                "a node needs the settings keep_stock and disk_never_copied"
+            )
+        return (
+            f"{cause}; try again later. If that node was removed, replaced or restored, crdtmesh state reclaim frees "
+            "all its stock. For this counter alone, if it is gone permanently: "
+            f"crdtmesh state update SYSTEM/KEY reclaim '\"{holder}\"'"
+        )
 
     def _resume(self, turn: Turn, error: RightsUnreachable | None) -> None:
         """Applies a waiting update or result, or refuses it with `error`. Only cleans up if the turn has ended."""
@@ -233,19 +265,3 @@ class RightsFetcher:
         last.unanswered -= 1
         if not last.unanswered:
             last.until_ns = self._kernel.now_ns + _ARRIVAL_NS
-
-
-def _unreachable(
-    counter: EntryKey, needed: int, rights: Mapping[bytes, int], reachable: list[bytes]
-) -> RightsUnreachable:
-    """Returns the error for a decrement whose rights exist, but did not arrive."""
-    problem = f"{key_text(counter.key)} has a count of {sum(rights.values())}, but this node cannot get {needed} of it"
-    absent = [(held, holder.hex()) for holder, held in rights.items() if held > 0 and holder not in reachable]
-    if not absent:
-        return RightsUnreachable(f"{problem}: its peers did not transfer the rights in time; try again")
-    held, holder = max(absent)
-    return RightsUnreachable(
-        f"{problem}: {holder} holds {held} and cannot be reached; try again later. If that node was removed, "
-        "replaced or restored, crdtmesh state reclaim frees all its stock. For this counter alone, if it is gone "
-        f"permanently: crdtmesh state update SYSTEM/KEY reclaim '\"{holder}\"'"
-    )
