@@ -16,6 +16,9 @@ from crdtmesh.common.nested_calls import NESTED_METADATA
 STREAM_METADATA: Final = "crdtmesh.stream"
 """The key of a call's role in a stream: `open:ID`, `next:ID`, `send:ID`, `done:ID` or `close:ID`."""
 
+RESPONSE_STREAM_METADATA: Final = "crdtmesh.response-stream"
+"""Marks the steps of a method that streams its responses. Such a step may wait for an event indefinitely."""
+
 HEADERS_METADATA: Final = "crdtmesh.headers"
 """The key of a contract request's headers, as a JSON object. Such a caller accepts response headers and a status."""
 
@@ -269,6 +272,7 @@ HEIRS: Final[Mapping[str, Heirs]] = {
     PROJECTION_METADATA: Heirs.ROUTES,
     QUERY_METADATA: Heirs.ROUTES,
     RAISED_METADATA: Heirs.ROUTES,
+    RESPONSE_STREAM_METADATA: Heirs.ROUTES,
     ROUTED_METADATA: Heirs.ROUTES,
     SKIP_METADATA: Heirs.ROUTES,
     STREAM_METADATA: Heirs.ROUTES,

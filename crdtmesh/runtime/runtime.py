@@ -877,6 +877,7 @@ class Runtime:
         self.turnless.promote()
         self._router.is_draining = True
         self._shared_calls.tick(now_ns=self._kernel.now_ns)
+        self._router.cancellation.end_streams()
         self.jobs.drain()
         self._rights.stop()
 

@@ -16,7 +16,7 @@ from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import Message
 
-from crdtmesh.common.call_metadata import HEADERS_METADATA, STREAM_METADATA
+from crdtmesh.common.call_metadata import HEADERS_METADATA, RESPONSE_STREAM_METADATA, STREAM_METADATA
 from crdtmesh.common.repeats import REPEAT_HEADER, split_repeat
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.adapters.registration import definitions_from
@@ -26,7 +26,7 @@ from crdtmesh.edge.contracts.contract_call import Answer, ContractCall
 from crdtmesh.edge.contracts.grpc_calls import handler
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.reloading import FilesState, state_of, watch
-from crdtmesh.edge.contracts.streams import answers, last_of, until
+from crdtmesh.edge.contracts.streams import Prefetches, answers, last_of, until
 from crdtmesh.edge.contracts.strictness import Strictness
 from crdtmesh.edge.contracts.transcoding import Transcoding, Unreadable, serialize
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
@@ -95,6 +95,7 @@ class Contracts:
         self._schemas = schemas
         self._engine = engine
         self._api = api
+        self._prefetches = Prefetches()
         self._system = system
         self.origins = origins
         self.fault = ""
@@ -251,7 +252,7 @@ class Contracts:
             # An actor template cannot be called before the first request, which names the instance.
             field = self.transcoding.instance_field(method)
             is_early = not (field.is_top_level or (field.path and self._is_template(method)))
-        found = answers(ask, requests, call, is_early=is_early)
+        found = answers(self._prefetches.limited(ask), requests, call, is_early=is_early)
         return found if is_streaming else last_of(found)
 
     async def _ask(
@@ -290,6 +291,8 @@ class Contracts:
         metadata = self._rules.terms(method, actor, call, message)
         if stream:
             metadata[STREAM_METADATA] = stream
+            if method.server_streaming:
+                metadata[RESPONSE_STREAM_METADATA] = "true"
         if not stream.startswith("next:"):  # an open stream already has the headers
             metadata[HEADERS_METADATA] = call.received
             metadata.update(call.trace)

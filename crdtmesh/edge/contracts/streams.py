@@ -29,6 +29,9 @@ AHEAD_MAX: Final = 16
 # prefetching more would then only fill the actor's mailbox.
 QUICK_S: Final = 0.01
 
+PREFETCHES_MAX: Final = 1_024
+"""Limit on the calls that all streams of a node make ahead. A stream that falls idle keeps them in flight."""
+
 # If a step of a streaming action fails with one of these codes, the action's generator no longer exists in any host.
 # After any other failure, the node must still tell the host to close it.
 _ENDED_AT_HOST: Final = frozenset(
@@ -64,6 +67,35 @@ class Ask(Protocol):
 
     def __call__(self, stream: str, request: Message | None = None, /) -> Awaitable[Answer]:
         """Returns the raw answer."""
+
+
+class Prefetches:
+    """Counts the calls that the streams of one node have in flight beyond their first."""
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    def limited(self, ask: Ask) -> Ask:
+        """Wraps the calls of one stream. At `PREFETCHES_MAX`, each waits until the call before it has ended."""
+        in_order = asyncio.Lock()
+        last_ended = asyncio.Event()
+        last_ended.set()
+
+        async def ask_within_limit(stream: str, request: Message | None = None, /) -> Answer:
+            nonlocal last_ended
+            async with in_order:
+                if self._count >= PREFETCHES_MAX:
+                    await last_ended.wait()
+                is_ahead = not last_ended.is_set()
+                ended = last_ended = asyncio.Event()
+            self._count += is_ahead
+            try:
+                return await ask(stream, request)
+            finally:
+                self._count -= is_ahead
+                ended.set()
+
+        return ask_within_limit
 
 
 def answers(

@@ -15,8 +15,10 @@ from crdtmesh.common.call_metadata import (
     QUERY_METADATA,
     RAISED_METADATA,
     RECEIPT_METADATA,
+    RESPONSE_STREAM_METADATA,
     ROUTED_METADATA,
     STORE_METADATA,
+    STREAM_METADATA,
     WAITING_METADATA,
 )
 from crdtmesh.common.levels import OPERATION_METADATA, level_in
@@ -104,6 +106,7 @@ class Turn:
             rejected.
         predecessor: for a chained event, the turn that must succeed before it may start (`turns.event_pipeline`).
         projection_pass: for a dispatched event, the name of its projection's pass (`history.generations`).
+        is_cut_short: its deadline was moved forward, because its stream must end (`turns.open_streams`).
         is_recalled: its host or peer was asked to give it back (`durable.recalls`).
         is_counted: its outcome is in the metrics of its action.
         has_written: it changed the state. The change is not necessarily committed yet.
@@ -148,6 +151,7 @@ class Turn:
     is_void = False
     predecessor: "Turn | None" = None
     projection_pass = 0
+    is_cut_short = False
     is_recalled = False
     is_counted = False
     has_written = False
@@ -233,6 +237,12 @@ class Turn:
         A call with an operation id never counts as read-only.
         """
         return self.read_check_ns > 0 and not self.has_written and not self.operation_id
+
+    @property
+    def is_stream_step(self) -> bool:
+        """Whether the call is a step of a response stream. An older node passes the mark alone on to effects."""
+        extra = self.extra
+        return extra is not None and RESPONSE_STREAM_METADATA in extra.metadata and STREAM_METADATA in extra.metadata
 
     @property
     def is_query(self) -> bool:
@@ -563,6 +573,7 @@ class Host:
         definitions: the actors that it declares, in the order of declaration.
         activations: the activations that are bound to it.
         turn_count: number of turns that it has not answered.
+        step_count: how many of them are steps of the response streams of stateless actors.
         concurrent: a temporary activation for each concurrent turn, by actor and action (`Turns.dispatch_concurrent`).
         call_slots: the slots of its concurrent actors, by declared actor.
         blocked: the activations that wait until it can take a turn, in the order of service. One may be listed for each
@@ -593,6 +604,7 @@ class Host:
         "keeps_state",
         "out",
         "starts",
+        "step_count",
         "takes_tasks",
         "turn_count",
         "window_max",
@@ -610,6 +622,7 @@ class Host:
         self.definitions: dict[ActorAddress, ActorDefinition] = {}
         self.activations: dict[ActorAddress, Activation] = {}
         self.turn_count = 0
+        self.step_count = 0
         self.concurrent: dict[tuple[ActorAddress, str], list[Activation]] = {}
         self.call_slots: dict[ActorAddress, CallSlots] = {}
         self.blocked: deque[Activation] = deque()

@@ -15,6 +15,7 @@ from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls, store_refusal_code
 from crdtmesh.runtime.routing.remote_calls import RemoteCalls
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED
+from crdtmesh.runtime.turns import open_streams
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
 
@@ -24,6 +25,7 @@ class CallCancellation:
 
     Args:
         absence_note: returns the text that names the missing voters, if an actor waits for them.
+        link_note: returns the text that names the owner of a call's actor, if there is no link to it.
     """
 
     def __init__(
@@ -36,6 +38,7 @@ class CallCancellation:
         *,
         remote_calls: RemoteCalls,
         absence_note: Callable[[ActorAddress], str],
+        link_note: Callable[[Turn], str],
     ) -> None:
         self._kernel = kernel
         self._live = kernel.live
@@ -46,6 +49,7 @@ class CallCancellation:
         self._remote_calls = remote_calls
         self._lifecycle = lifecycle
         self._absence_note = absence_note
+        self._link_note = link_note
         self._unblocked: list[Activation] = []
 
     def expire(self, *, now_ns: int) -> None:
@@ -57,9 +61,16 @@ class CallCancellation:
                 if turn.is_void:  # its caller has already got `undone`, but the host may still hang on it
                     self._abandon(turn)
                 continue
+            if turn.is_cut_short:
+                self._end(turn, ErrorCode.HOST_LOST, open_streams.ENDED)
+                continue
             message = self._timeout_message(turn) + self._turns.advice.for_timeout(turn)
             self._end(turn, ErrorCode.TIMEOUT, message + self._absence_note(turn.actor))
         self._resume_unblocked()
+
+    def end_streams(self) -> None:
+        """Ends all response streams soon, including those that this node forwards."""
+        open_streams.cut_short(self._live.values(), self._deadlines, self._kernel.now_ns)
 
     def fail_waiting(self, message: str) -> None:
         """Ends the calls for which clients and peers wait, because the store does not work. They may still commit."""
@@ -90,7 +101,7 @@ class CallCancellation:
             return RIGHTS_AWAITED
         message = "the deadline passed before the call reached a host"
         if turn.place_until_ns and turn.activation is None:
-            message += "; no host of its actor was reachable"
+            message += "; no host of its actor was reachable" + self._link_note(turn)
         return message
 
     def detach_one_way(self, caller: Caller) -> None:

@@ -25,7 +25,7 @@ from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TimedTask, T
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.routing.state_wait import StateWait, must_wait
 from crdtmesh.runtime.state.opaque_state import NO_STATE
-from crdtmesh.runtime.turns import overlapping_calls
+from crdtmesh.runtime.turns import open_streams, overlapping_calls
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.responses import Responses
@@ -304,12 +304,15 @@ class Lifecycle:
         """Drains the activations of a host that is shutting down. Their queued calls are routed again."""
         for activation in list(host.activations.values()):
             self._move(activation, now_ns)
+        for group in host.concurrent.values():  # a stream outlives an activation that was stopped
+            open_streams.cut_short([turn for own in group for turn in own.in_flight], self._turns.deadlines, now_ns)
 
     def _move(self, activation: Activation, now_ns: int) -> None:
         """Ends an activation once its turns in flight have finished. Its queued calls are then routed again."""
         if activation.phase is Phase.COLD:
             # It was just evicted, to make room for the rerouted calls of another activation.
             return
+        open_streams.cut_short([*activation.in_flight, *activation.overlapping.values()], self._turns.deadlines, now_ns)
         activation.transition(LifecycleEvent.REDEFINED)
         if not activation.in_flight:
             self._turns.drained.append(activation)
@@ -408,7 +411,7 @@ class Lifecycle:
             if (due_ns := first.deadline_ns + self._overdue_ns) > now_ns:
                 overdue.add(due_ns, turn.number)
                 continue
-            if activation.parent is not None:  # a call of a concurrent actor
+            if activation.parent is not None and activation.slots is not None:  # a call of a concurrent actor
                 self._hosts.hung.add(host.id, first.actor, first.number)
                 self._kernel.emit(OffersChanged())
             waiting = self._take_from_host(
@@ -451,7 +454,9 @@ class Lifecycle:
         if self.activations.get(address) is activation:
             del self.activations[address]
         del host.activations[address]
-        self._turns.columns(host).released.append(address)
+        # A step whose handler does not stream waits in the actor's own queue at the host, which a release would drop.
+        if activation.slots is not None or not activation.overlapping:
+            self._turns.columns(host).released.append(address)
 
     def _deactivate_concurrent(self, activation: Activation) -> None:
         """Removes the temporary activation in which one concurrent call ran, and starts the actor's next call."""

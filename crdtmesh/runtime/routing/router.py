@@ -57,7 +57,7 @@ from crdtmesh.runtime.routing.validation import TERMS, Validator, terms_problem
 from crdtmesh.runtime.routing.work_tagging import tagged
 from crdtmesh.runtime.state.durable_calls import DurableCall, problem_of
 from crdtmesh.runtime.state.state_lineage import NO_STAMP
-from crdtmesh.runtime.turns import overlapping_calls
+from crdtmesh.runtime.turns import open_streams, overlapping_calls
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.site_pauses import pause_refusal
@@ -109,7 +109,14 @@ class Router:
         self.validator = Validator(kernel, replies, turns.state_access, instances)
         self.remote_calls = RemoteCalls(kernel, replies, routes, self._unplaced, turns.deadlines)
         self.cancellation = CallCancellation(
-            kernel, replies, turns, routes, lifecycle, remote_calls=self.remote_calls, absence_note=self._absence_note
+            kernel,
+            replies,
+            turns,
+            routes,
+            lifecycle,
+            remote_calls=self.remote_calls,
+            absence_note=self._absence_note,
+            link_note=self._link_note,
         )
         self.is_draining = False
         self.store_refusal = ""
@@ -213,7 +220,7 @@ class Router:
         """Passes a turn to an activation. Fails the turn if the mailbox is full or the call would deadlock."""
         count = len(activation.mailbox)
         is_full = count >= self._options.mailbox_max and (
-            count >= self._options.one_way_max or not _is_refusal_silent(turn)
+            count >= self._options.one_way_max or not (_is_refusal_silent(turn) or open_streams.is_later_step(turn))
         )
         if is_full and not self._turns.backlogs.make_room(activation, turn):
             message = f"{count} calls wait for actor {activation.definition.address} (mailbox_max); call later"
@@ -239,7 +246,9 @@ class Router:
         run = self._kernel.replica.replica_id.hex()
         waiting = {each.partition("/")[2] for each in extra.metadata[WAITING_METADATA].split() if each.startswith(run)}
         blocking = list(activation.in_flight) if waiting else []
-        if overlapping_calls.overlaps(activation, called):
+        if waiting and activation.slots is None:  # a streaming method may have an ordinary handler
+            blocking += activation.overlapping.values()
+        elif overlapping_calls.overlaps(activation, called):
             blocking = [turn for turn in blocking if turn.kind is TurnKind.OWN]
         return any(str(turn.number) in waiting for turn in blocking)
 
@@ -532,12 +541,23 @@ class Router:
             self._turns.state_access.read(turn, EntryKey(address.system, state_key(address), type_name), now_ns=now_ns)
             return
         if owner:
-            message = f"actor {address} runs on node {owner}, which is unreachable{self._absence_note(address)}"
+            message = f"actor {address} runs on node {owner}, which is unreachable"
+            message += self._link_note(turn) + self._absence_note(address)
         else:
             nodes = ", ".join(self._remote_offers.nodes(address)[:8])
             where_else = f"; offered by {nodes} (unreachable)" if nodes else ""
             message = f"no host of actor {address} is connected to node {self._placement.node}{where_else}"
         self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
+
+    def _link_note(self, turn: Turn) -> str:
+        """Returns the end of the error for a call that needs a node to which there is no link; otherwise nothing."""
+        owner = self._targets.where(turn, has_local_host=self._hosts.has_host(turn.actor), is_active=False).peer
+        if not owner or turn.node or owner in self._routes.reachable:
+            return ""
+        return (
+            f"; its owner is node {owner}, and the link between {self._placement.node} and {owner} is down. If that "
+            "lasts, call through a node that reaches both"
+        )
 
     def _absence_note(self, address: ActorAddress) -> str:
         """Returns `Lease.absence_note` for a single-writer actor, and nothing for one that needs no majority."""

@@ -56,7 +56,7 @@ from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
 from crdtmesh.runtime.registry.start_window import Handler
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
-from crdtmesh.runtime.turns import event_pipeline, overlapping_calls
+from crdtmesh.runtime.turns import event_pipeline, open_streams, overlapping_calls
 from crdtmesh.runtime.turns.backlogs import Backlogs
 from crdtmesh.runtime.turns.built_in_turns import has_stored_state, is_outdated
 from crdtmesh.runtime.turns.deadlines import Deadlines
@@ -153,6 +153,8 @@ class Turns:
         if self.failed_inits.retries and self.failed_inits.is_due(activation, now_ns):
             is_starting = True
         is_special = activation.resolves or activation.runs_concurrently or is_starting
+        if turn.extra is not None and overlapping_calls.overlaps(activation, turn):
+            is_special = True
         if activation.is_provisional and self._restarts.is_leftover(activation, turn):
             is_special = True
         is_late = turn.deadline_ns <= now_ns  # it is routed again after a stall, and `pump` fails it
@@ -189,7 +191,8 @@ class Turns:
                 self._replies.reply(turn, NO_PAYLOAD, b"")
             elif turn.is_existing_only and not self._instances.exists(activation):
                 # An earlier call may still create the instance.
-                if in_flight or activation.overlapping or not self._refuse_missing(activation, turn, now_ns):
+                is_busy = in_flight or overlapping_calls.are_running(activation)
+                if is_busy or not self._refuse_missing(activation, turn, now_ns):
                     break
             elif self._must_repeat_init(activation, turn, now_ns):
                 if in_flight:  # those turns may still change the state
@@ -329,18 +332,20 @@ class Turns:
         return True
 
     def _overlap(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
-        """Dispatches a call of a concurrent actor. Returns False if it must wait."""
-        slots, host = activation.slots, activation.host
-        assert slots is not None
+        """Dispatches a call of a concurrent actor, or a step of a stateless one. Returns False if it must wait."""
+        host = activation.host
+        if (failure := open_streams.refusal(host, turn)) is not None:
+            self._replies.fail_with(turn, failure)
+            return True
         is_counted = overlapping_calls.needs_slot(self._kernel, activation, turn)
-        if overlapping_calls.must_wait(activation, turn, slots, is_counted=is_counted):
+        if overlapping_calls.must_wait(activation, turn, is_counted=is_counted):
             return False
         if self._is_full(host):
             self._block(activation)
             return False
         group = declared_as(turn.actor), overlapping_calls.CALLS
         self._dispatch(self._temporary(activation.definition, host, turn, group, now_ns), turn, now_ns)
-        overlapping_calls.started(activation, turn, slots, is_counted=is_counted)
+        overlapping_calls.started(activation, turn, is_counted=is_counted)
         return True
 
     def _may_be_done(self, activation: Activation, turn: Turn) -> bool:
@@ -396,7 +401,7 @@ class Turns:
         return True
 
     def _stop(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
-        if activation.in_flight or activation.overlapping:
+        if activation.in_flight or overlapping_calls.are_running(activation):
             return False
         self._replies.reply(turn, STATE_CHANGED, b"")
         self._end_activation(activation)
@@ -482,7 +487,7 @@ class Turns:
         starts = host.starts
         if starts is not None and len(starts.unstarted) >= (starts.share or starts.size):
             return True
-        return host.turn_count >= self._host_turns_max
+        return host.turn_count - min(host.step_count, open_streams.UNCOUNTED_STEPS_MAX) >= self._host_turns_max
 
     def _ask_for_report(self, host: Host) -> None:
         """Asks a host with a full window to report its starts. It may have no result to send a report with."""

@@ -9,6 +9,8 @@ Three kinds of turn need no slot:
 - A message for an ordered subscriber. It runs in the actor's own activation, one at a time.
 - A step of a stream, because an idle stream would hold its slot for hours.
 - A nested call from a handler that holds a slot, on any node. If such handlers held all slots, none could end.
+
+The response streams of any other stateless actor overlap in the same way (`open_streams`). That actor has no slots.
 """
 
 from collections.abc import Iterator, Sequence
@@ -21,7 +23,7 @@ from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TurnKind
-from crdtmesh.runtime.registry.records import Activation, CallSlots, Turn
+from crdtmesh.runtime.registry.records import Activation, Turn
 
 CALLS: Final = ""
 """Stands for the action in the key of `Host.concurrent`, so that calls do not count toward the limit of jobs."""
@@ -29,8 +31,14 @@ CALLS: Final = ""
 
 def overlaps(activation: Activation, turn: Turn) -> bool:
     """Whether a turn of this activation runs beside the actor's other calls."""
-    is_call = activation.slots is not None and turn.kind is TurnKind.HANDLER
+    has_own_queue = activation.key is None and activation.host.keeps_state and turn.is_stream_step
+    is_call = (activation.slots is not None or has_own_queue) and turn.kind is TurnKind.HANDLER
     return is_call and turn.action not in activation.definition.in_order
+
+
+def are_running(activation: Activation) -> bool:
+    """Whether an activation has overlapping calls that can be waited for, which excludes response streams."""
+    return any(not turn.is_stream_step for turn in activation.overlapping.values())
 
 
 def is_reentrant(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
@@ -68,7 +76,7 @@ def _local_tags(kernel: Kernel, waiting: Sequence[str]) -> Iterator[str]:
         is_local = node == run and number.isdecimal() and len(number) < 20
         caller = kernel.live.get(int(number)) if is_local else None
         own = None if caller is None else caller.activation
-        if own is not None and own.parent is not None:
+        if own is not None and own.parent is not None and own.slots is not None:
             yield _tag_of(own)
 
 
@@ -83,7 +91,7 @@ def needs_slot(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
     return turn.extra is None or not (STREAM_METADATA in turn.metadata or is_reentrant(kernel, activation, turn))
 
 
-def must_wait(activation: Activation, turn: Turn, slots: CallSlots, *, is_counted: bool) -> bool:
+def must_wait(activation: Activation, turn: Turn, *, is_counted: bool) -> bool:
     """Whether an overlapping turn must stay in the mailbox. If it lacks a slot, the activation is queued for one."""
     if activation.in_flight and activation.in_flight[0].kind is TurnKind.OWN:  # the init action
         return True
@@ -92,20 +100,24 @@ def must_wait(activation: Activation, turn: Turn, slots: CallSlots, *, is_counte
         held = [each for each in activation.overlapping.values() if each.origin is Origin.TASK]
         if len(held) >= prefetch:
             return True
-    if is_counted and slots.is_full:
+    slots = activation.slots
+    if is_counted and slots is not None and slots.is_full:
         slots.waiting[activation] = None
         return True
     return False
 
 
-def started(activation: Activation, turn: Turn, slots: CallSlots, *, is_counted: bool) -> None:
+def started(activation: Activation, turn: Turn, *, is_counted: bool) -> None:
     """Records that an overlapping turn was dispatched in a temporary activation."""
     own = turn.activation
     assert own is not None
     own.parent = activation
     own.is_provisional = activation.is_provisional
     activation.overlapping[own] = turn
-    if is_counted:
+    if turn.is_stream_step:
+        own.host.step_count += 1
+    slots = activation.slots
+    if is_counted and slots is not None:
         own.paces = slots.paces
         slots.running[own] = turn
         slots.waiting.pop(activation, None)
@@ -117,18 +129,19 @@ def ended(own: Activation, parent: Activation, now_ns: int) -> Iterator[Activati
     Instances get the free slots in turn, so that a busy instance does not starve the others.
     """
     slots, concurrent = parent.slots, own.host.concurrent
-    assert slots is not None
     key = declared_as(own.definition.address), CALLS
     concurrent[key].remove(own)
     if not concurrent[key]:
         del concurrent[key]
-    del parent.overlapping[own]
+    if parent.overlapping.pop(own).is_stream_step:
+        own.host.step_count -= 1
     parent.used_ns = now_ns
-    slots.running.pop(own, None)
-    if not slots.waiting:  # the pace is measured only while calls wait for a slot
-        slots.paces.since_ns = 0
-    while slots.waiting and not slots.is_full:
-        waiting, _ = slots.waiting.popitem(last=False)
-        yield waiting
+    if slots is not None:
+        slots.running.pop(own, None)
+        if not slots.waiting:  # the pace is measured only while calls wait for a slot
+            slots.paces.since_ns = 0
+        while slots.waiting and not slots.is_full:
+            waiting, _ = slots.waiting.popitem(last=False)
+            yield waiting
     if parent.mailbox and parent.phase is Phase.ACTIVE:
         yield parent

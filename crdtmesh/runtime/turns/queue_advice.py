@@ -49,6 +49,8 @@ class QueueAdvice:
         """Like `for_queue`, for a call whose deadline has passed. A slow call that was alone gets no advice."""
         if turn.kind is not TurnKind.HANDLER or turn.origin is Origin.TASK:  # a task's timeout starts with its turn
             return ""
+        if turn.is_stream_step:  # it waits for an event, and not in a queue
+            return ""
         if turn.peer is not None:  # only the peer knows whether the call has waited, and it logs that
             offer = self._instances.described(turn.actor)
             is_serial = offer is not None and not offer.concurrent_actions and _could_overlap(offer)

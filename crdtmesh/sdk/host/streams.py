@@ -31,7 +31,7 @@ from crdtmesh.sdk.host.threads import CallThreads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
 STREAMS_MAX: Final = 1_024
-"""Limit on a host's open streams. Above it, the least recently used is closed, because its reader may have died."""
+"""Limit on streams without a running step. The least recently used is closed, because its reader may have died."""
 
 _CLOSE_TIMEOUT_S: Final = 5.0
 
@@ -164,9 +164,9 @@ class Streams:
     def _make_room(self) -> None:
         if len(self._open) <= STREAMS_MAX:
             return
-        resting = next((name for name, stream in self._open.items() if not stream.is_running), None)
-        if resting is not None:
-            self._close_soon(self._open.pop(resting))
+        resting = [name for name, stream in self._open.items() if not stream.is_running]
+        if len(resting) > STREAMS_MAX:
+            self._close_soon(self._open.pop(resting[0]))
 
     def _close_soon(self, stream: _Stream) -> None:
         task = asyncio.get_running_loop().create_task(self._end(stream))

@@ -11,7 +11,7 @@ import { unvalidated } from './validation.js'
 /** A turn's role in a stream: `open:ID`, `next:ID`, `send:ID`, `done:ID` or `close:ID`. */
 const STREAM_METADATA = 'crdtmesh.stream'
 
-/** Above this number of open calls, the least recently used is closed, because its reader may have died. */
+/** Above this number of calls without a step, the least recently used is closed, because its reader may have died. */
 const OPEN_MAX = 1_024
 
 /** Replaces the plain call of a handler in a turn. */
@@ -105,8 +105,9 @@ export class StreamingCalls {
 
   #begin(task: Task, cell: Cell): Open {
     if (this.#open.size >= OPEN_MAX) {
-      const resting = [...this.#open].find(([, each]) => each.cell.isIdle)
-      if (resting) void this.#close(resting[0])
+      const resting = [...this.#open].filter(([, each]) => each.cell.isIdle)
+      const [oldest] = resting
+      if (oldest && resting.length >= OPEN_MAX) void this.#close(oldest[0])
     }
     const call = new StreamingCall(task.context, readsRequests(cell.hosted, task.action), cell.hasState)
     // A stateless actor's streams may wait for long, so each has its own queue.
