@@ -754,10 +754,7 @@ class Runtime:
         if isinstance(event, CommitFailed):
             self._loaded(ticket, (ErrorCode.STORAGE_FAILED, f"the node's disk failed: {event.reason:.200}"))
         elif isinstance(event, LevelTimeout):
-            message = f"loading the actor's state needs {event.needed} voters, and {event.acks} answered"
-            self._loaded(
-                ticket, (ErrorCode.TIMEOUT, f"{message}; call later{self._kernel.replica.lease.absence_note()}")
-            )
+            self._loaded(ticket, (ErrorCode.TIMEOUT, self._kernel.replica.lease.load_failure()))
         is_confirmed = isinstance(event, Committed)
         self._in_doubt_writes.answered(ticket, is_confirmed=is_confirmed, now_ns=now_ns)
         projections.answered(ticket, is_confirmed=is_confirmed)
