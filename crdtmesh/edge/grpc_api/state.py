@@ -415,6 +415,9 @@ class StateServicer(state_pb2_grpc.StateServicer):
         self, response: state_pb2.ListStateResponse, system: str, prefix: str, after: tuple[str, str], size: int
     ) -> bool:
         """Adds the entries that follow `after`, as many as fit a page. Returns True if there are more."""
+        for sorted_count in self._engine.replica.sorting(system):
+            if sorted_count > PAGE_SIZE_MAX:  # sorting a million keys in one step would stall the node
+                await asyncio.sleep(0)
         entries, room_bytes, is_last = response.entries, PAGE_BYTES_MAX, False
         while not is_last:
             count = len(entries)
