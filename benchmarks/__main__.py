@@ -44,6 +44,7 @@ BENCHMARKS: Final = (
     "convergence",
     "stores",
     "scale",
+    "volume",
     "returning",
     "mesh_bytes",
     "crdt_apply",
@@ -145,7 +146,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--case", action="append", default=[], help="only this case; may be repeated")
     parser.add_argument("--pairs", type=int, default=PAIRS_MIN, help="counted rounds after the warm-up (default: 5)")
     parser.add_argument("--seconds", type=float, default=2.0, help="length of one sample (default: 2)")
-    parser.add_argument("--keys", type=int, default=1_000_000, help="keys of `scale` (default: 1,000,000)")
+    parser.add_argument("--keys", type=int, default=1_000_000, help="keys of `scale` and `volume` (default: 1,000,000)")
     parser.add_argument(
         "--jobs", type=int, default=100_000, help="waiting jobs of `growth`, and messages of `drain` (default: 100,000)"
     )
