@@ -157,3 +157,28 @@ def test_mixed_lists_and_positional_parameters_find_their_rows(tables, condition
     text, warnings = queries.prepare(tables, f"SELECT count(*) FROM sale WHERE {condition}", "", parameters, parameters)
 
     assert ([(count,)], []) == (tables.database.execute(text, parameters).fetchall(), warnings)
+
+
+@pytest.mark.parametrize(
+    ("condition", "count"),
+    [
+        ("strftime('%s', at) >= strftime('%s', :since)", 9),
+        ("(strftime(:format, at)) < STRFTIME('%s', :since)", 3),
+        ("strftime('%s', at) BETWEEN strftime('%s', '1960-01-01') AND strftime('%s', '2030-03-01')", 6),
+        ("seconds > strftime('%s', :since)", 9),
+        ("sale.seconds > (SELECT strftime('%s', min(at)) FROM sale)", 9),
+        ("coalesce(seconds, 0) > (SELECT max(strftime('%s', at)) FROM sale WHERE at < :since)", 9),
+        ("(seconds, 1) > (strftime('%s', :since), 1)", 9),
+        ("typeof(seconds) = 'text'", 12),
+        ("seconds > '5'", 3),
+        ("seconds > strftime('%S', '2000-01-01 00:00:50')", 3),
+    ],
+)
+def test_seconds_compare_as_numbers_with_each_other_and_as_text_with_other_text(tables, condition, count):
+    query = f"SELECT count(*) FROM (SELECT *, strftime('%s', at) AS seconds FROM sale) sale WHERE {condition}"
+    parameters = {"since": "2000-01-01", "format": "%s"}
+
+    text, warnings = queries.prepare(tables, query, "", parameters, parameters)
+
+    assert [] == warnings
+    assert [(count,)] == tables.database.execute(text, parameters).fetchall()

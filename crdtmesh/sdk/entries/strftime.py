@@ -3,6 +3,8 @@
 One rule applies: an operand that comes from `strftime` is converted where it is compared with a number, and nowhere
 else. The operand is wrapped in a function, which has no affinity and no collation that could reach other expressions.
 If the query does not show whether the other operand is a number, the function gets a copy of it, and decides by row.
+
+Two results of `strftime('%s')` are numbers to each other, because Unix seconds vary in length.
 """
 
 from __future__ import annotations
@@ -34,6 +36,8 @@ _NUMERIC_TEXT: Final = re.compile(r" ?-?\d{1,18}(\.\d*)?", re.ASCII)
 _NUMERIC_FUNCTIONS: Final = frozenset(
     {"abs", "avg", "count", "instr", "julianday", "length", "round", "sum", "total", "unixepoch"}
 )
+# The functions that return one of their arguments.
+_CHOOSING_FUNCTIONS: Final = frozenset({"coalesce", "ifnull", "max", "min"})
 _TEXT_TYPE: Final = re.compile("char|clob|text|blob")
 
 # SQLite passes at most 127 arguments to a function.
@@ -96,10 +100,12 @@ class Rewriting:
         self._values = values
         self._names = {name: _kind_of_field(kind) for name, kind in columns.items()}
         self._wrapped: set[Span] = set()
+        self._aliases_of_seconds: set[str] = set()
         if "strftime" not in words.all:
             return
         self._operands = Operands(words)
         self._define_aliases()
+        self._find_aliases_of_seconds()
         for comparison in self._operands.comparisons():
             if comparison.is_in_query:
                 self._annotate_in_query(comparison)
@@ -114,6 +120,10 @@ class Rewriting:
             self._warn_if(kind is _Kind.DERIVED or _Kind.DERIVED in kinds, UNSUPPORTED)
             return
         self._warn_if(any({kind, other} == {_Kind.DATE, _Kind.NUMBER} for other in kinds), TEXT_AND_NUMBER)
+        if all(self._is_seconds(span) for span in (operand, *others)):
+            for span in (operand, *others):
+                self._wrap(span, ["0"])
+            return
         operand_copies = self._copies([operand])
         if kind in _CONVERTED and (copies := self._copies(others)):
             self._wrap(operand, copies)
@@ -194,6 +204,40 @@ class Rewriting:
                 is_changed |= kind is not self._names.get(name)
                 self._names[name] = kind
 
+    def _find_aliases_of_seconds(self) -> None:
+        """Finds the aliases that are Unix seconds in all of their definitions."""
+        definitions = list(self._operands.definitions())
+        while True:  # an alias may use another one that is defined after it
+            others = {name for name, span in definitions if not self._is_seconds(span)}
+            found = {name for name, _ in definitions} - others
+            if found == self._aliases_of_seconds:
+                return
+            self._aliases_of_seconds = found
+
+    def _is_seconds(self, span: Span, depth: int = 0) -> bool:
+        """Whether all text that an expression yields is an unchanged result of `strftime('%s')`."""
+        words, operands = self._words, self._operands
+        first, last = span = operands.bare(span)
+        is_call = words[first + 1] == "(" and words.closing(first + 1) == last
+        if results := operands.results(span):
+            choices = [column for columns in results for column in columns]
+        elif is_call and words[first] in _CHOOSING_FUNCTIONS:
+            choices = [each for each in operands.items(Span(first + 1, last)) if self._kind(each) is not _Kind.NUMBER]
+        elif is_call:
+            return self._format_at(first) == "%s"
+        else:
+            return words.start(last) == first and words.name(last) in self._aliases_of_seconds
+        return bool(choices) and depth < _DEPTH_MAX and all(self._is_seconds(each, depth + 1) for each in choices)
+
+    def _format_at(self, at: int) -> str | None:
+        """Returns the format of the function call at this position, if it is `strftime` with a known one."""
+        words = self._words
+        if words[at] != "strftime" or words[at + 3] not in (",", ")"):
+            return None
+        token = words.matches[at + 2][0]
+        text = token[1:-1] if token.startswith("'") else self._values.get(at + 2)
+        return text if isinstance(text, str) else None
+
     def _kind(self, span: Span, depth: int = 0) -> _Kind:
         words, operands = self._words, self._operands
         first, last = span = operands.bare(span)
@@ -220,11 +264,8 @@ class Rewriting:
             return self._kind_of_name(last)
         if words[first + 1] != "(":
             return None
-        if words[first] == "strftime" and words[first + 3] in (",", ")"):
-            token = words.matches[first + 2][0]
-            text = token[1:-1] if token.startswith("'") else self._values.get(first + 2)
-            if isinstance(text, str):
-                return _Kind.DIGITS if _NUMERIC_FORMAT.fullmatch(text) else _Kind.DATE
+        if (text := self._format_at(first)) is not None:
+            return _Kind.DIGITS if _NUMERIC_FORMAT.fullmatch(text) else _Kind.DATE
         is_numeric_cast = words[first] == "cast" and words[last - 2] == "as" and not _TEXT_TYPE.search(words[last - 1])
         return _Kind.NUMBER if is_numeric_cast or words[first] in _NUMERIC_FUNCTIONS else None
 
