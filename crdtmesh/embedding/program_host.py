@@ -7,6 +7,7 @@ host is asked to leave only after the new host has loaded its actors and reached
 The *owner* is the longest-attached process that gave the actors. A new host gets its environment, so that a cron script
 cannot change that of a server. Code in another folder than the host's or the owner's waits until its process is the
 owner. If a program's changed code started the host, the host gets that program's environment when it becomes the owner.
+Code that failed to load is tried again then, because it may have lacked only that environment.
 """
 
 from __future__ import annotations
@@ -58,6 +59,8 @@ class ProgramHost(HostProcess):
         self._started_for = _Attached(since_ns, program)
         # The environment of the program whose changed code started the current host. A server's workers share it.
         self._release_environment: Mapping[str, str] | None = None
+        # The attached processes whose code has failed to replace the current host.
+        self._failed: set[str] = set()
         # Held while a host starts or is replaced, so that workers that start together cause one replacement.
         self._starting = asyncio.Lock()
         self._updates: set[asyncio.Task[Any]] = set()
@@ -68,18 +71,23 @@ class ProgramHost(HostProcess):
             earlier = self._attached.get(user.process)
             since_ns = user.since_ns if earlier is None else min(user.since_ns, earlier.since_ns)
             self._attached[user.process] = _Attached(since_ns, program)
-            return await self._update(program)
+            code = await self._update(program)
+            if code == CODE_FAILED:
+                self._failed.add(user.process)
+            return code
 
     async def detach(self, process: str) -> str | None:
         """Forgets a process, and lets a new owner's code or environment take over. Returns that owner on a failure."""
         async with self._updating():
             previous = self._owner()
             self._attached.pop(process, None)
+            self._failed.discard(process)
             owner = self._owner()
             if owner is None or owner == previous:
                 return None
             program = self._attached[owner].program
-            if self._is_in_folder_of(program, self._program) and not self._awaits_environment_of(program):
+            is_waiting = owner in self._failed or self._awaits_environment_of(program)
+            if self._is_in_folder_of(program, self._program) and not is_waiting:
                 self._program = program  # for the next restart
                 return None
             return owner if await self._update(program) == CODE_FAILED else None
@@ -151,6 +159,7 @@ class ProgramHost(HostProcess):
         self._program, self._root = program, self._root_of(program)
         self._started_for = _Attached(owner.since_ns, program)
         self._release_environment = asking.environment if changed else None
+        self._failed.clear()
         self._current, self._child = new, new.process
         old.leave()
         await self._await_exit(old.process, self._stop_timeout_s + _EXIT_TIMEOUT_S)

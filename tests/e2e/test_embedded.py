@@ -456,9 +456,9 @@ async def start_server(data: Path, tmp_path: Path):
     """Writes a release of the actors, and starts a program for it that stays attached until its input is closed."""
     started = []
 
-    async def start(folder: str, release: object, account: str) -> asyncio.subprocess.Process:
+    async def start(folder: str, release: object, account: str, on_import: str = "") -> asyncio.subprocess.Process:
         (tmp_path / folder).mkdir(exist_ok=True)
-        (tmp_path / folder / "bank.py").write_text(ACCOUNT.format(release=release))
+        (tmp_path / folder / "bank.py").write_text(ACCOUNT.format(release=release) + on_import)
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         process = await asyncio.create_subprocess_exec(
             sys.executable, "-c", SERVER, data, cwd=tmp_path / folder, env={**os.environ, "ACCOUNT": account}, **pipes
@@ -519,6 +519,19 @@ async def test_release_gets_its_environment_when_the_old_server_has_left(data: P
         assert await runs(2, "new")
         await end_server(cron)
         assert await runs(2, "new")
+
+
+async def test_release_that_needs_its_environment_loads_when_the_old_server_has_left(data: Path, start_server) -> None:
+    async with crdtmesh.embedded("home", data_dir=data) as script:
+
+        async def runs(release: int, account: str) -> bool:
+            return [release, account] == list(await script.invoke("shop", "bank", "account"))
+
+        old = await start_server("shop", 1, "old")
+        await start_server("shop", 2, "new", on_import='assert os.environ["ACCOUNT"] == "new"')
+        assert await runs(1, "old")
+        await end_server(old)
+        assert await eventually(lambda: runs(2, "new"))
 
 
 async def test_actors_in_a_program_and_actors_of_a_module_do_not_share_a_node(data: Path, start_server) -> None:
