@@ -8,6 +8,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError, shorten
 from crdtmesh.crdts.yjs.yjs_merging import EMPTY, clocks, gathered, merged
+from crdtmesh.crdts.yjs.yjs_surrogates import SurrogatePairs
 from crdtmesh.crdts.yjs.yjs_updates import pack, parse
 from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.base import LiveState
@@ -26,7 +27,7 @@ class YDocument(LiveState):
     In pycrdt, indices into a text count UTF-8 bytes.
     """
 
-    __slots__ = ("_doc", "_is_applying", "_parts")
+    __slots__ = ("_doc", "_is_applying", "_pairs", "_parts")
 
     type_name: ClassVar[str] = "YDocument"
 
@@ -35,6 +36,7 @@ class YDocument(LiveState):
         super().__init__()
         self._parts = [_checked(update)]
         self._doc: Doc[Any] | None = None
+        self._pairs = SurrogatePairs()
         self._is_applying = False
 
     @property
@@ -48,7 +50,11 @@ class YDocument(LiveState):
         if self._doc is None:
             self._doc = _library()(allow_multithreading=True)
             self._doc.observe(self._changed)
-            self._apply(*self._all_parts())
+            whole, *later = self._all_parts()
+            self._pairs = SurrogatePairs()
+            self._pairs.record([whole])
+            self._pairs.record(later, may_be_early=True)
+            self._apply(whole, *later)
         return self._doc
 
     def text(self, name: str) -> Text:
@@ -82,11 +88,14 @@ class YDocument(LiveState):
     def merge(self, update: bytes) -> None:
         """Applies a Yjs update from an editor or another library.
 
+        Get shared types such as `text` again afterwards, because an edit inside an emoji replaces the pycrdt document.
+
         Raises:
             InvalidOperation: the bytes are not a Yjs update; nothing was changed.
         """
         data = _checked(update)
         self._record("merge", data)
+        self._check_pairs([data], is_merge=True)
         if self._doc is not None:
             self._apply(data)
 
@@ -113,9 +122,11 @@ class YDocument(LiveState):
         if value is not None and not isinstance(value, bytes):
             raise ValueError(f"expected an update for a YDocument, got {shorten(value)}")
         self._parts = [value or EMPTY]
+        self._pairs.forget_early_edits()
         if self._operations:
             self._doc = None
         self._operations = []
+        self._check_pairs(self._parts, is_merge=False)
         if self._doc is not None:
             self._apply(self._parts[0])
             if not _is_whole(self._doc, self._parts[0]):
@@ -127,6 +138,7 @@ class YDocument(LiveState):
         self._operations = []
         if len(self._parts) > _PARTS_MAX:
             self._parts = [self.value]
+            self._pairs.forget_early_edits()
 
     def roll_back(self) -> None:
         """Undoes this turn's changes.
@@ -148,18 +160,24 @@ class YDocument(LiveState):
                 parts = [EMPTY]
         return parts
 
+    def _check_pairs(self, updates: list[bytes], *, is_merge: bool) -> None:
+        """Discards the pycrdt document if these updates split one of its surrogate pairs."""
+        if self._doc is not None and self._pairs.record(updates, may_be_early=is_merge):
+            self._doc = None
+
     def _apply(self, *updates: bytes) -> None:
         assert self._doc is not None
         self._is_applying = True
         try:
             for update in updates:
-                self._doc.apply_update(update)
+                self._doc.apply_update(self._pairs.split(update))
         finally:
             self._is_applying = False
 
     def _changed(self, event: Any) -> None:
         if not self._is_applying:
             self._record("merge", event.update)
+            self._pairs.record([event.update])
 
 
 def _library() -> type[Doc[Any]]:

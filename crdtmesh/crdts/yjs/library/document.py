@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from pycrdt import Doc
 
+from crdtmesh.crdts.yjs.yjs_surrogates import SurrogatePairs
 from crdtmesh.crdts.yjs.yjs_waiting import Waiting
 
 _UNREAD_BYTES_MAX: Final = 8 * 1024
@@ -23,14 +24,19 @@ class Document:
         keeps_deleted: whether the document retains deleted content.
     """
 
-    __slots__ = ("_doc", "_unread", "_unread_bytes", "_waiting")
+    __slots__ = ("_doc", "_keeps_deleted", "_pairs", "_unread", "_unread_bytes", "_waiting")
 
     def __init__(self, *, keeps_deleted: bool = False) -> None:
-        # Python's garbage collector may free the document in any thread.
-        self._doc: Doc[Any] = Doc(allow_multithreading=True, skip_gc=keeps_deleted)
+        self._keeps_deleted = keeps_deleted
+        self._doc = self._empty()
+        self._pairs = SurrogatePairs()
         self._waiting = Waiting()
         self._unread: list[bytes] = []
         self._unread_bytes = 0
+
+    def _empty(self) -> Doc[Any]:
+        # Python's garbage collector may free the document in any thread.
+        return Doc(allow_multithreading=True, skip_gc=self._keeps_deleted)
 
     def apply(self, update: bytes) -> bytes | None:
         """Applies an update. Returns the newly applied changes as an update, or None if there are none."""
@@ -53,10 +59,13 @@ class Document:
     def _read(self) -> None:
         """Applies the buffered updates to the library's document."""
         unread, self._unread, self._unread_bytes = self._unread, [], 0
+        if self._pairs.record(unread):
+            unread.insert(0, self._doc.get_update())
+            self._doc = self._empty()
         if unread:
             with self._doc.transaction():
                 for update in unread:
-                    self._doc.apply_update(update)
+                    self._doc.apply_update(self._pairs.split(update))
 
     def state_vector(self) -> bytes:
         """Returns the Yjs state vector: the next expected clock of each client."""
