@@ -95,4 +95,8 @@ class CallRules:
 def _hashes_of(request: Message | None) -> str:
     """Returns the `REQUEST_METADATA` of the current client's request. It is the same in all protocols and roles."""
     payload = b"" if request is None else request.SerializeToString(deterministic=True)
-    return f"{short_hash(current().name)} {blake2b(payload, digest_size=8).hexdigest()}"
+    principal = current()
+    client = short_hash(principal.name)
+    if principal.ticket is not None:  # it has its issuer's name, and a renewal has the same patterns
+        client += f"/{short_hash(*sorted(set(principal.ticket.keys)))}"
+    return f"{client} {blake2b(payload, digest_size=8).hexdigest()}"

@@ -144,9 +144,7 @@ class Contracts:
             for service in services
             if (option := transcoding.actor_option(service.name)) is not None
         }
-        self._inputs = {
-            (method.containing_service.name, method.name): method.input_type for method in self.methods.values()
-        }
+        self._by_action = {(method.containing_service.name, method.name): method for method in self.methods.values()}
         self._handlers = self._guarded_handlers()
 
     def watch(self, changed: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
@@ -347,11 +345,13 @@ class Contracts:
         """
         if not is_json(type_url) or actor.system != self._system:
             return type_url, payload
-        kind = self._inputs.get((actor.parent or actor.name, action))
-        if kind is None:
+        method = self._by_action.get((actor.parent or actor.name, action))
+        if method is None:
             return type_url, payload
+        kind = method.input_type
         document = decode(type_url, payload)
         message = self.transcoding.message(kind, {} if document is None else document)
+        self.strictness.check_argument(method, document)
         return _URL + kind.full_name, serialize(message)
 
     def output(self, method: MethodDescriptor, answer: Answer) -> bytes | CallFailure:

@@ -15,7 +15,7 @@ from google.protobuf.descriptor import MethodDescriptor
 
 from crdtmesh.edge.contracts.contract_call import Answer
 from crdtmesh.edge.contracts.transcoding import Binding, HttpBody, Transcoding, Unreadable
-from crdtmesh.edge.contracts.unknown_names import has_enums, unknown_names
+from crdtmesh.edge.contracts.unknown_names import Misread, has_enums, losses, unknown_names
 from crdtmesh.observability import logs
 from crdtmesh.wire.payloads import decode, is_json, is_nothing
 
@@ -37,6 +37,7 @@ class Difference(enum.Enum):
     FIELDS = "the REST response has fields that the declared message lacks"
     KEY = "the header Idempotency-Key is ignored, so a retry is applied again"
     ENUM = "an unknown enum name in a request is ignored"
+    MISREAD = "a value of the wrong shape in a request loses its content"
     GET = "a GET stores a new instance, even if it changes nothing"
 
 
@@ -103,17 +104,27 @@ class Strictness:
         """Checks the JSON of a request that has been parsed.
 
         Raises:
-            Unreadable: the setting is on, and the request has an unknown enum name.
+            Unreadable: the setting is on, and the request has an unknown enum name or a misread value.
         """
-        if self.has_warned(method, Difference.ENUM):
-            return
-        for path, kind, value in unknown_names(method.input_type, document):
-            if kind is None:
-                continue
-            if self.is_on:
-                raise Unreadable(f"{path}: one of {', '.join(kind.values_by_name)} expected, got {value!r:.64}")
-            self.warn(method, Difference.ENUM, field=path)
-            return
+        for loss in losses(method.input_type, document):
+            if isinstance(loss, Misread):
+                self._misread(method, loss)
+            elif loss.enum is not None and self.is_on:
+                names = ", ".join(loss.enum.values_by_name)
+                raise Unreadable(f"{loss.path}: one of {names} expected, got {loss.value!r:.64}")
+            elif loss.enum is not None:
+                self.warn(method, Difference.ENUM, field=loss.path)
+
+    def check_argument(self, method: MethodDescriptor, document: Any) -> None:
+        """Like `check_request`, for the JSON argument of an actor's call, whose unknown enum names are ignored."""
+        for loss in losses(method.input_type, document):
+            if isinstance(loss, Misread):
+                self._misread(method, loss)
+
+    def _misread(self, method: MethodDescriptor, loss: Misread) -> None:
+        if self.is_on:
+            raise Unreadable(f"{loss.path}: {loss.expected} expected, got {loss.value!r:.64}")
+        self.warn(method, Difference.MISREAD, field=loss.path, expected=loss.expected)
 
     def declared_result(self, transcoding: Transcoding, method: MethodDescriptor, answer: Answer) -> bytes:
         """Serializes a result as the method's output type. Warns if that drops an unknown enum name.

@@ -285,7 +285,8 @@ class Transcoding:
             wanted: the result of `find`.
             query: the query parameters.
             body: JSON, or raw bytes for an `HttpBody`.
-            check: is called with the method and the body as the JSON of the whole message, and may raise `Unreadable`.
+            check: is called with the method and with the body, the query and the path, each as the JSON of the whole
+                message. It may raise `Unreadable`.
 
         Raises:
             Unreadable: a value has the wrong type for its field, or the body is too large.
@@ -305,14 +306,14 @@ class Transcoding:
                 self._merge(document, message)
                 if check is not None:
                     check(binding.method, document)
-            texts: dict[str, Any] = {}
-            for path, text in () if binding.body == "*" else query:
-                put_text(texts, kind, path, text)
-            self._merge(texts, message)
-            texts = {}
-            for path, text in zip(binding.template.fields, wanted.values, strict=True):
-                put_text(texts, kind, path, text)
-            self._merge(texts, message)
+            in_path = zip(binding.template.fields, wanted.values, strict=True)
+            for parameters in (() if binding.body == "*" else query, in_path):
+                texts: dict[str, Any] = {}
+                for path, text in parameters:
+                    put_text(texts, kind, path, text)
+                self._merge(texts, message)
+                if texts and check is not None:
+                    check(binding.method, texts)
         except _REFUSALS as error:
             raise Unreadable(f"a {kind.full_name} expected: {error}") from None
         return message

@@ -26,7 +26,7 @@ from crdtmesh.runtime.state.state_lineage import NO_STAMP, Lineage, stamp
 # The longest type URL of a stored result. A host chooses it, and it is usually below 100 characters.
 _TYPE_URL_CHARS_MAX: Final = 1_024
 
-# The longest value of `REQUEST_METADATA` that is stored. An endpoint writes 33 characters, but any client may send it.
+# The longest value of `REQUEST_METADATA` that is stored. An endpoint writes at most 50, but any client may send it.
 _REQUEST_CHARS_MAX: Final = 64
 
 
@@ -105,7 +105,14 @@ def is_of_another_client(kernel: Kernel, turn: Turn, state: EntryKey, operation_
     if not request:
         return False
     recorded = [each.type_url.partition(" ") for each in _actions(kernel, state, operation_id, lineage)]
-    return bool(recorded) and all(name != client and asked not in ("", request) for name, _, asked in recorded)
+    return bool(recorded) and all(
+        not _is_same_client(name, client) and asked not in ("", request) for name, _, asked in recorded
+    )
+
+
+def _is_same_client(first: str, second: str) -> bool:
+    """Compares `NAME` or, for an access ticket, `NAME/PATTERNS`. Version 0.7.0 sends a ticket's name alone."""
+    return first == second or first.partition("/")[0] == second or first == second.partition("/")[0]
 
 
 def _actions(kernel: Kernel, state: EntryKey, operation_id: str, lineage: Lineage) -> list[Answer]:

@@ -20,6 +20,7 @@ from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.contracts.transcoding import Transcoding
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.http_api.contract_routes import contract_route
+from crdtmesh.identity.tickets import Ticket
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.wire.payloads import encode
@@ -30,6 +31,7 @@ package shop;
 import "google/api/annotations.proto";
 import "google/protobuf/any.proto";
 import "google/protobuf/empty.proto";
+import "google/protobuf/wrappers.proto";
 import "spawn/actors/extensions.proto";
 
 enum Colour { PLAIN = 0; RED = 1; }
@@ -41,6 +43,10 @@ message Note {
   map<string, Colour> by_page = 5;
   google.protobuf.Any extra = 6;
   Note parent = 7;
+  bytes seal = 20;
+  google.protobuf.BytesValue stamp = 21;
+  google.protobuf.Empty done = 22;
+  Many related = 23;
 }
 message One { Note note = 1; }
 message Two { Note source = 1; Note target = 2; }
@@ -72,6 +78,7 @@ service Files {
   rpc Read(Note) returns (Note) { option (google.api.http).get = "/files/{name=**}"; }
   rpc Shelf(Note) returns (Note) { option (google.api.http).get = "/{name=shelves/*}/books"; }
   rpc Book(Note) returns (Note) { option (google.api.http).get = "/{name=shelves/*/books/**}"; }
+  rpc Sealed(Note) returns (Note) { option (google.api.http).get = "/sealed/{seal}"; }
   rpc Tree(Note) returns (Note) { option (google.api.http).get = "/tree/{name=**}"; }
   rpc Other(Note) returns (Note) { option (google.api.http).get = "/{name}"; }
 }
@@ -262,6 +269,20 @@ async def test_idempotency_key_comes_with_hashes_of_the_clients_name_and_request
     assert [] == await hashes("client", "till-1", "a")
 
 
+async def test_tickets_are_the_same_client_only_if_their_patterns_are(files, monkeypatch):
+    endpoint = Endpoint(files, is_strict=True)
+
+    async def client(*patterns, expires_s=1):
+        ticket = Ticket(patterns, frozenset({"call"}), expires_s, "web")
+        monkeypatch.setattr(call_rules, "current", lambda: Principal("ticket", "web", ticket=ticket))
+        await endpoint.send("/update", {"name": "a"}, {"Idempotency-Key": "1"})
+        return endpoint.metadata[REQUEST_METADATA].split()[0]
+
+    ann = await client("shop/Notes/*", "shop/ann")
+    assert ann == await client("shop/ann", "shop/Notes/*", expires_s=2)
+    assert ann != await client("shop/Notes/*", "shop/ben")
+
+
 async def test_long_operation_id_is_hashed(files):
     endpoint = Endpoint(files)
     await endpoint.send("/update", {"name": "a"}, {OPERATION_METADATA: "k" * 129})
@@ -338,6 +359,48 @@ async def test_unknown_enum_name_is_refused_only_by_a_strict_node(files, caplog,
         assert "one of PLAIN, RED expected, got 'PINK'" in error["message"]
         assert 200 == (await lenient.send(path, body))[0]
     assert 1 == len(warnings(caplog, "contract.not_strict"))
+
+
+@pytest.mark.parametrize(
+    ("fields", "problem"),
+    [
+        ({"parent": "b"}, "parent: an object"),
+        ({"parent": ["b"]}, "parent: an object"),
+        ({"done": "yes"}, "done: an object"),
+        ({"related": {"notes": ["tea"]}}, "related.notes: an object"),
+        ({"related": {"byName": {"b": "tea"}}}, "related.byName: an object"),
+        ({"extra": {"@type": "type.googleapis.com/shop.One", "note": "b"}}, "extra.note: an object"),
+        ({"seal": "data:image/png;base64,aGVsbG8h"}, "seal: base64"),
+        ({"stamp": "hello, all"}, "stamp: base64"),
+        ({"colour": 1.5}, "colour: a name or an integer"),
+    ],
+)
+async def test_value_whose_content_would_be_lost_is_refused_only_by_a_strict_node(files, caplog, fields, problem):
+    note = {"name": "a", **fields}
+    strict, lenient = Endpoint(files, is_strict=True), Endpoint(files)
+    for path, body in (("/update", note), ("/shop.Notes/Update", {"note": note})):
+        status, error = await strict.send(path, body)
+        assert 400 == status
+        assert f"note.{problem} expected" in error["message"]
+        assert 200 == (await lenient.send(path, body))[0]
+    with pytest.raises(ValueError, match=problem):
+        strict.contracts.translate(TEMPLATE, "Get", *encode(note))
+    [warning] = warnings(caplog, "contract.not_strict")
+    assert f"note.{problem}" == f"{warning['field']}: {warning['expected']}"
+
+
+async def test_strict_node_checks_the_bytes_in_a_path(files):
+    strict = Endpoint(files, is_strict=True)
+    assert 200 == (await strict.send("/sealed/aGk"))[0]
+    assert 400 == (await strict.send("/sealed/a.G.k"))[0]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [{"parent": []}, {"parent": ""}, {"done": []}, {"seal": "aGVs\r\n bG8=\n"}, {"stamp": "-_8"}, {"seal": None}],
+)
+async def test_strict_node_accepts_an_unusual_value_that_loses_nothing(files, fields):
+    assert 200 == (await Endpoint(files, is_strict=True).send("/update", {"name": "a", **fields}))[0]
 
 
 async def test_strict_node_accepts_unknown_fields_and_enum_numbers(files):

@@ -107,6 +107,9 @@ def test_other_action_that_waits_for_the_first_attempt_is_refused_after_it(node,
         ("ann tea", "ben tea", False),
         ("", "ben milk", False),
         ("ann tea", "", False),
+        ("web/ann tea", "web/ben milk", True),
+        ("web/ann tea", "web/ann milk", False),
+        ("web tea", "web/ann milk", False),
     ],
 )
 def test_key_is_refused_only_if_both_client_and_request_differ(node, host, actor, first, second, is_refused):
