@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
+import sys
 from pathlib import Path
 
 import aiohttp
@@ -95,6 +97,13 @@ async def test_operator_reads_and_edits_a_protobuf_state(
             await client.state.swap("lab", "f5", STATE | {"level": 3}, parent="Alarms")
     assert [STATE, STATE] == [await state("f4"), await state("f5")]
 
+    # A script that replaces the bytes is told to leave out the fields.
+    edited_bytes = {"@type": URL, "base64": base64.b64encode(b"\x10\x07").decode()}
+    advice = await http("state/lab/f3?parent=Alarms", setting(STATE | edited_bytes))
+    assert 'send only "@type" and "base64"' in str(advice)
+    await http("state/lab/f3?parent=Alarms", setting(edited_bytes))
+    assert 7 == (await state("f3"))["level"]
+
     refused = await crdtmesh("state", "update", *entry, "set", json.dumps(STATE | {"level": 3}), endpoint=node.grpc)
     assert 'the fields and "base64" disagree' in refused.err
     await printed("state", "update", *entry, "set", '{"reason": "closed", "level": 3}')
@@ -105,3 +114,77 @@ async def test_operator_reads_and_edits_a_protobuf_state(
     lookalike = {"@type": URL, "base64": SHOWN["base64"]}
     for value in (STATE | {"level": 3}, lookalike):
         assert value == (await http("state/lab/note", setting(value)))["value"]
+
+
+ORDER = """
+syntax = "proto3";
+import "google/protobuf/any.proto";
+message Order { int32 cents = 1; google.protobuf.Any payment = 2; }
+"""
+ORDERS = """
+from crdtmesh.sdk import System, action
+from card_pb2 import Card
+from order_pb2 import Order
+
+system = System("shop")
+
+@system.actor("order", state=Order, history="1d")
+class Orders:
+    @action
+    def replace(self, ctx, order: Order) -> Order:
+        ctx.state = order
+        return order
+
+@system.actor("till")
+class Till:
+    @action
+    async def pay(self, ctx) -> Order:
+        order = Order(cents=250)
+        order.payment.Pack(Card(brand="debit"))
+        return await ctx.actor(Orders, "order").replace(order)
+"""
+
+
+async def test_commands_show_an_any_whose_type_is_in_another_file(
+    nodes: Nodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    protos = tmp_path / "protos"
+    protos.mkdir()
+    (protos / "order.proto").write_text(ORDER)
+    (protos / "card.proto").write_text('syntax = "proto3"; message Card { string brand = 1; }')
+    for name, text in generated(read_protos(protos)).items():
+        (tmp_path / name).write_text(text)
+    (tmp_path / "order_actors.py").write_text(ORDERS)
+    node = await nodes.start("a", "--protos", str(protos), "--system", "shop", "--actors", "order_actors:system")
+    assert await eventually(lambda: hosted([node]))
+
+    async def printed(*arguments: str) -> str:
+        ran = await crdtmesh(*arguments, endpoint=node.grpc)
+        assert 0 == ran.code, ran.err
+        return ran.out
+
+    async def first_watched(output: str) -> str:
+        arguments = ("state", "watch", "shop/order", "--format", output, "--endpoint", node.grpc)
+        watch = await asyncio.create_subprocess_exec(
+            sys.executable, "-m", "crdtmesh", *arguments, stdout=asyncio.subprocess.PIPE
+        )
+        try:
+            await watch.stdout.readline()  # the start of the snapshot
+            return (await watch.stdout.readline()).decode()
+        finally:
+            watch.kill()
+            await watch.wait()
+
+    payment = {"@type": "type.googleapis.com/Card", "brand": "debit"}
+    order = {"@type": "type.googleapis.com/Order", "cents": 250, "payment": payment}
+    assert order == json.loads(await printed("invoke", "shop/till", "pay"))
+    state = json.loads(await printed("state", "get", "shop/order"))
+    assert order | {"base64": state["base64"]} == state
+    for output in ("text", "json"):
+        assert json.dumps(state) in await printed("state", "explain", "shop/order", "--format", output)
+        assert json.dumps(state) in await printed("history", "shop/order", "--format", output)
+        assert json.dumps(state) in await first_watched(output)
+
+    edited = json.dumps({"payment": payment | {"brand": "credit"}})
+    assert '"brand": "credit"' in await printed("state", "update", "shop/order", "set", edited)

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import json
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from crdtmesh.cli.support.client import client_command, split_name
 from crdtmesh.cli.support.tables import echo
+from crdtmesh.cli.support.values import message_fields
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.sdk.entries.json_values import payload_json
 
@@ -31,18 +32,18 @@ async def command(client: Client, *, output: str, actor: str, parent: str, after
     history= have events.
     """
     system, name = split_name(actor)
+    messages = message_fields(client)
     is_empty = True
     async with contextlib.aclosing(client.history(system, name, parent=parent, after=after, follow=follow)) as events:
         async for event in events:
             is_empty = False
-            _echo(event, as_json=output == "json")
+            _echo(event, await messages.add(payload_json(event.value)), as_json=output == "json")
     if is_empty and output != "json":
         where = f" after number {after}" if after else ""
         click.echo(f"{visible(system)}/{visible(name)} has no events{where}; actors with history= keep them", err=True)
 
 
-def _echo(event: HistoryEvent, *, as_json: bool) -> None:
-    value = payload_json(event.value)
+def _echo(event: HistoryEvent, value: Any, *, as_json: bool) -> None:
     if as_json:
         fields = {**event._asdict(), "at": event.at.isoformat(timespec="milliseconds"), "value": value}
         click.echo(json.dumps(fields))

@@ -10,11 +10,10 @@ import click
 from crdtmesh.cli.actors.schedules import schedule
 from crdtmesh.cli.support.client import JsonCommand, client_command, other_system, split_name
 from crdtmesh.cli.support.due_times import at_option, delay_option, parse_due
-from crdtmesh.cli.support.values import call_argument
+from crdtmesh.cli.support.values import call_argument, message_fields
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.errors import ConfigError
-from crdtmesh.sdk.client.node_types import types_for
-from crdtmesh.sdk.entries.json_values import payload_json, unknown_type
+from crdtmesh.sdk.entries.json_values import payload_json
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -117,8 +116,7 @@ async def command(  # noqa: PLR0913 - one for each option
         raise
     except ValueError as error:
         raise ConfigError(f"--write: {error}") from None
-    type_url = unknown_type(answer)
-    answer = payload_json(answer, await types_for(client, type_url) if type_url else None)
+    answer = await message_fields(client).result_json(answer)
     click.echo(json.dumps({"answer": answer}) if output == "json" else json_text(answer))
 
 

@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from crdtmesh.cli.support.client import client_command, fail
+from crdtmesh.cli.support.values import message_fields
 from crdtmesh.common.terminal_text import json_text, visible
-from crdtmesh.sdk.client.node_types import types_for
-from crdtmesh.sdk.entries.json_values import payload_json, unknown_type
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -70,6 +69,5 @@ async def follow(client: Client, job: Any, *, output: str) -> None:
 
 async def _answer(client: Client, job: Any, *, output: str) -> None:
     answer = await job.result()
-    type_url = unknown_type(answer)
-    shown = payload_json(answer, await types_for(client, type_url) if type_url else None)
+    shown = await message_fields(client).result_json(answer)
     click.echo(json.dumps({"id": job.id, "phase": "done", "answer": shown}) if output == "json" else json_text(shown))

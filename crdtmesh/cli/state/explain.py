@@ -10,9 +10,10 @@ import click
 
 from crdtmesh.cli.support.client import client_command, parent_option, split_name, type_option
 from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.values import message_fields
 from crdtmesh.common.entry_keys import split_entry_key
-from crdtmesh.common.terminal_text import entry_text
-from crdtmesh.sdk.entries.json_values import plain_json, shown
+from crdtmesh.common.terminal_text import entry_text, json_text
+from crdtmesh.sdk.entries.json_values import plain_json
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -37,12 +38,13 @@ async def command(client: Client, *, output: str, key: str, type_name: str, pare
     """
     system, name = split_name(key)
     found = await client.explain(system, name, type_name, parent=parent, peer=peer)
+    plain = await message_fields(client).add(_plain(found))
     if output == "json":
-        click.echo(json.dumps(_plain(found)))
+        click.echo(json.dumps(plain))
         return
     echo(f"{entry_text(found.system, found.key)} {found.type_name} in shard {found.shard}, version {found.version}")
     if found.found:
-        click.echo(f"value {shown(found.value)}")
+        click.echo(f"value {json_text(plain['value'])}")
         click.echo(f"store part of {found.size_bytes} bytes, fingerprint {found.fingerprint}")
     else:
         click.echo("no state")
@@ -61,7 +63,7 @@ async def command(client: Client, *, output: str, key: str, type_name: str, pare
     echo_table(("REPLICA ID", "NODE", "LIVE", "LAST", "APPLIED", "KNOWN", "LOW"), rows)
 
     if found.peer is not None:
-        _show_difference(found, found.peer)
+        _show_difference(found, found.peer, json_text(plain["peer"]["value"]))
 
 
 def _plain(found: Explanation) -> dict[str, Any]:
@@ -76,11 +78,11 @@ def _plain(found: Explanation) -> dict[str, Any]:
     return fields
 
 
-def _show_difference(here: Explanation, there: Explanation) -> None:
+def _show_difference(here: Explanation, there: Explanation, value_there: str) -> None:
     """Prints the entry's dots and the shard's applied events that only one of the two nodes has."""
     is_equal = (here.found, here.fingerprint) == (there.found, there.fingerprint)
     click.echo(f"\n{there.node} holds {'the same' if is_equal else 'something else'}", nl=False)
-    click.echo("" if is_equal else f": {shown(there.value) if there.found else 'no state'}")
+    click.echo("" if is_equal else f": {value_there if there.found else 'no state'}")
     writers = {writer.replica_id: writer for writer in there.writers}
     rows = []
     for replica_id in dict.fromkeys((*(writer.replica_id for writer in here.writers), *writers)):

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from crdtmesh.cli.support.client import client_command, is_system, parent_option, split_name, split_prefix
-from crdtmesh.cli.support.values import readable
+from crdtmesh.cli.support.values import message_fields, readable_with
 from crdtmesh.common.terminal_text import entry_text
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk.entries.json_values import plain_json, shown
@@ -17,6 +17,7 @@ from crdtmesh.sdk.entries.json_values import plain_json, shown
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
     from crdtmesh.sdk.client.watch import WatchEvent
+    from crdtmesh.sdk.entries.message_fields import MessageFields
 
 
 @click.command(name="watch")
@@ -62,9 +63,13 @@ async def command(
     events = client.watch(
         system, key, parent=parent, prefix=start, type_name=type_name, interval_ms=interval_ms, token=token
     )
+    messages = message_fields(client)
     async with contextlib.aclosing(events):
         async for event in events:
-            click.echo(json.dumps(_plain(event)) if output == "json" else _line(event))
+            if output == "json":
+                click.echo(json.dumps(await messages.add(_plain(event))))
+            else:
+                click.echo(await _line(event, messages))
 
 
 def _plain(event: WatchEvent) -> dict[str, Any]:
@@ -92,12 +97,12 @@ def _plain(event: WatchEvent) -> dict[str, Any]:
     return {**fields, "token": event.token}
 
 
-def _line(event: WatchEvent) -> str:
+async def _line(event: WatchEvent, messages: MessageFields) -> str:
     if event.kind == "snapshot":
         return "snapshot" if event.reason == "first" else f"snapshot again: {event.reason}"
     if event.kind == "complete":
         return "snapshot complete"
-    words = [event.kind, entry_text(event.system, event.key), event.type_name, _what(event)]
+    words = [event.kind, entry_text(event.system, event.key), event.type_name, await _what(event, messages)]
     return (
         " ".join(word for word in words if word)
         + (" (expired)" if event.is_expired else "")
@@ -105,20 +110,23 @@ def _line(event: WatchEvent) -> str:
     )
 
 
-def _what(event: WatchEvent) -> str:
+async def _what(event: WatchEvent, messages: MessageFields) -> str:
     from crdtmesh.sdk.client.watch import SetChange
+
+    async def text(value: Any, type_name: str = "") -> str:
+        return await readable_with(messages, type_name, value)
 
     change = event.change
     if isinstance(change, SetChange):
         return " ".join([f"+{shown(item)}" for item in change.added] + [f"-{shown(item)}" for item in change.removed])
     if change is not None:
         return " ".join(
-            [f"+{shown(key)}: {shown(value)}" for key, value in change.added.items()]
-            + [f"-{shown(key)}: {shown(value)}" for key, value in change.removed.items()]
-            + [f"{shown(key)}: {shown(old)} -> {shown(new)}" for key, (old, new) in change.changed.items()]
+            [f"+{shown(key)}: {await text(value)}" for key, value in change.added.items()]
+            + [f"-{shown(key)}: {await text(value)}" for key, value in change.removed.items()]
+            + [f"{shown(key)}: {await text(old)} -> {await text(new)}" for key, (old, new) in change.changed.items()]
         )
     if event.kind == "absent":
         return ""
     if event.kind == "changed" and event.old_value is not None:
-        return f"{readable(event.type_name, event.old_value)} -> {readable(event.type_name, event.value)}"
-    return readable(event.type_name, event.old_value if event.kind == "deleted" else event.value)
+        return f"{await text(event.old_value, event.type_name)} -> {await text(event.value, event.type_name)}"
+    return await text(event.old_value if event.kind == "deleted" else event.value, event.type_name)

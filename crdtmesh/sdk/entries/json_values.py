@@ -65,12 +65,6 @@ def _packed(type_url: str, data: bytes) -> PackedMessage:
     return PackedMessage({"@type": type_url, "base64": base64.b64encode(data).decode()})
 
 
-def unknown_type(value: Any) -> str:
-    """Returns the type URL of a result if it is a message whose type this process doesn't know, and otherwise ""."""
-    is_packed = hasattr(value, "SerializeToString") and value.DESCRIPTOR.full_name == "google.protobuf.Any"
-    return str(value.type_url) if is_packed and "base64" in _any_json(value) else ""
-
-
 def payload_json(value: Any, types: DescriptorPool | None = None) -> Any:
     """Converts a result or a topic's message to data that `json.dumps` accepts.
 

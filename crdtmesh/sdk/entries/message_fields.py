@@ -9,9 +9,12 @@ from __future__ import annotations
 import asyncio
 import base64
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Any, Final, TypeAlias, TypeVar
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final, TypeAlias, TypeVar, cast
 
 from google.protobuf.any_pb2 import Any as AnyMessage
+from google.protobuf.descriptor import Descriptor
 from google.protobuf.descriptor_pool import Default, DescriptorPool
 from google.protobuf.json_format import Error, ParseDict
 from google.protobuf.message import DecodeError, EncodeError
@@ -36,6 +39,26 @@ async def no_types(_: str) -> None:
     """The `FindTypes` of a node without a contract."""
 
 
+class _NotFetched(Exception):
+    """A conversion has met a type that the node was not asked for yet."""
+
+
+class _FetchedTypes:
+    """Stands for a pool in protobuf's JSON conversions. An `Any` may hold a type that its own file does not import."""
+
+    def __init__(self, pools: Mapping[str, DescriptorPool | None]) -> None:
+        self._pools = pools
+
+    def FindMessageTypeByName(self, name: str) -> Descriptor:  # noqa: N802 - as in `DescriptorPool`
+        """Returns a type of the node, or else of this process. Raises `KeyError` if neither has it."""
+        if name not in self._pools:
+            raise _NotFetched(name)
+        for pool in filter(None, (self._pools[name], Default())):
+            with suppress(KeyError):
+                return cast("Descriptor", pool.FindMessageTypeByName(name))
+        raise KeyError(name)
+
+
 class MessageFields:
     """Converts messages for one command or request. It asks for each type once."""
 
@@ -46,14 +69,20 @@ class MessageFields:
     async def add(self, document: T) -> T:
         """Adds the fields to each `PackedMessage` of a known type in JSON data, in place. Returns that data."""
         for packed in list(_packed_in(document)):
-            types = await self._types(packed[_TYPE])
-            if types is None:
+            if await self._types(packed[_TYPE]) is None:
                 continue
             is_small = len(packed[_BYTES]) <= _AT_ONCE_CHARS_MAX
-            fields = _fields(packed, types) if is_small else await asyncio.to_thread(_fields, packed, types)
+            fields = await self._converted(packed[_TYPE], partial(_fields, packed), is_small=is_small)
             envelope = {name: packed.pop(name) for name in _ENVELOPE[1:] if name in packed}
             packed.update(fields or {}, **envelope)
         return document
+
+    async def result_json(self, value: Any) -> Any:
+        """Like `payload_json`, with the node's types. A message has `base64` only if its fields cannot be shown."""
+        shown = payload_json(value)
+        if not isinstance(shown, PackedMessage):
+            return shown
+        return await self._converted(shown[_TYPE], partial(payload_json, value))
 
     async def as_bytes(self, edited: Mapping[str, Any], stored: PackedMessage | None) -> dict[str, Any]:
         """Converts a message as `add` shows it, or its fields alone, to the format that a node accepts.
@@ -72,24 +101,38 @@ class MessageFields:
         if _BYTES in envelope and not fields:
             return envelope
         type_url = str(envelope[_TYPE])
-        types = await self._types(type_url)
-        data = await asyncio.to_thread(_serialized, type_url, fields, types)
+        data = await self._converted(type_url, partial(_serialized, type_url, fields))
         written = envelope | {_BYTES: base64.b64encode(data).decode()}
         if _BYTES not in envelope:
-            if stored is not None and await asyncio.to_thread(_has_unknown_fields, stored, types):
+            if stored is not None and await self._converted(type_url, partial(_has_unknown_fields, stored)):
                 raise ValueError(
                     f"the stored {_name(type_url)} has fields that the node's contract lacks, and they would be lost; "
                     'update the contract, or pass only "@type" and "base64"'
                 )
             return written
-        if await asyncio.to_thread(lambda: _fields(envelope, types) != _fields(written, types)):
-            raise ValueError('the fields and "base64" disagree; remove "base64" to write the edited fields')
+        if await self._converted(type_url, lambda types: _fields(envelope, types) != _fields(written, types)):
+            raise ValueError(
+                'the fields and "base64" disagree; remove "base64" to write the edited fields, '
+                'or send only "@type" and "base64" to write the bytes'
+            )
         return envelope
 
+    async def _converted(
+        self, type_url: str, convert: Callable[[DescriptorPool | None], T], *, is_small: bool = False
+    ) -> T:
+        """Runs the conversion of a message, again after fetching each further type that it needs."""
+        types = None if await self._types(type_url) is None else cast("DescriptorPool", _FetchedTypes(self._pools))
+        while True:
+            try:
+                return convert(types) if is_small else await asyncio.to_thread(convert, types)
+            except _NotFetched as missing:
+                await self._types(f"type.googleapis.com/{missing}")
+
     async def _types(self, type_url: str) -> DescriptorPool | None:
-        if type_url not in self._pools:
-            self._pools[type_url] = await self._find_types(type_url)
-        return self._pools[type_url]
+        name = type_url.rpartition("/")[2]
+        if name not in self._pools:
+            self._pools[name] = await self._find_types(type_url)
+        return self._pools[name]
 
 
 def _packed_in(document: Any) -> Iterator[PackedMessage]:
