@@ -79,3 +79,14 @@ async def test_machine_whose_port_has_never_accepted_a_probe_is_not_reported(mon
 
         assert not a.silences[0].is_unreachable
         assert 1 == len(attempts)
+
+
+async def test_stall_behind_a_rate_limit_is_only_silence_without_fast_failover(monkeypatch: pytest.MonkeyPatch) -> None:
+    a, b = Node("a", keepalive_interval_s=0.5), Node("b")
+    async with linked(a, b) as link:
+        attempts = drop_new_connections(monkeypatch)
+        link.cut(is_cut=True)
+        await eventually(lambda: bool(a.silences))
+
+        assert not a.silences[0].is_unreachable
+        assert [] == attempts

@@ -1,9 +1,9 @@
-"""Retries of a job whose nested call a stateless actor passes on by a pipe or forward."""
+"""Retries of work whose nested call a stateless actor passes on by a pipe or forward."""
 
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
-from crdtmesh.sdk import Context, ORSet, Retry, RetryAfter, System, action
+from crdtmesh.sdk import Context, ORSet, Retry, RetryAfter, System, action, follows
 from crdtmesh.testing import ActorTestKit
 from crdtmesh.wire.payloads import NULL
 
@@ -119,3 +119,41 @@ async def test_skipped_route_is_logged_and_repeat_calls_applies_it(route, repeat
         assert {"seat": seat} == await kit.invoke("shop", "target", "get")
 
     assert warning_count == sum("turn.retried_call" in str(vars(record)) for record in caplog.records)
+
+
+@pytest.mark.parametrize(("called", "name"), [("target", "run"), ("front", "forwarding")])
+async def test_nested_write_of_an_event_is_logged_once_and_a_read_never(called, name, caplog):
+    system = with_front_actor()
+
+    @system.actor("target", state=dict)
+    class Stock:
+        @action
+        def run(self, ctx: Context, item: str) -> int:
+            if item != "nothing":
+                ctx.state[item] = 1
+            return len(ctx.state)
+
+    @system.actor("orders", state=dict, history="1d")
+    class Orders:
+        @action
+        def place(self, ctx: Context, item: str) -> None:
+            ctx.state["last"] = item
+
+    @system.actor("shipping", state=dict)
+    class Shipping:
+        @follows("orders", from_start=True)
+        async def ship(self, ctx: Context, item: str) -> None:
+            await getattr(ctx.actor("shop", called), name)(item)
+
+    async def warnings_after(*items):
+        for item in items:
+            await kit.invoke("shop", "orders", "place", item)
+        await kit.settle()
+        return [record.fields for record in caplog.records if record.msg == "actor.nested_event_write"]
+
+    async with ActorTestKit.running(system) as kit:
+        assert [] == await warnings_after("nothing")
+        [warning] = await warnings_after("tea", "jam")
+
+    assert "shop/shipping" == warning["actor"]
+    assert "ctx.effect(..., keep=True)" in warning["detail"]
