@@ -11,6 +11,7 @@ function.
 import contextlib
 import io
 import os
+import runpy
 import shutil
 import subprocess
 import sys
@@ -90,8 +91,13 @@ class CompiledCores(BuildHookInterface[Any]):
         return list(REQUIRED) if os.environ.get(VARIABLE) else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Compiles, unless the wheel only points to a checkout."""
-        if version == "editable" or not os.environ.get(VARIABLE):
+        """Adds the other SDKs' sources and compiles, unless the wheel only points to a checkout."""
+        if version == "editable":
+            return
+        # Hatch allows one custom hook, so this one also adds the files that `crdtmesh new` copies.
+        packaged_files = runpy.run_path(f"{self.root}/crdtmesh/cli/actors/sdk_sources.py")["packaged_files"]
+        build_data["force_include"].update({str(path): name for name, path in packaged_files(Path(self.root)).items()})
+        if not os.environ.get(VARIABLE):
             return
         folder = Path(self.directory, "compiled")
         shutil.rmtree(folder, ignore_errors=True)

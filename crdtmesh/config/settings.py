@@ -93,7 +93,8 @@ class NodeConfig:
     Attributes:
         name: unique in the cluster; at most 128 letters, digits, dots and hyphens. Default: the hostname.
         cluster: the cluster's name, which is sent in discovery records and handshakes. Other clusters are ignored.
-        system: the actor system that `invoke` and `state` use when none is named.
+        system: the one actor system that serves all contracts of `protos`. `invoke` and `state` use it when none is
+            named.
         data_dir: where state is stored. Default: `~/.local/share/crdtmesh/NAME`.
         store: `sqlite` (the default: a file in `data_dir`), or a database: `postgresql://USER@HOST/NAME` or
             `mariadb://USER@HOST/NAME`. A store that `data_dir` already holds stays in use.

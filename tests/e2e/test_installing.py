@@ -57,6 +57,12 @@ async def test_a_new_project_passes_its_test_and_runs_its_actor(installed: Path,
 
     created = json.loads(await python("crdtmesh", "new", "my-inn", "--format", "json", folder=tmp_path))
     assert "3 passed" in await python("pytest", folder=project)
+    # The installation comes from an archive, so it knows no checkout.
+    for language in ("go", "typescript"):
+        new = ("crdtmesh", "new", "--language", language, "--contract", "--format", "json")
+        packaged = json.loads(await python(*new, f"packaged-{language}", folder=tmp_path))
+        copied = json.loads(await python(*new, f"copied-{language}", "--checkout", str(ROOT), folder=tmp_path))
+        assert copied["files"] == packaged["files"]
     # The project needs no index for crdtmesh, and runs on the wheel that it carries.
     (wheel,) = (project / "vendor").iterdir()
     environment["PYTHONPATH"] = target = str(tmp_path / "deployed")

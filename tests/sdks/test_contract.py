@@ -19,7 +19,7 @@ from crdtmesh.sdk import CallError, Client
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes
 from tests.sdks.contract_clients import ContractClient, Outcome
-from tests.sdks.toolchains import ROOT, SDKS, run
+from tests.sdks.toolchains import SDKS, run
 
 CONTRACT = SDKS / "conformance" / "lab.proto"
 PROGRAMS = Path(__file__).with_name("contract")
@@ -52,23 +52,9 @@ def typescript_host(request, files, folder):
 
 
 def go_host(request, files, folder):
-    """Generates the messages with the commands of the manual."""
     module = request.getfixturevalue("go_module")
-    run(
-        "go",
-        "build",
-        "-o",
-        str(folder / "protoc-gen-go"),
-        "google.golang.org/protobuf/cmd/protoc-gen-go",
-        folder=SDKS / "go",
-    )
-    (folder / "protoc").write_text(f'#!/bin/sh\nexec "{sys.executable}" -m grpc_tools.protoc "$@"\n')
-    (folder / "protoc").chmod(0o755)
-    (module / "protos").mkdir()
-    shutil.copy(CONTRACT, module / "protos")
     shutil.copy(PROGRAMS / "main.go", module)
-    recipe = (ROOT / "docs/reference/contracts.md").read_text().split("\n## Go\n")[1].split("```\n")[1]
-    run("bash", "-ec", f'PATH="{folder}:$PATH" CHECKOUT="{ROOT}"\n{recipe}', folder=module)
+    run(sys.executable, "-m", "crdtmesh", "classes", str(CONTRACT), "--go_out=lab", folder=module)
     run("go", "build", "-o", "program", ".", folder=module)
     return [str(module / "program")]
 

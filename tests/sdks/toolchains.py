@@ -25,6 +25,7 @@ def run(*command: str, folder: Path) -> str:
     """Runs a command and returns its output. If the command fails, the test fails with that output."""
     # Disable cgo and toolchain downloads.
     environment = {**os.environ, "CGO_ENABLED": "0", "GOTOOLCHAIN": "local", "GOFLAGS": "-mod=mod"}
+    environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"  # for `crdtmesh`
     ran = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
     assert 0 == ran.returncode, f"{' '.join(command)}\n{ran.stdout}{ran.stderr}"
     return ran.stdout

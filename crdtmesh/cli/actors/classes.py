@@ -1,10 +1,12 @@
-"""`crdtmesh classes`: the Python classes of a contract's messages."""
+"""`crdtmesh classes`: the Python classes or Go structs of a contract's messages."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 import click
+
+from crdtmesh.errors import ConfigError
 
 
 @click.command()
@@ -14,11 +16,17 @@ import click
     "--python-out",
     "folder",
     type=click.Path(file_okay=False, path_type=Path),
-    default=".",
     help="Directory for the modules and their type stubs. Default: the current directory.",
 )
 @click.option("--grpc", "with_clients", is_flag=True, help="Also write gRPC clients, as NAME_pb2_grpc.py.")
-def command(protos: Path, folder: Path, with_clients: bool) -> None:
+@click.option(
+    "--go_out",
+    "--go-out",
+    "go_folder",
+    type=click.Path(file_okay=False, path_type=Path),
+    help="Write Go messages to this directory of a Go module. Python classes then need --python_out.",
+)
+def command(protos: Path, folder: Path | None, go_folder: Path | None, with_clients: bool) -> None:
     """Generate the Python classes of your .proto files.
 
     crdtmesh classes ./protos --python_out=.
@@ -27,12 +35,20 @@ def command(protos: Path, folder: Path, with_clients: bool) -> None:
     of protoc, it can be imported beside the SDK even if it uses Spawn's options, and from inside a package. No running
     node is needed.
     """
+    from crdtmesh.edge.contracts import go_messages
     from crdtmesh.edge.contracts.proto_files import read_protos
     from crdtmesh.edge.contracts.python_classes import generated
-    from crdtmesh.errors import ConfigError
 
-    is_package = (folder / "__init__.py").exists()
-    for name, text in generated(read_protos(protos), with_clients=with_clients, is_package=is_package).items():
+    files = read_protos(protos)
+    if go_folder is not None:
+        _write(go_folder, go_messages.generated(files, go_folder))
+    if folder is not None or go_folder is None:
+        folder = folder or Path()
+        _write(folder, generated(files, with_clients=with_clients, is_package=(folder / "__init__.py").exists()))
+
+
+def _write(folder: Path, texts: dict[Path, str]) -> None:
+    for name, text in texts.items():
         path = folder / name
         try:
             path.parent.mkdir(parents=True, exist_ok=True)

@@ -9,31 +9,39 @@ import re
 import shlex
 import tempfile
 import unicodedata
-from importlib import metadata, resources
+from importlib import metadata
 from pathlib import Path
-from string import Template
 from typing import Final, NamedTuple
 
 import click
 
+from crdtmesh.cli.actors.command_projects import command_project
 from crdtmesh.cli.actors.own_wheel import own_wheel
-from crdtmesh.cli.actors.sdk_copies import find_checkout, go_sdk, typescript_sdk
+from crdtmesh.cli.actors.sdk_copies import find_checkout
+from crdtmesh.cli.actors.templates import (
+    CONTRACT_CALL,
+    CONTRACT_FILE,
+    CONTRACT_TEMPLATE,
+    UNIT_TEMPLATES,
+    Project,
+    contract_flags,
+    render,
+    text_of,
+)
 from crdtmesh.cli.support.options import format_option
 from crdtmesh.errors import ConfigError
 
-_CONTRACT_FILE: Final = "protos/guests.proto"
 # The first compiles the contract, and the second has the classes of the files that it imports.
 _CONTRACT_TOOLS: Final = ("grpcio-tools", "googleapis-common-protos")
 
-# The template of each file. Templates have the suffix `.in`, so that tools do not take them for files of this package.
+# The template of each file.
 _PYTHON_TEMPLATES: Final = {
     ".dockerignore": "ignore.in",
     ".gitignore": "ignore.in",
     "Containerfile": "Containerfile.in",
     "README.md": "README.md.in",
     "actorhost.yaml": "actorhost.yaml.in",
-    "deploy/crdtmesh.service": "crdtmesh.service.in",
-    "deploy/crdtmesh.sysusers": "crdtmesh.sysusers.in",
+    **UNIT_TEMPLATES,
     "pyproject.toml": "pyproject.toml.in",
     "$package/__init__.py": "package.py.in",
     "$package/actors.py": "actors.py.in",
@@ -41,38 +49,12 @@ _PYTHON_TEMPLATES: Final = {
 }
 # These are added for a contract, or replace those above.
 _CONTRACT_TEMPLATES: Final = {
-    _CONTRACT_FILE: "contract/guests.proto.in",
+    **CONTRACT_TEMPLATE,
     "$package/actors.py": "contract/actors.py.in",
     "tests/test_actors.py": "contract/test_actors.py.in",
 }
-_GO_TEMPLATES: Final = {
-    ".gitignore": "go/ignore.in",
-    "README.md": "go/README.md.in",
-    "actors.go": "go/actors.go.in",
-    "actors_test.go": "go/actors_test.go.in",
-    "go.mod": "go/go.mod.in",
-    "main.go": "go/main.go.in",
-}
-_TYPESCRIPT_TEMPLATES: Final = {
-    ".gitignore": "typescript/ignore.in",
-    "README.md": "typescript/README.md.in",
-    "package.json": "typescript/package.json.in",
-    "pnpm-workspace.yaml": "typescript/pnpm-workspace.yaml.in",
-    "src/actors.test.ts": "typescript/actors.test.ts.in",
-    "src/actors.ts": "typescript/actors.ts.in",
-    "src/main.ts": "typescript/main.ts.in",
-    "tsconfig.json": "typescript/tsconfig.json.in",
-}
 
 _NAME_CHARS_MAX: Final = 48  # with the suffix "-app", the limit for the name of an ActorHost
-
-
-class _Project(NamedTuple):
-    name: str
-    files: dict[str, bytes]
-    actors: str  # where its actors are defined
-    commands: list[str]  # they start its node and its host
-    first_call: str = ""  # by default, an invocation of the actor `guests`
 
 
 class _Variant(NamedTuple):
@@ -99,86 +81,87 @@ class _Variant(NamedTuple):
 @click.option(
     "--checkout",
     type=click.Path(path_type=Path),
-    help="The checkout of crdtmesh with the Go or TypeScript SDK. Default: the one that crdtmesh was installed from.",
+    help="A checkout of crdtmesh from which to copy the Go or TypeScript SDK. Default: the installed SDK.",
 )
 @click.option(
     "--contract",
     "has_contract",
     is_flag=True,
-    help="Give a Python project a .proto file, which its nodes serve by gRPC, REST and Connect.",
+    help="Give the project a .proto file, which its nodes serve by gRPC, REST and Connect.",
 )
 @format_option
 def command(folder: Path, language: str, checkout: Path | None, has_contract: bool, output: str) -> None:
     """Create a project with an actor and a test.
 
     NAME is a new or empty folder. Its last part also names the package and the actor system. The project gets a copy of
-    its SDK, so that it builds on any machine. A Python project also gets deployment files, and must not have the name
-    of an installed package.
+    its SDK, so that it builds on any machine, and a systemd unit. A Python project also gets files for Kubernetes, and
+    must not have the name of an installed package.
     """
     project = _project(_project_name(folder.resolve().name), language, checkout, has_contract=has_contract)
     try:
         _write(folder, project.files)
     except OSError as error:
         raise ConfigError(f"cannot create {error.filename or folder}: {error.strerror}") from None
-    name, files, actors, commands, first_call = project
+    name, files, actors, start, first_call = project
     if output == "json":
         click.echo(json.dumps({"folder": str(folder.resolve()), "system": name, "actors": actors, "files": [*files]}))
         return
     click.echo(f"created the project {name}. Its README.md says how to test and deploy it. To run it:\n")
     click.echo(f"  cd {shlex.quote(str(folder))}")
-    click.echo(f"  {commands[0]}")
-    for further in (*commands[1:], first_call or f"crdtmesh invoke {name}/guests arrive ada"):
-        click.echo(f"  {further}   # in another terminal")
+    click.echo(f"  {start}")
+    click.echo(f"  {first_call}   # in another terminal")
 
 
-def _project(name: str, language: str, checkout: Path | None, *, has_contract: bool) -> _Project:
+def _project(name: str, language: str, checkout: Path | None, *, has_contract: bool) -> Project:
     if language == "python":
         if checkout is not None:
             raise ConfigError("--checkout needs --language go or --language typescript")
         return (_contract_project if has_contract else _python_project)(_importable_name(name))
-    if has_contract:
-        raise ConfigError("--contract needs --language python")
     if name == "crdtmesh":
         raise ConfigError("NAME: crdtmesh is the name of the SDK; choose another, as my-crdtmesh")
-    if language == "go":
-        sdk = go_sdk(find_checkout(checkout))
-        files = _render(_GO_TEMPLATES, name=name, **sdk.values)
-        return _Project(name, files | sdk.files, "actors.go", ["crdtmesh up", "go run ."])
-    sdk = typescript_sdk(find_checkout(checkout))
-    files = _render(_TYPESCRIPT_TEMPLATES, name=name, **sdk.values)
-    return _Project(name, files | sdk.files, "src/actors.ts", ["crdtmesh up", "npm install && npm start"])
+    return command_project(name, language, find_checkout(checkout), has_contract=has_contract)
 
 
-def _python_project(name: str) -> _Project:
+def _python_project(name: str) -> Project:
     package = name.replace("-", "_")
-    calls = f"crdtmesh invoke {name}/guests arrive ada\ncrdtmesh invoke {name}/guests present"
+    first_call = f"crdtmesh invoke {name}/guests arrive ada"
+    calls = f"{first_call}\ncrdtmesh invoke {name}/guests present"
     files = _python_files(_PYTHON_TEMPLATES, name, package, _Variant(calls))
     actors = f"{package}.actors:system"
-    return _Project(name, files, actors, [f"crdtmesh up --actors {actors}"])
+    return Project(name, files, actors, f"crdtmesh up --actors {actors}", first_call)
 
 
-def _contract_project(name: str) -> _Project:
+def _contract_project(name: str) -> Project:
     package = name.replace("-", "_")
     deployed = f"/opt/crdtmesh/share/{name}/protos"
-    first_call = """curl -d '{"name": "ada"}' 127.0.0.1:9001/v1/guests"""
     variant = _Variant(
-        calls=f"{first_call}\ncurl 127.0.0.1:9001/v1/guests",
-        flags=f"--protos protos --strict-contracts --system {name} ",
-        deployed_flags=f"--protos {deployed} --strict-contracts --system {name} ",
+        calls=f"{CONTRACT_CALL}\ncurl 127.0.0.1:9001/v1/guests",
+        flags=contract_flags(name, "protos"),
+        deployed_flags=contract_flags(name, deployed),
         variables=f" CRDTMESH_SYSTEM={name} \\\n    CRDTMESH_PROTOS={deployed} CRDTMESH_STRICT_CONTRACTS=true",
         dependencies="".join(f', "{each}"' for each in _CONTRACT_TOOLS),
-        readme_part=_text("contract/README.part.in", name=name, package=package),
-        pyproject_part=_text("contract/pyproject.part.in", name=name),
+        readme_part=text_of("contract/README.part.in", name=name, package=package),
+        pyproject_part=text_of("contract/pyproject.part.in", name=name),
     )
     files = _python_files(_PYTHON_TEMPLATES | _CONTRACT_TEMPLATES, name, package, variant)
-    files |= {f"{package}/{path}": text.encode() for path, text in _classes(files[_CONTRACT_FILE]).items()}
+    files |= {f"{package}/{path}": text.encode() for path, text in _classes(files[CONTRACT_FILE]).items()}
     actors = f"{package}.actors:system"
-    return _Project(name, files, actors, [f"crdtmesh up {variant.flags}--actors {actors}"], first_call)
+    return Project(name, files, actors, f"crdtmesh up {variant.flags}--actors {actors}", CONTRACT_CALL)
 
 
 def _python_files(templates: dict[str, str], name: str, package: str, variant: _Variant) -> dict[str, bytes]:
     wheel, content = own_wheel()
-    files = _render(templates, name=name, package=package, wheel=wheel, **variant._asdict())
+    files = render(
+        templates,
+        name=name,
+        package=package,
+        wheel=wheel,
+        after_change=f"run `crdtmesh classes protos --python_out={package}`",
+        systemd_part=text_of("systemd.part.in"),
+        host_flag=f"--actors {package}.actors:system",
+        unit_part="",
+        **variant._asdict(),
+    )
     return files | {f"vendor/{wheel}": content}
 
 
@@ -194,7 +177,7 @@ def _classes(contract: bytes) -> dict[Path, str]:
     if missing := [name for name in _CONTRACT_TOOLS if not any(metadata.distributions(name=name))]:
         raise ConfigError(f"--contract needs further packages: pip install {' '.join(missing)}")
     with tempfile.TemporaryDirectory() as folder:
-        Path(folder, Path(_CONTRACT_FILE).name).write_bytes(contract)
+        Path(folder, Path(CONTRACT_FILE).name).write_bytes(contract)
         return generated(read_protos(Path(folder)), is_package=True)
 
 
@@ -232,16 +215,6 @@ def _is_taken(package: str) -> bool:
         return True
     found = importlib.util.find_spec(package)
     return found is not None and found.origin is not None  # a mere folder has no origin
-
-
-def _render(sources: dict[str, str], **names: str) -> dict[str, bytes]:
-    """Returns the content of each file by its relative path."""
-    return {Template(path).substitute(names): _text(source, **names).encode() for path, source in sources.items()}
-
-
-def _text(source: str, /, **names: str) -> str:
-    template = resources.files("crdtmesh.cli.actors") / "project" / source
-    return Template(template.read_text("utf-8")).substitute(names)
 
 
 def _write(folder: Path, files: dict[str, bytes]) -> None:

@@ -7,6 +7,7 @@ path from which it was installed does not exist on the project's other machines.
 from __future__ import annotations
 
 import base64
+import contextlib
 import csv
 import hashlib
 import io
@@ -16,10 +17,13 @@ from importlib import metadata, resources
 from importlib.resources.abc import Traversable
 from typing import Final
 
+from crdtmesh.cli.actors.sdk_copies import find_checkout
+from crdtmesh.cli.actors.sdk_sources import packaged_files
 from crdtmesh.errors import ConfigError
 
 _PACKAGES: Final = ("crdtmesh", "gossip")
 _COMPILED: Final = (".so", ".pyd")  # they fit only this platform, and their sources are beside them
+_BUILT: Final = ("__pycache__", "build", "node_modules")  # running the examples of a checkout creates these
 _WHEEL: Final = "Wheel-Version: 1.0\nGenerator: crdtmesh\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 
 
@@ -35,6 +39,8 @@ def own_wheel() -> tuple[str, bytes]:
         raise ConfigError("crdtmesh is not installed in this environment; pip install its checkout first") from None
     stem = f"crdtmesh-{installed.version}"
     files = {path: data for package in _PACKAGES for path, data in _files_in(resources.files(package), package)}
+    with contextlib.suppress(ConfigError):  # a Python project works without the other SDKs
+        files |= {name: path.read_bytes() for name, path in packaged_files(find_checkout(None)).items()}
     for name in ("METADATA", "entry_points.txt", "licenses/LICENSE"):
         files[f"{stem}.dist-info/{name}"] = (installed.read_text(name) or "").encode()
     files[f"{stem}.dist-info/WHEEL"] = _WHEEL.encode()
@@ -49,7 +55,7 @@ def own_wheel() -> tuple[str, bytes]:
 
 def _files_in(folder: Traversable, prefix: str) -> Iterator[tuple[str, bytes]]:
     for item in sorted(folder.iterdir(), key=lambda each: each.name):
-        if item.name == "__pycache__" or item.name.startswith(".") or item.name.endswith(_COMPILED):
+        if item.name in _BUILT or item.name.startswith(".") or item.name.endswith(_COMPILED):
             continue
         if item.is_dir():
             yield from _files_in(item, f"{prefix}/{item.name}")

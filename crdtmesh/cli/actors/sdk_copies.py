@@ -1,4 +1,4 @@
-"""Copies the Go or TypeScript SDK from a checkout, so that a new project can carry it along.
+"""Copies the Go or TypeScript SDK from the installation or a checkout, so that a new project can carry it along.
 
 The SDKs are in no registry, so a plain dependency would fail, or install a stranger's package of that name. The path
 of the checkout does not exist on the project's other machines.
@@ -14,6 +14,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 from urllib.request import url2pathname
 
+from crdtmesh.cli.actors.sdk_sources import PACKAGED, source_files
 from crdtmesh.errors import ConfigError
 from crdtmesh.version import __version__
 
@@ -26,12 +27,13 @@ class SdkCopy(NamedTuple):
 
 
 def find_checkout(named: Path | None) -> Path:
-    """Returns the named checkout, or else the checkout from which crdtmesh runs or was installed.
+    """Returns the named checkout, or else the wheel's excerpt of one, or the checkout that crdtmesh came from.
 
     Raises:
         ConfigError: there is no such checkout, or it has another version, whose SDKs may not fit the templates.
     """
-    for folder in [named] if named else [Path(__file__).parents[3], *_installed_from()]:
+    root = Path(__file__).parents[3]
+    for folder in [named] if named else [root / PACKAGED, root, *_installed_from()]:
         manifest = folder / "sdks/typescript/package.json"
         if manifest.is_file() and json.loads(manifest.read_bytes()).get("version") == __version__:
             return folder
@@ -48,8 +50,8 @@ def _installed_from() -> list[Path]:
 
 def go_sdk(checkout: Path) -> SdkCopy:
     """Returns the Go module without its tests. It is not below `vendor/`, which Go reserves for all dependencies."""
-    sources = _read(checkout, "go", "go.mod", "go.sum", "*.go", "internal/wire/*.go")
-    files = {f"third_party/crdtmesh/{path}": data for path, data in sources.items() if not path.endswith("_test.go")}
+    sources = _read(checkout, "go")
+    files = {f"third_party/crdtmesh/{path}": data for path, data in sources.items()}
     manifest = sources["go.mod"].decode()
     requirements = re.findall(r"^\t\S+ v\S+", manifest, re.MULTILINE)
     values = {
@@ -62,7 +64,7 @@ def go_sdk(checkout: Path) -> SdkCopy:
 
 def typescript_sdk(checkout: Path) -> SdkCopy:
     """Returns the npm package's sources without its development tools. The project compiles them."""
-    sources = _read(checkout, "typescript", "package.json", "tsconfig.json", "src/**/*.ts")
+    sources = _read(checkout, "typescript")
     manifest = json.loads(sources["package.json"])
     tools = manifest.pop("devDependencies")
     del manifest["scripts"]
@@ -71,8 +73,7 @@ def typescript_sdk(checkout: Path) -> SdkCopy:
     return SdkCopy({f"vendor/crdtmesh/{path}": data for path, data in sources.items()}, values)
 
 
-def _read(checkout: Path, language: str, *patterns: str) -> dict[str, bytes]:
+def _read(checkout: Path, language: str) -> dict[str, bytes]:
     sdk = checkout / "sdks" / language
-    paths = [path for pattern in ("README.md", *patterns) for path in sorted(sdk.glob(pattern))]
-    sources = {path.relative_to(sdk).as_posix(): path.read_bytes() for path in paths}
+    sources = {path.relative_to(sdk).as_posix(): path.read_bytes() for path in source_files(checkout, language)}
     return sources | {"LICENSE": (checkout / "LICENSE").read_bytes()}

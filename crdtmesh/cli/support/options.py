@@ -50,7 +50,7 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "store_claim": "For pods with random names: take over a store that no running node holds, with its node's name.",
     "store_pool": "Claim only stores of this pool. Default: --system.",
     "storage_key_file": "Encrypt the store with the first key of this file; see crdtmesh keys generate --storage.",
-    "system": "The system to use when a request names none.",
+    "system": "The one system that serves all contracts of --protos, and the default for other requests.",
     "bind": "Address, subnet or interface for gossip and peer links; 0.0.0.0 means all.",
     "advertise": "Address to announce to peers, if --bind is 0.0.0.0 or ::. Default: detected.",
     "api_bind": "Address of the gRPC and HTTP endpoints. Default: --bind if loopback, else 127.0.0.1.",

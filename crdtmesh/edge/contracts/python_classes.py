@@ -51,11 +51,9 @@ def generated(files: FileDescriptorSet, *, with_clients: bool = False, is_packag
     Raises:
         ConfigError: the classes cannot be generated.
     """
-    spawns = {file.name for file in files.file if _is_spawns(file)}
+    spawns = {file.name for file in files.file if is_spawns(file)}
     kept = {file.name: _without_imports(file, spawns) for file in files.file if file.name not in spawns}
-    own = [name for name in kept if not name.startswith(_INSTALLED)]
-    if not own:
-        raise ConfigError("protos: files of your own expected, got only Google's and Spawn's")
+    own = own_files(files)
     with tempfile.TemporaryDirectory() as folder:
         descriptors = FileDescriptorSet(file=(_with_imports(_SDK_FILES) | kept).values())
         Path(folder, "descriptors").write_bytes(descriptors.SerializeToString())
@@ -95,7 +93,20 @@ def _for_packages(path: Path, text: str, modules: Container[str], *, is_package:
     return _IMPORT.sub(rewritten, text)
 
 
-def _is_spawns(file: FileDescriptorProto) -> bool:
+def own_files(files: FileDescriptorSet) -> list[str]:
+    """Returns the names of the files that are neither Google's nor Spawn's.
+
+    Raises:
+        ConfigError: there are none.
+    """
+    own = [file.name for file in files.file if not is_spawns(file) and not file.name.startswith(_INSTALLED)]
+    if not own:
+        raise ConfigError("protos: files of your own expected, got only Google's and Spawn's")
+    return list(dict.fromkeys(own))  # descriptor sets that were concatenated repeat files
+
+
+def is_spawns(file: FileDescriptorProto) -> bool:
+    """Whether a file is one of Spawn's, or a user's copy of one."""
     return (file.package, PurePosixPath(file.name).name) in _SPAWN_FILES
 
 

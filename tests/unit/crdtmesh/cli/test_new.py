@@ -65,16 +65,10 @@ def test_refusal_changes_nothing(tmp_path: Path, typed: str, message: str) -> No
     assert {"notes": "mine"} == {path.name: path.read_text() for path in tmp_path.iterdir()}
 
 
-@pytest.mark.parametrize(
-    ("flags", "message"),
-    [([], "pip install grpcio-tools googleapis"), (["--language", "go"], "needs --language python")],
-)
-def test_contract_is_refused_without_its_tools_or_in_another_language(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags: list[str], message: str
-) -> None:
+def test_python_contract_is_refused_without_its_tools(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sdk_copies.metadata, "distributions", lambda name: [])
-    ran = CliRunner().invoke(command, [str(tmp_path / "inn"), "--contract", *flags])
-    assert message in str(ran.exception)
+    ran = CliRunner().invoke(command, [str(tmp_path / "inn"), "--contract"])
+    assert "pip install grpcio-tools googleapis" in str(ran.exception)
     assert [] == [*tmp_path.iterdir()]
 
 
