@@ -1,0 +1,1 @@
+"""A canteen with services in Python, Go and TypeScript."""
