@@ -11,7 +11,7 @@ groups:
         expr: crdtmesh_node_ready == 0
         for: 5m
         annotations:
-          summary: "{{ $labels.instance }} takes no calls: it starts, drains, or its disk refused a write."
+          summary: "{{ $labels.instance }} takes no calls: it starts, drains, lacks a host of its own, or its disk refused a write."
       - alert: CrdtmeshHostVanished
         expr: crdtmesh_vanished_hosts > 0
         for: 5m

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 import signal
 from collections.abc import Sequence
 from pathlib import Path
@@ -19,7 +20,7 @@ from tests.e2e.test_pods import pass_on
 from tests.interop.released import FIRST, has_release, unpack
 from tests.sdks.driver import ANSWER_TIMEOUT_S, Program, passes
 from tests.sdks.programs import TYPESCRIPT, build_go, copy_typescript
-from tests.sdks.toolchains import ROOT, require, run, save_programs, stale
+from tests.sdks.toolchains import ROOT, require, run, stale
 
 
 def test_linter_and_unit_tests_pass(typescript: Path) -> None:
@@ -212,7 +213,7 @@ async def _lets_in(guarded: Guarded, token: str) -> bool:
 
 
 async def test_one_shopping_list_is_kept_by_three_languages(typescript: Path, go_module: Path, tmp_path: Path) -> None:
-    """The programs of the guides and of the README, each beside a node of its own."""
+    """The README's program and its translations, each beside a node of its own."""
     nodes = Nodes(tmp_path)
     (tmp_path / "home.py").write_text((ROOT / "README.md").read_text().split("```python\n")[1].split("```")[0])
     programs: list[asyncio.subprocess.Process] = []
@@ -220,13 +221,14 @@ async def test_one_shopping_list_is_kept_by_three_languages(typescript: Path, go
         first = await nodes.start("python")
         others = [await nodes.start(name, join=first) for name in ("go", "typescript")]
         assert await eventually(lambda: linked([first, *others]), timeout_s=ANSWER_TIMEOUT_S)
-        save_programs("guides/languages.md", go_module, others[0].grpc)
-        save_programs("guides/languages.md", typescript, others[1].grpc)
+        shutil.copy(ROOT / "tests/sdks/home/home.go", go_module)
+        shutil.copy(ROOT / "tests/sdks/home/home.ts", typescript)
         run("go", "build", "-o", "home", "home.go", folder=go_module)
         _compile(typescript)
         host = ["-m", "crdtmesh.sdk.host", "home:system", "--endpoint", first.grpc]
         programs.append(await _start([str(ROOT / ".venv/bin/python"), *host], tmp_path))
-        programs += [await _start(["./home"], go_module), await _start(["node", "home.js"], typescript)]
+        programs.append(await _start(["./home", others[0].grpc], go_module))
+        programs.append(await _start(["node", "home.js", others[1].grpc], typescript))
         assert b"milk" in await _line(programs[1])
         assert b"milk" in await _line(programs[2])
 
