@@ -19,7 +19,7 @@ from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.durable.projection_gaps import gaps_key
 from crdtmesh.runtime.durable.projection_tracks import tracks_key
-from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.errors import ErrorCode, Outcome, ShuttingDown
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.state.history.offsets import PLACE_TYPE, PLACES_MARK
 from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, tail_in
@@ -54,9 +54,12 @@ class Removal:
         if isinstance(found, CallFailure):
             return found
         try:
+            self._engine.runtime.refuse_if_departing()
             # This comes last, so that an instance whose removal failed halfway can still be found by its name.
             found = self._engine.woken().forget(actor) or found
             await self._engine.committed()
+        except ShuttingDown as refused:
+            return CallFailure(0, refused.code, Outcome.UNKNOWN, str(refused))
         except (ReplicationError, CommitLost) as error:
             return CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, str(error))
         return found

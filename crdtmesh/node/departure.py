@@ -21,6 +21,7 @@ from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.cluster import MajorityMissing, MemberAlive
+from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.node import views
@@ -32,6 +33,8 @@ from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, voters_key
 from crdtmesh.runtime.announcements import entry_key
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from gossip import GossipError
 
 Lacking = Callable[[], Awaitable[Mapping[str, int]]]
 Linked = Callable[[], Collection[str]]
@@ -105,6 +108,7 @@ async def leave(
     if lacking is not None and await handed_over(lacking, heirs(voters, peers), linked=linked):
         _offer_runs(removals)
     await _await_voter_status(voters, peers)
+    removals.engine.runtime.depart()
     await spread(removals.engine)
     voters.leave()
     try:
@@ -169,6 +173,7 @@ async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking
     if lacking is not None and await handed_over(lacking, peers):
         _offer_runs(removals)
     await _await_voter_status(voters, peers)
+    engine.runtime.depart()
     staying = [peer for peer in peers if peer in voters.of(MESH_SYSTEM)]
     try:
         async with asyncio.timeout(DEPARTURE_TIMEOUT_S):
@@ -204,6 +209,7 @@ async def depart_together(removals: Removals, pool: Collection[str], linked: Lin
         reachable = set(linked()).intersection(listed.voters)
         return voters.node in listed.voters and len(reachable) + 1 >= listed.majority and not reachable.isdisjoint(pool)
 
+    removals.engine.runtime.depart()
     if not can_leave():
         if voters.node not in voters.of(MESH_SYSTEM):
             voters.leave()  # the pool deletes the store of a node without a vote, so it does not stay a member
@@ -226,12 +232,17 @@ async def remove_member(removals: Removals, membership: Membership, name: str, *
         raise MemberAlive(f"{name!r:.64} is alive: stop it first, or run crdtmesh leave there")
     engine = removals.engine
     await spread(engine)
+    engine.runtime.refuse_if_departing()
     try:
         systems = removals.voters.replace(name) if is_forced else await removals.remove_lost(name)
     except LevelUnreached:
         majority = views.majority_view(engine.replica, views.reached(engine, removals.voters.node))
         raise MajorityMissing(views.removal_refused(name, majority)) from None
-    membership.remove(name)
+    try:
+        membership.remove(name)
+    except GossipError:  # this node has closed its gossip agent meanwhile
+        message = "the node is shutting down; repeat the removal at another node"
+        raise Failed(ErrorCode.DRAINING, message, Outcome.UNKNOWN) from None
     if not membership.is_present(name):
         _forget(removals, name)
     await engine.committed()

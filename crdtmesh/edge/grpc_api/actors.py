@@ -200,6 +200,7 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
         self, request: actors_pb2.DeleteActorsRequest, context: Context
     ) -> actors_pb2.DeleteActorsResponse:
         """Deletes actors with all their stored data."""
+        self._engine.runtime.refuse_if_departing()
         response = actors_pb2.DeleteActorsResponse()
         for actor in self._named(request.actors):
             found = await self._removal.delete(actor)

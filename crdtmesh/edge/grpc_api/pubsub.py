@@ -121,6 +121,7 @@ class Messages:
     async def unsubscribe(self, request: actors_pb2.UnsubscribeRequest) -> bool:
         """Ends a named subscription. Returns whether it existed."""
         actor = subscription_of(request.system or self._system, request.topic, request.name)
+        self._engine.runtime.refuse_if_departing()
         found = self._engine.woken().end_subscription(actor, request.topic)
         await self._engine.committed()
         return found
